@@ -54,11 +54,12 @@ export async function startPostgres() {
 /**
  * Creates a database cluster, and returns how to start a server for it.
  * @param {string} folder must be empty
+ * @param {string} [programs] the folder with initdb and postgres. Default: that of the installed PostgreSQL.
  * @returns {Promise<{ command: string, argsFor(port: number): string[], options: import('node:child_process').CommonSpawnOptions }>}
  */
-export async function createCluster(folder) {
+export async function createCluster(folder, programs) {
   if (unprivileged.uid !== undefined) await chown(folder, unprivileged.uid, unprivileged.gid ?? unprivileged.uid);
-  const bin = runnableBin(folder);
+  const bin = programs ?? runnableBin(folder);
   const data = join(folder, 'data');
   const env = { PATH: process.env['PATH'], HOME: folder, LC_ALL: 'C', TZ: 'UTC' };
   const options = { ...unprivileged, cwd: folder, env };

@@ -11,6 +11,8 @@ type Cluster = Awaited<ReturnType<typeof createCluster>>;
 
 export interface PostgresServerOptions {
   port?: number;
+  /** The folder with initdb and postgres. Default: that of the installed PostgreSQL. */
+  programs?: string;
   /** More arguments for postgres, such as `['-c', 'max_connections=10']`. */
   args?: string[];
 }
@@ -30,7 +32,7 @@ export class PostgresServer {
   static async start(options: PostgresServerOptions = {}): Promise<PostgresServer> {
     const folder = await mkdtemp(join(tmpdir(), 'postgres-'));
     try {
-      const cluster = await createCluster(folder);
+      const cluster = await createCluster(folder, options.programs);
       for (let attemptsLeft = 5; ; attemptsLeft--) {
         const port = options.port ?? (await freePort());
         try {

@@ -8,6 +8,8 @@ const NODE_TIMEOUT_MS = 1500;
 
 export interface RedisClusterOptions {
   primaries?: number;
+  /** The server program. Default: the installed redis-server. */
+  binary?: string | undefined;
   /** Adds a replica for each primary. `replicaOf` returns it. */
   replicas?: boolean;
   /** More arguments for each redis-server. */
@@ -21,10 +23,15 @@ export class RedisCluster {
     readonly primaries: number,
   ) {}
 
-  static async start({ primaries = 3, replicas = false, args = [] }: RedisClusterOptions = {}): Promise<RedisCluster> {
+  static async start({
+    primaries = 3,
+    replicas = false,
+    args = [],
+    binary,
+  }: RedisClusterOptions = {}): Promise<RedisCluster> {
     const count = replicas ? 2 * primaries : primaries;
     const settings = ['--cluster-enabled', 'yes', '--cluster-node-timeout', String(NODE_TIMEOUT_MS), ...args];
-    const servers = await startRedisNodes(count, { args: settings });
+    const servers = await startRedisNodes(count, { args: settings, binary });
     const admins = servers.map(({ port }) => new Redis(port, '127.0.0.1'));
     try {
       for (const [index, admin] of admins.entries()) {

@@ -9,6 +9,8 @@ import { ServerProcess } from './server-process.js';
 
 export interface RedisServerOptions {
   port?: number;
+  /** The server program. Default: the installed redis-server. */
+  binary?: string | undefined;
   /** More arguments for redis-server, such as `['--requirepass', 'secret']`. */
   args?: string[];
   /** Stores every write on disk, so that the data survives a restart. Default: false. */
@@ -51,9 +53,8 @@ const USER = LOGIN ? ['--user', LOCKS_USER.username, 'on', `>${LOCKS_USER.passwo
 async function launch(
   port: number,
   folder: string,
-  { args = [], appendonly = false }: RedisServerOptions,
+  { args = [], appendonly = false, binary = findRedisServer() }: RedisServerOptions,
 ): Promise<ManagedProcess> {
-  const binary = findRedisServer();
   if (!binary) throw new Error('redis-server was not found: run `node scripts/setup.mjs`');
   const persistence = appendonly ? ['yes', '--appendfsync', 'always'] : ['no'];
   const process = await ManagedProcess.start(
