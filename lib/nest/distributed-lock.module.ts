@@ -19,6 +19,7 @@ import { LockManager } from '../locks/lock-manager.js';
 import { type LockStore, isStoreSource } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
+import { describeStore } from '../stores/support/describe-store.js';
 import { bindMethods } from './bind-methods.js';
 import {
   requireObject,
@@ -340,6 +341,7 @@ async function openManager(
     ...(telemetry ? { tracer: telemetry.tracer } : {}),
   };
   const store = await openStore(settings, runtime);
+  void describeStore(store, settings.namespace).then(log.info);
   const locks = new LockManager(store, options, runtime);
   telemetry?.recordMetrics(locks, store, lockLabels(modules.values(), name));
   return bindMethods(locks);

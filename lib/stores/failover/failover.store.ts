@@ -7,6 +7,7 @@ import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, LockSt
 import type { QueueEntry, RenewalRequest, StoreHealth, StoreObserver } from '../lock-store.js';
 import { answerRenewal } from '../lock-store.js';
 import { mergeLogs, type SharedLogs } from '../shared-logs.js';
+import type { DescribedStore } from '../support/describe-store.js';
 import { type FailoverLock, FailoverLocks, type KeptKey } from './failover-lock.js';
 import { type FailoverLease, failoverError } from './failover-state.js';
 
@@ -30,8 +31,8 @@ export class FailoverStore implements LockStore {
   readonly readLogs?: () => Promise<SharedLogs>;
 
   constructor(
-    private readonly redis: PrimaryStore,
-    private readonly postgres: FallbackStore,
+    private readonly redis: PrimaryStore & Partial<DescribedStore>,
+    private readonly postgres: FallbackStore & Partial<DescribedStore>,
     private readonly lease: FailoverLease,
     private readonly runtime: Runtime,
   ) {
@@ -50,6 +51,10 @@ export class FailoverStore implements LockStore {
       this.appendToLog = (...args) => postgres.appendToLog!(...args).catch(() => redis.appendToLog!(...args));
       this.readLogs = async () => mergeLogs(await anyResults([postgres.readLogs!(), redis.readLogs!()]));
     }
+  }
+
+  get description(): string {
+    return `${this.redis.description ?? 'Redis'} with ${this.postgres.description ?? 'a custom store'} as the fallback`;
   }
 
   acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {

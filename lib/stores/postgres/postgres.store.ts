@@ -40,6 +40,11 @@ export class PostgresStore implements FallbackStore {
     };
   }
 
+  /** The address of the database, for the log. */
+  get description(): string {
+    return this.#locks.connection.description;
+  }
+
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
   open(): Promise<void> {
     return this.#locks.connection.open();

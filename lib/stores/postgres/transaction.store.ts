@@ -33,6 +33,11 @@ export class TransactionStore implements LockStore {
     this.#pool = new TransactionPool(() => this.#connection.newSession(), settings.connections);
   }
 
+  /** The address of the database, for the log. */
+  get description(): string {
+    return this.#connection.description;
+  }
+
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
   open(): Promise<void> {
     return this.#connection.open();

@@ -97,6 +97,11 @@ export class RedlockStore implements PrimaryStore {
     }
   }
 
+  /** The addresses of the nodes, for the log. */
+  get description(): string {
+    return `Redis ${this.#group.nodes.map(({ name }) => name).join(', ')}`;
+  }
+
   acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {
     this.#warnAboutLongTtl(ttlMs);
     const waiting = queueEntry ? this.#chooseWaiting(key, owner, ttlMs, queueEntry) : WITHOUT_NOTIFICATION;

@@ -19,6 +19,7 @@ export interface PgQuery {
 export interface PgClient {
   readonly host: string;
   readonly port: number;
+  readonly database?: string | undefined;
   /** The process id that the server, or a proxy in front of it, sent when connecting. */
   readonly processID?: number | null;
   connect(): Promise<unknown>;

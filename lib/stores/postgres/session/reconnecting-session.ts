@@ -29,6 +29,7 @@ export const CLOSE_LIMIT_MS = 500;
 export class ReconnectingSession {
   /** The server, as errors and health checks show it. */
   readonly name: string;
+  readonly description: string;
   readonly reachability: Reachability;
   readonly clock: ServerClock;
   readonly names: SqlNames;
@@ -53,7 +54,8 @@ export class ReconnectingSession {
     runtime: Runtime,
     private readonly listener?: SessionListener,
   ) {
-    const { host, port } = createClient();
+    const { host, port, database = '' } = createClient();
+    this.description = `PostgreSQL ${host}:${port}/${database}`;
     this.name = `postgres ${host}:${port}`;
     this.reachability = new Reachability(this.name);
     this.clock = new ServerClock(this.name, runtime, context.log);
