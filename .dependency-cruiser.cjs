@@ -1,7 +1,7 @@
 /**
  * The layers of lib/, and what each may import: only layers below it. A new file falls under the rules of its folder.
  */
-const LOCKS_AND_BELOW = ['locks', 'stores', 'common'];
+const LOCKS_AND_BELOW = ['locks', 'stores', 'deprecated', 'common'];
 const MAY_IMPORT = {
   'index.ts': ['nest', ...LOCKS_AND_BELOW, 'fencing'],
   cli: ['nest', ...LOCKS_AND_BELOW],
@@ -11,8 +11,10 @@ const MAY_IMPORT = {
   testing: ['nest', ...LOCKS_AND_BELOW],
   nest: ['telemetry', ...LOCKS_AND_BELOW],
   telemetry: ['locks', 'common'],
-  locks: ['stores', 'common'],
-  stores: ['common'],
+  locks: ['stores', 'deprecated', 'common'],
+  // The deprecated names belong to the layer of the stores.
+  stores: ['deprecated', 'common'],
+  deprecated: ['stores', 'common'],
   fencing: ['common'],
   common: [],
 };
@@ -42,7 +44,7 @@ module.exports = {
       name: 'nest-stays-in-its-layer',
       comment: 'Locks and stores work without Nest.',
       severity: 'error',
-      from: { path: '^lib/(cli|locks|stores|fencing|telemetry|common)/' },
+      from: { path: '^lib/(cli|locks|stores|deprecated|fencing|telemetry|common)/' },
       to: { path: modules('@nestjs') },
     },
     {

@@ -89,7 +89,7 @@ export type { FailoverOptions } from './stores/failover/failover.options.js';
 export type { SharedLogs } from './stores/shared-logs.js';
 export { MemoryStore } from './stores/memory.store.js';
 export type { NodeRedisClient, RedisClient, RedisNodeEntry, RedisNodeOptions } from './stores/redis/redis-client.js';
-export { connectRedis } from './stores/redis/connect-redis.js';
+export { connectRedis } from './deprecated/redis.js';
 export type { RedisStoreOptions } from './stores/redis/open-redlock.js';
 
 // Guarded writes
@@ -97,3 +97,7 @@ export type { Fence } from './fencing/fence.js';
 export { claimFence, fencingSchemaSql, type SqlClient } from './fencing/claim-fence.js';
 export { fencedTransaction, type PooledClient, type SqlPool } from './fencing/fenced-transaction.js';
 export { fencedGet, fencedSet, type FencedValue, type ScriptingClient } from './fencing/fenced-set.js';
+
+// Names of earlier releases
+export type { AuthorityChange, AuthorityState, Lease, Place, Turn } from './deprecated/names.js';
+export type * from './deprecated/classes.js';

@@ -106,7 +106,8 @@ export function parseReleaseRequest({ headers, body }: Pick<DashboardRequest, 'h
   const length = Number(headers['content-length']);
   if (!Number.isSafeInteger(length)) throw new HttpException('Send a Content-Length.', HttpStatus.LENGTH_REQUIRED);
   if (length > MAX_BODY_BYTES) throw new PayloadTooLargeException(`Send at most ${MAX_BODY_BYTES} bytes.`);
-  const { key, holderId } = (typeof body === 'object' && body !== null ? body : {}) as Record<string, unknown>;
+  // `id` is the deprecated name. Ignoring it would release the lock of any holder.
+  const { key, id, holderId = id } = (typeof body === 'object' && body !== null ? body : {}) as Record<string, unknown>;
   if (typeof key !== 'string' || (holderId !== undefined && typeof holderId !== 'string')) {
     throw new BadRequestException('Send {"key": "…"}, and keep the body parser of the application enabled.');
   }

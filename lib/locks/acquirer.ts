@@ -2,6 +2,7 @@ import { monotonicEnd, now, validityMs, type Timestamp } from '../common/deadlin
 import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '../common/errors.js';
 import { allTrue } from '../common/promises.js';
 import { startPause, type Runtime } from '../common/runtime.js';
+import { withLasting } from '../deprecated/fields.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../stores/lock-store.js';
 import { HeldLock, type HeldLockContext } from './held-lock.js';
 import type { LockSettings } from './lock.options.js';
@@ -291,7 +292,7 @@ export class Acquirer {
 type RefusedResult = Omit<Extract<AcquireResult, { acquired: false }>, 'acquired'>;
 
 function busy(key: string, refused: RefusedResult = {}, owners?: Owners, mode?: LockSettings['mode']): FailedAttempt {
-  const { retryAfterMs, splitVote, queued = false } = refused;
+  const { retryAfterMs, splitVote = refused.undecided, queued = false } = refused;
   // Most refusals are followed by another attempt, so the details are read only for an error.
   const error = (waitedMs: number): LockBusyError => {
     const { owner, released, shared } = refused;
@@ -307,7 +308,7 @@ function unavailable(key: string, cause: unknown): FailedAttempt {
   return {
     busyKey: key,
     retryAfterMs: undefined,
-    kind: isPermanent(error) ? 'permanent' : 'unavailable',
+    kind: isPermanent(withLasting(error)) ? 'permanent' : 'unavailable',
     error: () => error,
   };
 }

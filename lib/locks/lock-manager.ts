@@ -9,6 +9,8 @@ import {
 } from '../common/errors.js';
 import { checkWorkName, parallelOption, refuseSeveralKeys, semaphoreOf, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
+import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
+import { upgradeStore } from '../deprecated/store-methods.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { Acquirer, isFailedAttempt, repeatAfterSplitVote, type FailedAttempt, type Keys } from './acquirer.js';
 import { CompletedWork } from './completed-work.js';
@@ -108,6 +110,7 @@ export class LockManager {
     options: LockManagerOptions = {},
     private readonly runtime: Runtime = systemRuntime,
   ) {
+    this.store = store = upgradeStore(store);
     this.name = options.name ?? 'default';
     this.defaults = options.defaults ?? {};
     this.settings = toDefaultSettings(this.defaults);
@@ -144,7 +147,7 @@ export class LockManager {
     };
     const { clock } = runtime;
     this.acquirer = new Acquirer(store, runtime, { client, watchdog, completedWork, listener, clock, transfer });
-    store.observe?.(this.reporter);
+    store.observe?.(withObserverAliases(this.reporter));
   }
 
   /** Returns the innermost lock that the running code holds, inside of `withLock` or a `@WithLock` method. */
@@ -374,7 +377,7 @@ export class LockManager {
     const lateRenewals = [...heldLocks].filter((lock) => lock.isLate).length;
     const [health, jobs] = await Promise.all([this.store.checkHealth?.(), this.recentJobs()]);
     const overdueJobs = jobs.filter(({ overdue }) => overdue).map(({ name }) => name);
-    return toLockHealth(health, { held: heldLocks.size, lateRenewals, overdueJobs });
+    return toLockHealth(health && withAuthority(health), { held: heldLocks.size, lateRenewals, overdueJobs });
   }
 
   /**

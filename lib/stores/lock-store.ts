@@ -195,6 +195,10 @@ export type AcquireResult =
       readonly queued?: boolean;
       /** No owner is known to have a majority of the nodes. The key may be free, so retry after a short random time. */
       readonly splitVote?: true;
+      /** @deprecated Use `queued`. */
+      readonly inLine?: boolean;
+      /** @deprecated Use `splitVote`. */
+      readonly undecided?: true;
     };
 
 /**

@@ -1,5 +1,6 @@
 import { Deadline, now } from '../common/deadline.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
+import { addMethodAliases } from '../deprecated/store-methods.js';
 import {
   tokenAfter,
   WAITING_WRITER_MS,
@@ -40,6 +41,10 @@ export class MemoryStore implements LockStore {
   /** One counter for all keys, so free keys need no memory. It follows the clock in µs, to rise across restarts. */
   #lastToken = 0;
   #grants = 0;
+
+  static {
+    addMethodAliases(this.prototype);
+  }
 
   constructor(private readonly runtime: Runtime = systemRuntime) {}
 

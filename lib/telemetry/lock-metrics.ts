@@ -15,6 +15,7 @@ export interface NodeSource {
     nodeDown(node: string): void;
     nodeUp(node: string): void;
     failoverStateChanged(): void;
+    authorityChanged?(): void;
   }): () => void;
   checkHealth?(): Promise<NodeList>;
 }
@@ -155,6 +156,7 @@ export class LockMetrics {
       nodeDown: (node) => update(node, true),
       nodeUp: (node) => update(node, false),
       failoverStateChanged: () => undefined,
+      authorityChanged: () => undefined,
     });
     if (stop) this.#removeListeners.push(stop);
     // Only to get the names of the nodes that are up.

@@ -1,3 +1,5 @@
+import type { StoreVerb } from '../deprecated/names.js';
+import { addMethodAliases, upgradeStore } from '../deprecated/store-methods.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../stores/lock-store.js';
 
 /** A method of a store that can fail on demand. */
@@ -42,11 +44,11 @@ interface ActiveFault {
  */
 export class FaultyStore implements LockStore {
   /** How often each method was called, including the calls that failed. */
-  readonly calls: Record<StoreMethod, number> = {
+  readonly calls = {
     ...{ acquire: 0, renew: 0, release: 0, transfer: 0 },
     ...{ raiseFence: 0, markDone: 0, isDone: 0, inspect: 0, list: 0, forceRelease: 0 },
     ...{ appendToLog: 0, readLogs: 0 },
-  };
+  } satisfies Record<StoreMethod, number> as Record<StoreMethod | StoreVerb, number>;
   readonly transfer?: NonNullable<LockStore['transfer']>;
   readonly raiseFence?: NonNullable<LockStore['raiseFence']>;
   readonly markDone?: NonNullable<LockStore['markDone']>;
@@ -67,9 +69,22 @@ export class FaultyStore implements LockStore {
   readonly observe?: NonNullable<LockStore['observe']>;
   readonly close?: NonNullable<LockStore['close']>;
   readonly batch?: NonNullable<LockStore['batch']>;
+  /** @deprecated Use `raiseFence`. */
+  declare readonly raise?: NonNullable<LockStore['raiseFence']>;
+  /** @deprecated Use `onRelease`. */
+  declare readonly onFree?: NonNullable<LockStore['onRelease']>;
+  /** @deprecated Use `takeHandOff`. */
+  declare readonly take?: NonNullable<LockStore['takeHandOff']>;
+  /** @deprecated Use `leaveQueue`. */
+  declare readonly leave?: NonNullable<LockStore['leaveQueue']>;
+  /** @deprecated Use `checkHealth`. */
+  declare readonly check?: NonNullable<LockStore['checkHealth']>;
+  /** @deprecated Use `batch`. */
+  declare readonly together?: NonNullable<LockStore['batch']>;
   readonly #faults = new Map<StoreMethod, ActiveFault[]>();
 
   constructor(private readonly inner: LockStore) {
+    this.inner = inner = upgradeStore(inner);
     if (inner.transfer) this.transfer = (...args) => this.#call('transfer', () => inner.transfer!(...args));
     if (inner.raiseFence) this.raiseFence = (...args) => this.#call('raiseFence', () => inner.raiseFence!(...args));
     if (inner.markDone) this.markDone = (...args) => this.#call('markDone', () => inner.markDone!(...args));
@@ -99,10 +114,13 @@ export class FaultyStore implements LockStore {
     if (inner.observe) this.observe = (observer) => inner.observe!(observer);
     if (inner.close) this.close = () => inner.close!();
     if (inner.batch) this.batch = (work) => inner.batch!(work);
+    addMethodAliases(this);
+    Object.defineProperty(this.calls, 'raise', { get: () => this.calls.raiseFence });
   }
 
   /** Lets the next `times` calls fail, or all until `heal()`. Faults of one method apply one after the other. */
-  fail(method: StoreMethod, fault: StoreFault, times = Number.POSITIVE_INFINITY): void {
+  fail(name: StoreMethod | StoreVerb, fault: StoreFault, times = Number.POSITIVE_INFINITY): void {
+    const method = toMethod(name);
     let heal!: () => void;
     const healed = new Promise<void>((resolve) => (heal = resolve));
     const faults = this.#faults.get(method) ?? [];
@@ -110,8 +128,8 @@ export class FaultyStore implements LockStore {
   }
 
   /** Ends the faults of these methods, or all faults, and continues the calls that hang or are late. */
-  heal(...methods: StoreMethod[]): void {
-    for (const method of methods.length > 0 ? methods : this.#faults.keys()) {
+  heal(...methods: (StoreMethod | StoreVerb)[]): void {
+    for (const method of methods.length > 0 ? methods.map(toMethod) : this.#faults.keys()) {
       this.#faults.get(method)?.forEach((active) => active.heal());
       this.#faults.delete(method);
     }
@@ -142,4 +160,8 @@ export class FaultyStore implements LockStore {
     if (fault === 'lost') throw new Error(`injected fault: the result of ${method} was lost`);
     return result;
   }
+}
+
+function toMethod(name: StoreMethod | StoreVerb): StoreMethod {
+  return name === 'raise' ? 'raiseFence' : name;
 }

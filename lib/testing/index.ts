@@ -1,4 +1,5 @@
 export type { Clock, Random, Runtime, Timers } from '../common/runtime.js';
+export type { StoreVerb } from '../deprecated/names.js';
 export { FaultyStore, type StoreFault, type StoreMethod } from './faulty-store.js';
 export { LockingTestingModule, testLocksToken, type LockingTestingModuleOptions } from './locking-testing.module.js';
 export { ManualRuntime } from './manual-runtime.js';

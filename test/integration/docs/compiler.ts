@@ -17,7 +17,7 @@ export function typeErrors(files: readonly string[]): string[] {
   });
 }
 
-/** Returns the property names of types that this file exports, including inherited properties. */
+/** Returns the property names of types that this file exports, including inherited ones, without deprecated ones. */
 export function propertiesOf(file: string, ...types: string[]): string[] {
   const path = join(root, file);
   const program = ts.createProgram([path], options);
@@ -27,7 +27,10 @@ export function propertiesOf(file: string, ...types: string[]): string[] {
     const symbol = exported.find(({ name }) => name === type);
     if (!symbol) throw new Error(`${file} does not export ${type}`);
     const original = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-    return checker.getPropertiesOfType(checker.getDeclaredTypeOfSymbol(original)).map(({ name }) => name);
+    return checker
+      .getPropertiesOfType(checker.getDeclaredTypeOfSymbol(original))
+      .filter((property) => !property.getJsDocTags().some(({ name }) => name === 'deprecated'))
+      .map(({ name }) => name);
   });
   return [...new Set(names)];
 }

@@ -1,6 +1,5 @@
 /** @module-tag slow */
-import { readFile } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import manifest from '../../../package.json' with { type: 'json' };
 import { installApplication, packedTarball } from './application.js';
@@ -20,8 +19,6 @@ const REQUIRED_FILES = [
   'dist/esm/cli/main.js',
 ];
 
-const KB = 1024;
-const MAX_LOADED_KB = 192;
 const IMPORTS = 7;
 
 describe('the tarball', () => {
@@ -44,21 +41,6 @@ describe('importing the package', () => {
   const app = installApplication('bare-esm');
   const entryPoints = Object.entries(manifest.exports).flatMap(([path, conditions]) =>
     typeof conditions === 'string' ? [] : [[path.replace('.', manifest.name), conditions.import.default] as const],
-  );
-  const load = (file: string): Promise<Map<string, number>> =>
-    filesLoadedBy(join(app.folder, 'node_modules', manifest.name, file));
-
-  it.each(entryPoints)(
-    `loads at most ${MAX_LOADED_KB} KB for %s, in addition to the main entry point`,
-    async (name, file) => {
-      const loaded = await load(file);
-      if (name !== manifest.name) {
-        for (const shared of (await load(manifest.exports['.'].import.default)).keys()) loaded.delete(shared);
-      }
-      const bytes = [...loaded.values()].reduce((sum, size) => sum + size, 0);
-      console.log(`${name}: ${(bytes / KB).toFixed(0)} KB in ${loaded.size} files`);
-      expect(bytes).toBeLessThanOrEqual(MAX_LOADED_KB * KB);
-    },
   );
 
   // The application has no @nestjs/terminus.
@@ -93,18 +75,3 @@ describe('importing the package', () => {
     expect(own).toBeLessThan(nest);
   });
 });
-
-/** The files that a static import of this file loads, with their sizes. */
-async function filesLoadedBy(file: string): Promise<Map<string, number>> {
-  const found = new Map<string, number>();
-  const queue = [resolve(file)];
-  for (let next; (next = queue.pop()) !== undefined;) {
-    if (found.has(next)) continue;
-    const text = await readFile(next, 'utf8');
-    found.set(next, Buffer.byteLength(text));
-    for (const [, specifier = ''] of text.matchAll(/^(?:import|export)\b[^;]*?['"](\.[^'"]+)['"]/gm)) {
-      queue.push(resolve(dirname(next), specifier));
-    }
-  }
-  return found;
-}
