@@ -1,8 +1,8 @@
 /**
  * The version of everything that instances share in a store: the lock scripts, messages and names in Redis, the tables
- * in PostgreSQL, the entries in etcd, and the nodes in ZooKeeper. Raise it when a change could be misread by an instance
- * that does not have it. Consecutive versions must work together, so that a rolling deploy is safe. Others refuse to
- * start.
+ * in PostgreSQL, the entries in etcd, the leases in Kubernetes, and the nodes in ZooKeeper. Raise it when a change
+ * could be misread by an instance that does not have it. Consecutive versions must work together, so that a rolling
+ * deploy is safe. Others refuse to start.
  */
 export const PROTOCOL_VERSION = 1;
 

@@ -61,7 +61,9 @@ export class KubernetesStore implements LockStore {
     this.#scheduleCleanup(CLEANUP_INTERVAL_MS * this.#runtime.random.fraction());
     try {
       await this.#watch.start();
+      await this.#leases.checkProtocol();
     } catch (error) {
+      if (error instanceof LockOptionsError) throw error;
       const { reason, permanent } = this.#api.toFailure(error);
       if (permanent) throw new LockOptionsError('store', 'kubernetes', `${reason}.`);
       this.#api.reachability.down(reason);
@@ -230,7 +232,7 @@ export class KubernetesStore implements LockStore {
           return { acquired: true, fencingToken: token };
         }
       } catch (error) {
-        if (isUndecided(error)) this.#undo(name, owner, ttlMs);
+        if (!(error instanceof LockError) && isUndecided(error)) this.#undo(name, owner, ttlMs);
         throw error;
       }
       conflicts++;

@@ -1,6 +1,8 @@
 import { withClockDrift } from '../../common/deadline.js';
+import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import { tokenAfter } from '../lock-store.js';
+import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
 import { ApiError, CONFLICT, NOT_FOUND, type ApiClient } from './api-client.js';
 import { fromLeaseObject, isHeld, leaseName, NAMESPACE_LABEL, toLeaseObject } from './lease-object.js';
 import type { KeyLease, LeaseObject } from './lease-object.js';
@@ -20,6 +22,7 @@ const TRUSTED_SHARE = 0.5;
 const LONGEST_TRUST_MS = 15_000;
 /** Tokens follow the clock, so the next token of a deleted key is higher unless clocks differ by more than this. */
 const KEEP_UNUSED_MS = 3_600_000;
+const PAGE_SIZE = 500;
 
 /**
  * Reads and writes the `Lease` objects of an application, and remembers them.
@@ -90,6 +93,12 @@ export class LeaseClient {
   /** Creates the object, or replaces this version of it. Returns false if there is another version by now. */
   async write(lease: KeyLease, limitMs?: number): Promise<boolean> {
     const before = this.#known.get(lease.name);
+    // Such an instance may have started after this one, or while the server was unreachable.
+    const { protocol = PROTOCOL_VERSION } = before ?? {};
+    const reason = protocol > PROTOCOL_VERSION ? this.#describeConflict(protocol) : undefined;
+    if (reason !== undefined) {
+      throw new LockUnavailableError(lease.key, [{ node: this.api.reachability.node, reason, permanent: true }]);
+    }
     const body = toLeaseObject(lease, this.namespace, this.#wallMs);
     const { status, body: answer } = await this.api.request(
       lease.version
@@ -113,10 +122,24 @@ export class LeaseClient {
     return { leases, cursor: (body.metadata.continue as string) || undefined };
   }
 
+  /** @throws LockOptionsError if the objects belong to instances that can't work together with this one. */
+  async checkProtocol(): Promise<void> {
+    let highest = 0;
+    for (let cursor: string | undefined = ''; cursor !== undefined;) {
+      const page = await this.list(PAGE_SIZE, cursor);
+      for (const { protocol = 0 } of page.leases) highest = Math.max(highest, protocol);
+      cursor = page.cursor;
+    }
+    const conflict = highest > 0 ? this.#describeConflict(highest) : undefined;
+    if (conflict !== undefined) throw new LockOptionsError('store', 'kubernetes', `${conflict}.`);
+  }
+
   /** Deletes the objects of keys that nobody has locked for some time. */
   async deleteUnused(unusedForMs = KEEP_UNUSED_MS): Promise<void> {
     for (const lease of [...this.#known.values()]) {
-      const { name, token, version } = lease;
+      const { name, token, version, protocol = 0 } = lease;
+      // This instance may misread the object of a much newer one as unused.
+      if (protocol > PROTOCOL_VERSION + 1) continue;
       if (this.remainingMs(name) > 0 || token > (this.#wallMs - unusedForMs) * 1000) continue;
       // Another process may lock the key in this moment. Then it has a new version.
       const body = { kind: 'DeleteOptions', apiVersion: 'v1', preconditions: version };
@@ -134,6 +157,10 @@ export class LeaseClient {
     if (isDeleted) this.#remove(lease.name);
     else this.#update(lease);
     return lease;
+  }
+
+  #describeConflict(protocol: number): string | undefined {
+    return describeConflict(protocol, `the leases with the label "${NAMESPACE_LABEL}=${this.namespace ?? ''}"`);
   }
 
   get #wallMs(): number {

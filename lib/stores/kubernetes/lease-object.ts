@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { PROTOCOL_VERSION } from '../protocol-version.js';
 
 /** An object of the kind `Lease` in the API group coordination.k8s.io/v1, with the fields that locks use. */
 export interface LeaseObject {
@@ -26,6 +27,8 @@ export interface KeyLease {
   readonly isReleased: boolean;
   /** How long the key stays taken if the object does not change. 0: it is free. */
   readonly durationMs: number;
+  /** The protocol version of the last writer. Undefined before the object is written. */
+  readonly protocol?: number;
 }
 
 /** The label of all objects of this module. Its value is the `namespace` of the application, or empty. */
@@ -35,6 +38,8 @@ const TOKEN = 'nestjs-fenced-lock/token';
 /** The exact duration. `leaseDurationSeconds` has whole seconds. */
 const DURATION = 'nestjs-fenced-lock/duration-ms';
 const RELEASED_BY = 'nestjs-fenced-lock/released-by';
+/** Objects without this annotation have protocol 1. */
+const PROTOCOL = 'nestjs-fenced-lock/protocol';
 /** 160 bits, so that nobody can find two keys with the same name. */
 const HASH_DIGITS = 40;
 
@@ -57,6 +62,7 @@ export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wa
       annotations: {
         [KEY]: key,
         [TOKEN]: String(token),
+        [PROTOCOL]: String(PROTOCOL_VERSION),
         ...(isTaken ? { [DURATION]: String(durationMs) } : {}),
         ...(isReleased ? { [RELEASED_BY]: owner } : {}),
       },
@@ -77,6 +83,7 @@ export function fromLeaseObject({ metadata, spec }: LeaseObject): KeyLease {
     version: { uid: uid!, resourceVersion: resourceVersion! },
     key: annotations[KEY] ?? '',
     token: toNumber(annotations[TOKEN]),
+    protocol: toNumber(annotations[PROTOCOL]) || 1,
     owner: spec?.holderIdentity ?? annotations[RELEASED_BY],
     isReleased: annotations[RELEASED_BY] !== undefined,
     // If an operator removes only the holder, the key stays taken until the holder has noticed that.
