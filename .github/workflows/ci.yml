@@ -47,6 +47,8 @@ jobs:
       POSTGRES_BIN: /usr/lib/postgresql/${{ matrix.postgres }}/bin
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        # The upgrade tests build the released commits.
+        with: { fetch-depth: 0 }
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
         with: { node-version: '${{ matrix.node }}', cache: npm }
       - name: Copy the server from ${{ matrix.redis }}

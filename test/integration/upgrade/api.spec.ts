@@ -1,0 +1,35 @@
+/** @module-tag slow */
+import { resolve } from 'node:path';
+import { beforeAll, describe, expect, it } from 'vitest';
+import { loadRelease, RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
+import { formatReport, readApis, type Api } from './public-api.js';
+
+/** Steps of the failover protocol in cc0ad99. Only the package calls them, and it never exported their interface. */
+const INTERNAL = /^PostgresStore\.(acquireUnder|carry|renewAlone|consult|move)$/;
+
+describe('The public API', () => {
+  let today: Map<string, Api>;
+
+  beforeAll(() => {
+    today = readApis(resolve('.'));
+  });
+
+  it('matches the reports in api/, which `npm run api` updates', async () => {
+    for (const [entry, api] of today) await expect(formatReport(api)).toMatchFileSnapshot(resolve(`api/${entry}.txt`));
+  });
+
+  // The names come from the released commit, so an update of the reports can't hide a removal.
+  it.each(RELEASE_NAMES)('has every name of the release %s, at least as a deprecated alias', async (release) => {
+    const released = readApis(releaseFolder(release));
+    expect(released.get('index')!.has('LockManager.acquire')).toBe(true);
+    const missing: string[] = [];
+    for (const [entry, api] of released) {
+      const path = entry === 'index' ? '' : `/${entry}`;
+      const values = (await import(`nestjs-fenced-lock${path}`)) as object;
+      const lostNames = [...api.keys()].filter((name) => !today.get(entry)?.has(name) && !INTERNAL.test(name));
+      const lostValues = Object.keys(await loadRelease(release, `.${path}`)).filter((name) => !(name in values));
+      missing.push(...[...lostNames, ...lostValues].map((name) => `${entry}: ${name}`));
+    }
+    expect(missing).toEqual([]);
+  });
+});

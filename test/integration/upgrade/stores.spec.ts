@@ -1,0 +1,164 @@
+/** @module-tag slow */
+import type { INestApplicationContext, ModuleMetadata } from '@nestjs/common';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { Lock, LockManager } from '../../../lib/index.js';
+import { eventually } from '../../support/eventually.js';
+import { RELEASE_NAMES } from '../../support/releases.js';
+import { loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
+
+const WAIT = { wait: '50s' };
+const PATIENT = { timeoutMs: 50_000 };
+const DIRECTIONS = [
+  ['old', 'new'],
+  ['new', 'old'],
+] as const;
+
+describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
+  describe.each(storesOf(release))('on $name', (store) => {
+    const apps = new Set<INestApplicationContext>();
+    let deployment: Deployment;
+    let versions: Record<'old' | 'new', Version>;
+    let locks: Record<'old' | 'new', LockManager>;
+    let heldDuringUpgrade: Lock;
+    let ticket: string;
+
+    async function start(version: Version, { imports = [], providers = [] }: ModuleMetadata = {}) {
+      const lockModule = version.DistributedLockModule.forRoot(deployment.options(version));
+      const app = await Test.createTestingModule({ imports: [lockModule, ...imports], providers }).compile();
+      apps.add(await app.init());
+      return { locks: app.get(version.LockManager), close: () => app.close().then(() => apps.delete(app)) };
+    }
+
+    /** Runs a cron job in another instance, and returns its name. */
+    async function runJob(version: Version, name: string): Promise<string> {
+      let hasRun = false;
+      class Jobs {
+        @Cron('* * * * * *')
+        @version.WithLock(`job:${name}`)
+        async run(): Promise<void> {
+          hasRun = true;
+        }
+      }
+      Object.defineProperty(Jobs, 'name', { value: name });
+      const instance = await start(version, { imports: [ScheduleModule.forRoot()], providers: [Jobs] });
+      await eventually(() => expect(hasRun).toBe(true), PATIENT);
+      await instance.close();
+      return `${name}.run`;
+    }
+
+    async function expectSuccess(reader: LockManager, job: string): Promise<void> {
+      const status = (await reader.jobs()).find(({ name }) => name === job);
+      expect(status?.runs).toContainEqual(expect.objectContaining({ result: 'done', pid: process.pid }));
+    }
+
+    async function expectHandOver(from: LockManager, to: LockManager, key: string): Promise<void> {
+      const first = await from.acquire(key, WAIT);
+      expect(await to.tryAcquire(key)).toBeNull();
+      const isWaiting = new Promise((resolve) => to.on('waiting', resolve));
+      const next = to.withLock(key, WAIT, (lock) => lock.fencingToken);
+      await isWaiting;
+      await first.renew();
+      await first.release();
+      expect(await next).toBeGreaterThan(first.fencingToken);
+    }
+
+    // The release writes its data before today's code has touched the store, so that migrations run on it.
+    beforeAll(async () => {
+      versions = { old: await loadVersion(release), new: today };
+      deployment = await store.start();
+      const { locks: old } = await start(versions.old);
+      heldDuringUpgrade = await old.acquire('held', WAIT);
+      if (store.features.includes('marks')) await old.withLock('import', { once: 'before' }, () => undefined);
+      if (store.features.includes('history')) await runJob(versions.old, 'Before');
+      if (store.features.includes('tickets')) ticket = await (await old.acquire('export')).transfer({ within: '5m' });
+      locks = { old, new: (await start(today)).locks };
+    }, 120_000);
+
+    afterAll(async () => {
+      await heldDuringUpgrade?.release();
+      await Promise.all([...apps].map((app) => app.close()));
+      await Promise.all(deployment?.servers.map((server) => server.stop()) ?? []);
+    });
+
+    it('keeps a lock that is held during the upgrade', async () => {
+      expect(await locks.new.tryAcquire('held')).toBeNull();
+      expect(await locks.new.inspect('held')).toMatchObject({ locked: true });
+      await heldDuringUpgrade.renew();
+      await heldDuringUpgrade.release();
+      const token = await locks.new.withLock('held', WAIT, (lock) => lock.fencingToken);
+      expect(token).toBeGreaterThan(heldDuringUpgrade.fencingToken);
+    });
+
+    it.each(DIRECTIONS)('hands a key from %s to %s, with a higher token', (from, to) =>
+      expectHandOver(locks[from], locks[to], from),
+    );
+
+    it('has one holder at a time and rising tokens under contention', async () => {
+      const seen: number[] = [];
+      const work = async ({ fencingToken }: Lock): Promise<void> => {
+        seen.push(fencingToken);
+        await new Promise((resolve) => setTimeout(resolve, 5));
+        seen.push(fencingToken);
+      };
+      const compete = async (manager: LockManager): Promise<void> => {
+        for (let round = 0; round < 8; round++) await manager.withLock(round % 4 ? 'a' : ['a', 'b'], WAIT, work);
+      };
+      await Promise.all(Object.values(locks).map(compete));
+      expect(seen).toEqual(seen.toSorted((a, b) => a - b));
+      expect(new Set(seen).size).toBe(16);
+    });
+
+    it('lets the release start again, as in a rollback', async () => {
+      const again = await start(versions.old);
+      await expectHandOver(locks.new, again.locks, 'rollback');
+      await again.close();
+    });
+
+    if (store.features.includes('marks')) {
+      it('skips work that the other version has done', async () => {
+        const run = (manager: LockManager, once: string) => manager.withLock('import', { once, ...WAIT }, () => 'ran');
+        expect(await run(locks.new, 'before')).toBeUndefined();
+        for (const [from, to] of DIRECTIONS) {
+          expect([await run(locks[from], from), await run(locks[to], from)]).toEqual(['ran', undefined]);
+        }
+      });
+    }
+
+    if (store.features.includes('tickets')) {
+      it('resumes the tickets of the other version', async () => {
+        const resumed = await locks.new.resume(ticket);
+        const back = await locks.old.resume(await resumed.transfer({ within: '5m' }));
+        expect(back.fencingToken).toBe(resumed.fencingToken);
+        await expect(locks.new.resume(ticket)).rejects.toThrow(today.LockTicketError);
+        await back.release();
+      });
+    }
+
+    if (store.features.includes('history')) {
+      it('reads the job history of the other version', async () => {
+        await expectSuccess(locks.new, 'Before.run');
+        await expectSuccess(locks.old, await runJob(today, 'After'));
+      });
+    }
+
+    if (store.features.includes('readers')) {
+      it.each(DIRECTIONS)('lets a reader of %s admit readers of %s, but no writer', async (from, to) => {
+        await using reader = await locks[from].acquire(`read:${from}`, { mode: 'shared' });
+        expect(await locks[to].withLock(reader.key, { mode: 'shared' }, () => 'read')).toBe('read');
+        expect(await locks[to].tryAcquire(reader.key)).toBeNull();
+      });
+    }
+
+    if (store.features.includes('failover')) {
+      it('moves to PostgreSQL together when Redis stops', { timeout: 120_000 }, async () => {
+        const states: string[] = [];
+        locks.new.on('authorityChanged', ({ to }) => states.push(to));
+        await deployment.servers[0]!.stop();
+        await eventually(() => expect(states).toContain('POSTGRES'), PATIENT);
+        for (const [from, to] of DIRECTIONS) await expectHandOver(locks[from], locks[to], from);
+      });
+    }
+  });
+});

@@ -1,0 +1,79 @@
+import { execFileSync, spawnSync } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs';
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import ts from 'typescript';
+
+/** The released commits, oldest first. Add each new release. */
+export const RELEASES = {
+  cc0ad99: 'cc0ad998ad94e8a054119f64fe868cc18cc6f603',
+  f471796: 'f471796eca71d33c51e5715c4104d86c6eea1185',
+} as const;
+
+export type Release = keyof typeof RELEASES;
+export const RELEASE_NAMES = Object.keys(RELEASES) as Release[];
+
+const root = fileURLToPath(new URL('../../', import.meta.url));
+/** Below node_modules, a release finds today's dependencies, and Vitest leaves its modules to Node. */
+const cache = join(root, 'node_modules/.cache/releases', hash('sha1', readFileSync(new URL(import.meta.url))));
+
+/**
+ * Imports an entry point of a release, such as `./postgres`. It shares Nest with today's code. The default type is
+ * today's API, of which a release may lack parts.
+ */
+export async function loadRelease<T = typeof import('../../lib/index.js')>(release: Release, entry = '.'): Promise<T> {
+  return (await import(pathToFileURL(releaseEntry(release, entry)).href)) as T;
+}
+
+/** Returns the file of an entry point, for example for a child process. */
+export function releaseEntry(release: Release, entry = '.'): string {
+  return createRequire(join(releaseFolder(release), 'package.json')).resolve(`nestjs-fenced-lock${entry.slice(1)}`);
+}
+
+/** Returns a folder with package.json, lib and dist/esm of a release, without the page of the dashboard. Builds it once. */
+export function releaseFolder(release: Release): string {
+  const folder = join(cache, release);
+  if (existsSync(folder)) return folder;
+  const input = archive(release);
+  mkdirSync(cache, { recursive: true });
+  const draft = mkdtempSync(`${folder}-`);
+  try {
+    execFileSync('tar', ['-xf', '-'], { cwd: draft, input });
+    transpile(draft);
+    renameSync(draft, folder);
+  } catch (error) {
+    rmSync(draft, { recursive: true, force: true });
+    // Another worker may have built it at the same time.
+    if (!existsSync(folder)) throw error;
+  }
+  return folder;
+}
+
+function archive(release: Release): Buffer {
+  const args = ['archive', RELEASES[release], 'package.json', 'lib'];
+  const { status, stdout, stderr, error } = spawnSync('git', args, { cwd: root, maxBuffer: 2 ** 27 });
+  if (status === 0) return stdout;
+  throw new Error(
+    `Can't read the released commit ${release}: ${error?.message ?? String(stderr).trim()}. ` +
+      'This test needs a git clone with the whole history. In a shallow clone, run `git fetch --unshallow`.',
+  );
+}
+
+function transpile(folder: string): void {
+  const compilerOptions = {
+    target: ts.ScriptTarget.ES2022,
+    module: ts.ModuleKind.ESNext,
+    experimentalDecorators: true,
+    emitDecoratorMetadata: true,
+  };
+  for (const file of readdirSync(join(folder, 'lib'), { recursive: true, encoding: 'utf8' })) {
+    if (!file.endsWith('.ts')) continue;
+    const { outputText } = ts.transpileModule(readFileSync(join(folder, 'lib', file), 'utf8'), { compilerOptions });
+    const output = join(folder, 'dist/esm', file.replace(/ts$/, 'js'));
+    mkdirSync(dirname(output), { recursive: true });
+    writeFileSync(output, outputText);
+  }
+}
