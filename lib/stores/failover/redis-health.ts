@@ -1,7 +1,7 @@
 import { LockUnavailableError } from '../../common/errors.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { FailoverRecord } from '../fallback-store.js';
-import type { LockStore } from '../lock-store.js';
+import type { AcquireResult, LockStore } from '../lock-store.js';
 import type { FailoverSettings } from './failover.options.js';
 
 const LONGEST_PROBE_TTL_MS = 5000;
@@ -47,10 +47,19 @@ export class RedisHealth {
   async #probe(): Promise<void> {
     const owner = `${this.instance}/${this.runtime.random.id()}`;
     const key = probeKey(this.instance);
+    const acquire = (): Promise<AcquireResult> =>
+      this.redis.acquire(key, owner, Math.min(LONGEST_PROBE_TTL_MS, this.ttlMs));
+    const release = (): void => void this.redis.release(key, owner).catch(() => undefined); // it expires
     const sentAt = this.runtime.clock.monotonic();
     try {
-      const { acquired } = await this.redis.acquire(key, owner, Math.min(LONGEST_PROBE_TTL_MS, this.ttlMs));
-      if (acquired) this.redis.release(key, owner).catch(() => undefined); // it expires
+      // In a batch, both are one command, and some services bill each. A Redis that is down would collect the releases.
+      if (this.#works && this.redis.batch) {
+        await this.redis.batch(() => {
+          const result = acquire();
+          release();
+          return result;
+        });
+      } else if ((await acquire()).acquired) release();
       this.#setResult(true, sentAt);
       this.downReason = undefined;
     } catch (error) {
@@ -85,6 +94,7 @@ function describeCauses(error: unknown): string {
 /** After a Redis has lost its data, it looks like another one until the next probe, a third of a lease later. */
 const LEASES_UNTIL_CERTAIN = 2;
 const MAX_SUSPECTS = 100;
+const MAX_CONFIRMED = 1000;
 /** With a longer lease, the token of another instance can be deleted before its next probe. */
 const LONGEST_LEASE_MS = 300_000;
 
@@ -98,6 +108,8 @@ const LONGEST_LEASE_MS = 300_000;
 export class RedisComparison {
   /** Instances whose token was missing, and when that was first noticed. */
   readonly #suspects = new Map<string, number>();
+  /** Instances whose token was found. An instance never changes its Redis, so it is not compared again. */
+  readonly #confirmed = new Set<string>();
   #hasWarned = false;
   /** Since when this instance has lost its Redis, and most others have not. */
   #outvotedSince: number | undefined;
@@ -116,8 +128,13 @@ export class RedisComparison {
     const { leaseMs, instances } = record;
     const { peer } = instances;
     if (this.#hasWarned || peer === undefined || this.health.state !== 'up' || leaseMs > LONGEST_LEASE_MS) return;
+    if (this.#confirmed.has(peer)) return;
     const state = await this.redis.inspect?.(probeKey(peer));
-    if (!state || state.locked || state.fencingToken !== undefined) return void this.#suspects.delete(peer);
+    if (!state || state.locked || state.fencingToken !== undefined) {
+      if (this.#confirmed.size >= MAX_CONFIRMED) this.#confirmed.clear();
+      this.#confirmed.add(peer);
+      return void this.#suspects.delete(peer);
+    }
     const now = this.clock.monotonic();
     const since = this.#suspects.get(peer);
     if (since === undefined) {

@@ -20,7 +20,7 @@ import {
   answerRenewal,
 } from '../lock-store.js';
 import { mergeLogs, type SharedLogs } from '../shared-logs.js';
-import { type LockNode, type NodeRequest, type HandOffListener, PING, IGNORE_REPLY } from './node/lock-node.js';
+import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
 import { READER_SECRET } from './node/lua.js';
 import { onceQuorumNotified } from './pubsub/release-notifications.js';
 import { AcquireRequest } from './quorum/acquire-request.js';
@@ -255,7 +255,7 @@ export class RedlockStore implements PrimaryStore {
   }
 }
 
-/** Checks whether a node replies, how fast, and whether it is in quarantine. Also asks a node that counts as down. */
+/** Checks whether a node accepts writes, how fast, and whether it is in quarantine. Also asks a node that counts as down. */
 function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHealth> {
   const { name } = node;
   const configurationError = node.configurationError?.();
@@ -263,7 +263,7 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
     return Promise.resolve({ node: name, state: 'down', reason: configurationError });
   const sentAt = clock.monotonic();
   return new Promise((resolve) => {
-    node.send(PING, timeoutMs, {
+    node.send(WRITING_PING, timeoutMs, {
       onReply: (_, reply) => {
         const { offsetMs } = node.clock ?? {};
         const answered = {

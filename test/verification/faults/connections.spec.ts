@@ -96,10 +96,13 @@ describe('A client of the application', () => {
     const attempted = lab.key();
     await a.kill();
     const error = await failure(manager.acquire(attempted));
-    expect(error.causes).toEqual([
-      { node: address(a), reason: expect.stringMatching(/^(not connected|connection lost)/) },
-      { node: address(c), reason: expect.stringMatching(/^(not connected|connection lost)/) },
-    ]);
+    expect(error.causes).toHaveLength(2);
+    expect(error.causes).toEqual(
+      expect.arrayContaining([
+        { node: address(a), reason: expect.stringMatching(/^(not connected|connection lost)/) },
+        { node: address(c), reason: expect.stringMatching(/^(not connected|connection lost)/) },
+      ]),
+    );
     await Promise.all([a.restart(), c.restart()]);
     await eventually(async () => {
       const later = lab.key();

@@ -4,6 +4,7 @@ import type { Timers } from '../../../common/runtime.js';
 import { Reachability } from '../../reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { reconnectAfterFailover } from './connection.js';
+import { HangDetector } from './hang-detector.js';
 import { CLIENT_CLOSED, IN_MONITOR_MODE, reasonOf, toNodeFailure } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
@@ -23,6 +24,9 @@ export class ConnectionState {
   /** An error of an open connection, such as READONLY. If the connection closes, this is the reason. */
   #lastError: string | undefined;
   #isStarting = false;
+  /** 1 during the first attempt to replace a connection that worked. */
+  #closesSinceReady = Number.POSITIVE_INFINITY;
+  readonly #reconnectListeners: (() => void)[] = [];
   readonly #hangDetector: HangDetector | undefined;
   readonly #stopReconnecting: (() => void) | undefined;
   readonly #connectEvent: 'refresh' | 'connect';
@@ -34,7 +38,8 @@ export class ConnectionState {
     private readonly own: boolean,
     private readonly timers: Timers,
     private readonly log: (message: string) => void,
-    private readonly onReady: () => void,
+    /** Must call its argument, which sends the requests that have waited for this connection. */
+    private readonly onReady: (resume: () => void) => void,
   ) {
     this.reachability = new Reachability(name);
     if (own) {
@@ -48,6 +53,7 @@ export class ConnectionState {
     client.on('error', this.#onError);
     client.on(this.#connectEvent, this.#onConnect);
     client.on('close', this.#onClose);
+    client.on('end', this.#giveUpReconnect);
     client.on('-node', this.#onBreak);
     client.on('ready', this.#onReady);
   }
@@ -61,6 +67,28 @@ export class ConnectionState {
     if (this.client.status === 'monitoring') return IN_MONITOR_MODE;
     return `not connected${this.#downReason ? ` (${this.#downReason})` : ''}`;
   }
+
+  /** Whether a broken connection may be replaced in a moment: the node has worked until now, and no attempt has failed. */
+  get expectsReconnect(): boolean {
+    const { status, isCluster } = this.client;
+    // The client of a Cluster stays ready while it replaces one of its connections.
+    if (status === 'end' || status === 'monitoring' || (isCluster && this.isConnected)) return false;
+    return this.#closesSinceReady <= 1 && !this.isHanging;
+  }
+
+  /** Calls `listener` once, when the attempt of `expectsReconnect` has succeeded or failed. */
+  afterReconnect(listener: () => void): void {
+    this.#reconnectListeners.push(listener);
+  }
+
+  #notifyReconnectListeners(): void {
+    for (const listener of this.#reconnectListeners.splice(0)) listener();
+  }
+
+  readonly #giveUpReconnect = (): void => {
+    this.#closesSinceReady = Number.POSITIVE_INFINITY;
+    this.#notifyReconnectListeners();
+  };
 
   /** Connects a client that waits for its first command. */
   connect(): void {
@@ -86,7 +114,7 @@ export class ConnectionState {
   requestTimedOut(reason = 'not answering'): void {
     this.isHanging = true;
     if (this.isConnected) this.reachability.down(reason);
-    this.#hangDetector?.start();
+    this.#hangDetector?.requestTimedOut();
   }
 
   lateReplyArrived(): void {
@@ -107,12 +135,14 @@ export class ConnectionState {
   async close(): Promise<void> {
     this.#hangDetector?.stop();
     this.#stopReconnecting?.();
+    this.#giveUpReconnect();
     if (this.own) {
       if (this.isConnected) await withTimeout(this.client.quit(), QUIT_TIMEOUT_MS, this.timers).catch(() => undefined);
       this.client.disconnect();
     }
     this.client.off(this.#connectEvent, this.#onConnect);
     this.client.off('close', this.#onClose);
+    this.client.off('end', this.#giveUpReconnect);
     this.client.off('-node', this.#onBreak);
     this.client.off('ready', this.#onReady);
     // A client that we close may still emit errors.
@@ -131,7 +161,8 @@ export class ConnectionState {
     this.#loggedReasons.clear();
     this.#lastError = undefined;
     this.#isStarting = false;
-    this.onReady();
+    this.#closesSinceReady = 0;
+    this.onReady(() => this.#notifyReconnectListeners());
   };
 
   readonly #onError = (error: unknown): void => {
@@ -147,6 +178,7 @@ export class ConnectionState {
     this.#setDown(this.#downReason ?? this.#lastError ?? 'connection closed');
     if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
     this.#isStarting = false;
+    if (++this.#closesSinceReady > 1) this.#giveUpReconnect();
   };
 
   readonly #setDown = (reason: string | undefined): void => {
@@ -159,36 +191,9 @@ export class ConnectionState {
       this.#loggedReasons.add(reason);
     }
     this.#downReason = reason;
+    // These states last longer than requests can wait.
+    if (/^(?:LOADING|CLUSTERDOWN)/.test(reason)) this.#giveUpReconnect();
     this.reachability.down(reason);
-  };
-}
-
-/** A lower value replaces a dead connection sooner. A higher value tolerates a server that is blocked for longer. */
-const MAX_HANG_MS = 5000;
-
-/** Reconnects a client that is connected and does not get ready, or that does not answer after a timeout. */
-export class HangDetector {
-  #cancelTimer: (() => void) | undefined;
-
-  constructor(
-    private readonly client: RedisClient,
-    private readonly timers: Timers,
-  ) {
-    client.on('connect', this.start);
-    client.on('ready', this.stop);
-    client.on('close', this.stop);
-  }
-
-  readonly start = (): void => {
-    this.#cancelTimer ??= this.timers.start(() => {
-      this.stop();
-      this.client.disconnect(true);
-    }, MAX_HANG_MS);
-  };
-
-  readonly stop = (): void => {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
   };
 }
 

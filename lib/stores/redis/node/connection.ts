@@ -30,7 +30,6 @@ export const DEFAULTS = {
   // A broken connection keeps the process alive for this time when it is closed.
   disconnectTimeout: 500,
   keepAlive: 10_000,
-  retryStrategy: (attempt: number): number => Math.min(MAX_RECONNECT_DELAY_MS, 50 * 2 ** Math.min(attempt, 10)),
   // The Sentinels announce a new primary. Without this option, the client notices a failover seconds later.
   failoverDetector: true,
   // After a failover, the connection may still lead to the old primary, which is a replica now.
@@ -39,6 +38,23 @@ export const DEFAULTS = {
   maxLoadingRetryTime: MAX_RECONNECT_DELAY_MS,
 };
 
+/** A connection that breaks again within this time is not replaced at once, so that no busy loop arises. */
+const STABLE_MS = 1000;
+
+/** Returns the pause before each attempt to reconnect. The first has none, because requests may wait for it. */
+export function createRetryStrategy(): (attempt: number) => number {
+  // The last two, because the connection for subscriptions shares this function.
+  const brokenAt = [Number.NEGATIVE_INFINITY, Number.NEGATIVE_INFINITY];
+  return (attempt) => {
+    if (attempt === 1) {
+      const now = performance.now();
+      brokenAt.push(now);
+      if (now - brokenAt.shift()! >= STABLE_MS) return 0;
+    }
+    return Math.min(MAX_RECONNECT_DELAY_MS, 50 * 2 ** Math.min(attempt, 10));
+  };
+}
+
 /**
  * Opens a connection for a URL or options, or returns the client of the application.
  * @throws LockOptionsError when neither ioredis nor iovalkey is installed.
@@ -46,10 +62,11 @@ export const DEFAULTS = {
 export async function connect(entry: RedisNodeEntry, index: number): Promise<Connection> {
   if (isRedisClient(entry)) return { client: entry, name: nameOf(entry, index), own: false };
   const Client = await loadClientClass(entry);
+  const defaults = { ...DEFAULTS, retryStrategy: createRetryStrategy() };
   const isUrl = typeof entry === 'string';
   const client = isUrl
-    ? new Client(entry, { ...DEFAULTS, ...REQUIRED })
-    : new Client({ ...DEFAULTS, ...entry, ...REQUIRED });
+    ? new Client(entry, { ...defaults, ...REQUIRED })
+    : new Client({ ...defaults, ...entry, ...REQUIRED });
   // The client may emit an error before RedisNode listens to it.
   client.on('error', () => undefined);
   return { client, name: isUrl ? new URL(entry).host : addressOf(entry, index), own: true };

@@ -11,6 +11,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{<key>}:readers       the readers of a shared lock, and when they expire
  *   lock:{<key>}:writer        shows that an exclusive attempt waits for the readers
  *   lock:{%log}:<number>       a part of the logs that all instances share. The `%` distinguishes it from all keys.
+ *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
  *   lock:protocol              the highest protocol version that an instance has used here
@@ -49,6 +50,11 @@ export function logNames(root: string): string[] {
   return Array.from({ length: LOG_PARTS }, (_, part) => `${root}{%log}:${part}`);
 }
 
+/** Returns a name that no lock has. The empty key would not do, because `{}` is no hash tag. */
+export function probeName(root: string, suffix = ''): string {
+  return `${root}{%probe${suffix}}`;
+}
+
 const ANY_SPECIAL = /[%{}]/;
 const SPECIAL = /[%{}]/g;
 
@@ -85,7 +91,7 @@ export const NAME_COUNTS: Record<NodeVerb, number> = {
 };
 
 export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = ''): void {
-  const lock = lockName(key, root);
+  const lock = verb === 'ping' ? probeName(root) : lockName(key, root);
   const count = NAME_COUNTS[verb];
   names.push(lock, `${lock}:fence`);
   if (count > 2) names.push(`${lock}:free`);

@@ -63,6 +63,8 @@ export interface QueuePlace {
 }
 
 export const PING: NodeRequest = { verb: 'ping', key: '', owner: '', ttlMs: 0, minToken: 0 };
+/** A ping with a ttl fails if the node refuses writes. */
+export const WRITING_PING: NodeRequest = { ...PING, ttlMs: 1 };
 
 /** A node may take at most this part of the ttl to answer. Otherwise too little of the lease would be left. */
 export const TIMEOUTS_PER_TTL = 3;
@@ -173,7 +175,7 @@ export interface NodeLogs {
   read(): Promise<SharedLogs>;
 }
 
-/** One node that stores locks, or a simulated one. A request runs at most once, at any time after it was sent. */
+/** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */
 export interface LockNode {
   readonly name: string;
   /** Whether the node is disconnected or hanging. */
@@ -190,7 +192,7 @@ export interface LockNode {
   isSubscribed?(key: string): boolean;
   /**
    * Sends one request. Calls `onReply` or `onFailure` once, and never before this method returns. While the
-   * node is disconnected, the request fails immediately. With `failIfHanging`, also while it does not respond in time.
+   * node is unreachable, the request fails immediately. With `failIfHanging`, also while it does not respond in time.
    */
   send(request: NodeRequest, timeoutMs: number, handler: ReplyHandler, failIfHanging?: boolean): void;
   /** Renews many locks, under the same rules as `send`. Missing if the node can't renew them in one call. */

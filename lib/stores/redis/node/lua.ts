@@ -31,6 +31,8 @@ const QUEUE_MS = 60_000;
  * - `position` and `secret` belong to the request `queue`. `position` is `+` to join the queue at the end and `^` to
  *   join at the front, followed by the owner whose place the attempt takes over, if any. It is empty to join no queue.
  * - `retentionMs`, `quarantineMs` and `noReceivers` are constants of the node.
+ *
+ * Dragonfly runs Lua 5.4. There, `math.min` and `math.max` don't convert text, and a division never gives an integer.
  */
 
 /**
@@ -54,7 +56,7 @@ const WRITE_TOKEN = `
   local lastToken = tonumber(redis.call('SET', fence, token, 'PXAT', math.floor(newToken / 1000) + fenceMs, 'GET'))
   if lastToken and lastToken < newToken then return newToken end${CLOCK}
   -- A node that has forgotten the fence accepts a proposal that is at most half as old as a fence gets.
-  local lowest = lastToken and lastToken + 1 or now - retentionMs * 1000 / 2
+  local lowest = lastToken and lastToken + 1 or now - retentionMs * 500
   if newToken < lowest then
     newToken = lowest
     -- not tostring(): it loses digits above 1e14
@@ -117,7 +119,7 @@ const FIND_PREVIOUS = `
 
 /** Adds a refused attempt to the queue, if it has a `position`. */
 const JOIN_QUEUE = `
-    local entry = owner .. '/' .. math.min(lockMs, ${HAND_OFF_MS}) .. '/' .. secret
+    local entry = owner .. '/' .. math.min(tonumber(lockMs), ${HAND_OFF_MS}) .. '/' .. secret
     if from then
       entries = string.sub(entries, 1, from - 1) .. entry .. string.sub(entries, string.match(entries, '^%S+()', to + 1))
     elseif position ~= '' then
@@ -142,7 +144,7 @@ const REMOVE_ENTRY = `
 
 /** Adds the owner to `all`, the readers that hold the key, and writes them. */
 const ADD_READER = `
-  endsAt = math.max(endsAt, nowMs + lockMs)
+  endsAt = math.max(tonumber(endsAt), nowMs + lockMs)
   all = all .. '\\n' .. owner .. ' ' .. nowMs + lockMs`;
 
 const WRITE_READERS = `
@@ -164,9 +166,13 @@ const TAKE_READER = `${CLOCK}
     endsAt = 0
     all = string.gsub(all, '\\n%S+ (%d+)', function(ms)
       if tonumber(ms) <= nowMs then return '' end
-      endsAt = math.max(endsAt, ms)
+      endsAt = math.max(endsAt, tonumber(ms))
     end)
   end`;
+
+/** Changes nothing, because the key doesn't exist, but fails like a grant on a server that refuses writes. */
+const TRY_WRITE = `
+  if lockMs ~= '0' then redis.call('SET', lock, '', 'XX', 'PX', lockMs) end`;
 
 const FIND_MARK = `${CLOCK}
   if redis.call('GET', mark) then return { 1, now } end`;
@@ -323,7 +329,7 @@ export const BODIES: Record<NodeVerb, string> = {
   end
   return { 1, { holder, redis.call('PTTL', lock), lastToken, waiters, work, readerCount } }`,
 
-  ping: `${CLOCK}
+  ping: `${TRY_WRITE}${CLOCK}
   return { 0, now }`,
 };
 
@@ -346,7 +352,7 @@ export const BODIES_WITH_QUARANTINE: Record<NodeVerb, string> = {
   isDone: `${FIND_MARK}
   local leftMs = remainingQuarantine()
   return leftMs > 0 and { 2, leftMs } or { 0, now }`,
-  ping: `${CLOCK}
+  ping: `${TRY_WRITE}${CLOCK}
   return { math.max(0, remainingQuarantine()), now }`,
 };
 

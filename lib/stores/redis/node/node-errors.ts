@@ -1,5 +1,5 @@
 import type { NodeFailure } from '../../../common/errors.js';
-import type { NodeReply, NodeRequest } from './lock-node.js';
+import type { NodeReply, NodeRequest, NodeVerb } from './lock-node.js';
 
 /** The connection broke while a command was running, so its outcome is unknown. */
 export const CONNECTION_LOST = 'connection lost';
@@ -46,6 +46,23 @@ export function isClientState(reason: string): boolean {
   return reason.startsWith('its client is in ');
 }
 
+export function isConnectionError(reason: string): boolean {
+  return reason === CONNECTION_LOST || /\b(?:ECONNRESET|EPIPE|ETIMEDOUT)\b/.test(reason);
+}
+
+/** Whether a sharded server has refused a script, without running it, because its keys are in different slots. */
+export function isCrossSlot(reason: string): boolean {
+  return /^(?:ERR )?CROSSSLOT\b/.test(reason);
+}
+
+/** Whether a request may wait for a new connection, and does no harm if the broken one has delivered it as well. */
+export function isRepeatable({ verb, queuePlace }: NodeRequest): boolean {
+  return REPEATABLE.has(verb) && queuePlace === undefined;
+}
+
+/** Renewals, releases and marks have retries of their own. */
+const REPEATABLE = new Set<NodeVerb>(['acquire', 'queue', 'share', 'isDone', 'inspect', 'ping']);
+
 export function isPermissionError(reason: string): boolean {
   return reason.startsWith('NOPERM');
 }
@@ -76,7 +93,7 @@ export const CLIENT_CLOSED = 'closed: this client has ended, and will not connec
  * connection, a late answer, a quarantine, a transaction of the client, an unexpected reply (such as from a proxy).
  */
 const PERMANENT =
-  /^(?:not connected \()?(?:(?:NOAUTH|WRONGPASS|NOPERM|OOM|MISCONF) |ERR unknown command|MOVED is|it runs Redis|its client is in (?:subscriber|monitor) mode|closed: |.*certificate)/i;
+  /^(?:not connected \()?(?:(?:NOAUTH|WRONGPASS|NOPERM|OOM|MISCONF) |ERR unknown command|MOVED is|it runs Redis|it is sharded|its client is in (?:subscriber|monitor) mode|closed: |.*certificate)/i;
 
 export function toNodeFailure(node: string, reason: string): NodeFailure {
   return PERMANENT.test(reason) ? { node, reason, permanent: true } : { node, reason };

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { NodeRedisClient, RedisClient, Server } from '../redis-client.js';
-import { type Connection, DEFAULTS, nameOf } from './connection.js';
+import { type Connection, createRetryStrategy, DEFAULTS, nameOf } from './connection.js';
 import { CONNECTION_LOST, reasonOf } from './node-errors.js';
 
 /** The methods that the store uses of a client from `createClient()`. */
@@ -133,6 +133,7 @@ class NodeRedisConnection extends NodeRedisCommands implements RedisClient {
   #client: SingleClient | undefined;
   #isConnected = false;
   #attempts = 0;
+  readonly #retryStrategy = createRetryStrategy();
   #cancelTimer: (() => void) | undefined;
 
   constructor(
@@ -251,7 +252,7 @@ class NodeRedisConnection extends NodeRedisCommands implements RedisClient {
 
   #retry(error: unknown): void {
     this.status = 'reconnecting';
-    this.#cancelTimer = this.timers.start(() => this.#open(), DEFAULTS.retryStrategy(++this.#attempts), true);
+    this.#cancelTimer = this.timers.start(() => this.#open(), this.#retryStrategy(++this.#attempts), true);
     if (error !== undefined && reasonOf(error) !== CONNECTION_LOST) this.emit('error', error);
     this.emit('close');
   }

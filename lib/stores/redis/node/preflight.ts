@@ -1,12 +1,11 @@
-import { createHash } from 'node:crypto';
 import { LockOptionsError } from '../../../common/errors.js';
-import { withTimeout } from '../../../common/promises.js';
+import { anyResults, withTimeout } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
 import { type Server, type RedisClient, serversOf } from '../redis-client.js';
-import { fenceName, handOffRoot, lockName, markerName, protocolName } from './key-names.js';
-import { isPermissionError, reasonOf, isClientState } from './node-errors.js';
-import { unexpectedReply } from './reply-parser.js';
+import { protocolName } from './key-names.js';
+import { isPermissionError, isClientState } from './node-errors.js';
+import { findMissingPermissions, findTopology, type MissingPermissions, type Topology } from './server-probe.js';
 
 /** Checks the nodes of one store. Errors that it finds before the store opens prevent that. Later ones are logged. */
 export class PreflightChecks {
@@ -66,8 +65,6 @@ const CHECK_TIMEOUT_MS = 1000;
 const RECHECK_INTERVAL_MS = 1000;
 
 const SAFE_POLICY = 'noeviction';
-/** Errors of a script on a single server of a Cluster. */
-const CLUSTER_ERROR = /^(MOVED|CROSSSLOT|ASK)\b/;
 
 /**
  * Checks whether a node can store locks: its version, its configuration, the permissions of its user, and whether other
@@ -81,6 +78,8 @@ export class PreflightCheck {
   runIds: readonly string[] = [];
   /** Why the node can never store locks with its present configuration. */
   configurationError: string | undefined;
+  /** Called when the node turns out to be a sharded Redis behind one address. */
+  onSharded: (() => void) | undefined;
   #permissionError: string | undefined;
   #running: Promise<void> | undefined;
   #startedAt = Number.NEGATIVE_INFINITY;
@@ -147,18 +146,19 @@ export class PreflightCheck {
   async #check(): Promise<void> {
     const servers = serversOf(this.client);
     const { root, readOnly } = this.settings;
-    const [infos, protocol, permissions] = await Promise.all([
+    const [infos, protocol, permissions, topology] = await Promise.all([
       Promise.all(servers.map(readServerInfo)),
       checkProtocol(this.client, root, readOnly).catch(() => PROTOCOL_VERSION),
-      this.#findMissingPermissions(servers).catch((error: unknown) => error as Error),
+      this.#findMissingPermissions(servers),
+      this.client.isCluster ? undefined : findTopology(this.client as Server, root),
     ]);
     this.runIds = infos.flatMap(({ runId }) => runId ?? []);
-    const isInCluster = permissions instanceof Error && CLUSTER_ERROR.test(permissions.message);
+    if (topology === 'sharded') this.onSharded?.();
     this.configurationError = infos
-      .map((info) => this.#findConfigurationError(info, isInCluster))
+      .map((info) => this.#findConfigurationError(info, topology))
       .find((error) => error !== undefined);
     this.configurationError ??= describeConflict(protocol, `the key ${protocolName(root)}`);
-    if (!(permissions instanceof Error)) this.#reportMissing(permissions);
+    if (permissions.length > 0) this.#reportMissing(permissions);
     for (const { evictionPolicy = SAFE_POLICY } of infos) {
       if (evictionPolicy === SAFE_POLICY) continue;
       this.#warn(
@@ -169,27 +169,44 @@ export class PreflightCheck {
     this.settings.onChecked(this);
   }
 
-  #findConfigurationError({ version, inCluster }: ServerInfo, isInCluster: boolean): string | undefined {
+  #findConfigurationError({ version, inCluster }: ServerInfo, topology: Topology | undefined): string | undefined {
     if (version !== undefined && isTooOld(version)) {
       return `it runs Redis ${version}, and locks need ${OLDEST_VERSION} or later`;
     }
-    if (this.client.isCluster || !(inCluster || isInCluster)) return undefined;
-    return 'MOVED is what it answers for most keys, since it is a member of a Cluster; give the whole Cluster as one node, by a client: `new Cluster([…])`';
+    if (this.client.isCluster) return undefined;
+    if (inCluster || topology === 'member') {
+      return 'MOVED is what it answers for most keys, since it is a member of a Cluster; give the whole Cluster as one node, by a client: `new Cluster([…])`';
+    }
+    if (topology !== 'sharded' || !this.settings.hasQuarantine) return undefined;
+    return 'it is sharded, and so does not support the quarantine. Set `quarantine: 0`, and make sure that it never restarts without its data';
   }
 
-  #findMissingPermissions(servers: readonly Server[]): Promise<MissingPermissions[]> {
+  /** Returns the results of the servers that could run the probe. */
+  async #findMissingPermissions(servers: readonly Server[]): Promise<MissingPermissions[]> {
     const { keyPrefix = '' } = (this.client.options ?? {}) as { keyPrefix?: string | Buffer };
     const { hasQuarantine, root } = this.settings;
-    const options = { isCluster: this.client.isCluster === true, hasQuarantine, prefix: keyPrefix.toString(), root };
-    return Promise.all(servers.map((server) => findMissingPermissions(server, options)));
+    const options = { hasQuarantine, prefix: keyPrefix.toString(), root };
+    // Each server of a Cluster has its own users.
+    const members = this.client.isCluster ? servers : [];
+    return anyResults([
+      findMissingPermissions(this.client as Server, { ...options, isCluster: false }),
+      ...members.map((server) => findMissingPermissions(server, { ...options, isCluster: true })),
+    ]).catch(() => []);
   }
 
   #reportMissing(permissions: readonly MissingPermissions[]): void {
-    const missing = [...new Set(permissions.flatMap(({ commands }) => commands))];
-    this.#permissionError = missing.length > 0 ? `NOPERM its user may not use ${missing.join(', ')}` : undefined;
+    const denied = [...new Set(permissions.flatMap(({ commands }) => commands))].join(', ');
+    const lacking = permissions.flatMap(({ unsupported }) => unsupported).join(', ');
+    this.#permissionError = denied ? `NOPERM its user may not use ${denied}` : undefined;
+    if (lacking) this.#permissionError ??= `ERR unknown command: it does not offer ${lacking} for Lua scripts`;
     if (this.#permissionError) this.#warn(`grants no locks: ${this.#permissionError}.`);
-    if (permissions.some(({ cannotPublish }) => cannotPublish)) {
-      this.cannotNotify(`NOPERM its user may not PUBLISH to channels such as ${this.settings.root}*`);
+    for (const { publishError, writeError } of permissions) {
+      if (publishError !== undefined) this.cannotNotify(publishError);
+      if (writeError === undefined) continue;
+      const remedy = writeError.startsWith('READONLY')
+        ? ' Unless a failover is in progress, give the address of the primary.'
+        : '';
+      this.#warn(`grants no locks at present: ${writeError}${remedy}`);
     }
   }
 
@@ -201,7 +218,7 @@ export class PreflightCheck {
 const CHECK_PROTOCOL = `
 local version = tonumber(ARGV[1])
 local highest = tonumber(redis.call('GET', KEYS[1]) or version - 1)
-if highest == version - 1 and ARGV[2] == 'record' then redis.call('SET', KEYS[1], version) end
+if highest == version - 1 and ARGV[2] == 'record' then redis.pcall('SET', KEYS[1], version) end
 return highest`;
 
 /** Returns the highest protocol version that instances have used here, and records the one of this instance. */
@@ -251,71 +268,4 @@ function isTooOld(version: string): boolean {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   const [oldestMajor = 0, oldestMinor = 0] = OLDEST_VERSION.split('.').map(Number);
   return major < oldestMajor || (major === oldestMajor && minor < oldestMinor);
-}
-
-export interface MissingPermissions {
-  /** Commands or keys that the user may not use. Without them no lock works. */
-  readonly commands: readonly string[];
-  /** Without this permission, waiting callers poll. */
-  readonly cannotPublish: boolean;
-}
-
-/**
- * Runs all commands of the lock scripts on keys that don't exist, with an empty message. Redis still refuses what the
- * user may not do. On a Cluster, the keys are arguments, because it refuses a script with keys in different slots.
- */
-const PROBE = `
-local keys, refusals = #KEYS > 0 and KEYS or { ARGV[2], ARGV[3] }, {}
-local function try(name, ...)
-  local reply = redis.pcall(name, ...)
-  if type(reply) == 'table' and reply.err then refusals[#refusals + 1] = name .. ' ' .. reply.err end
-end
-try('SET', keys[1], '', 'XX', 'PX', 1, 'GET')
-try('GET', keys[1])
-try('DEL', keys[1], keys[2])
-try('PTTL', keys[1])
-try('PEXPIRE', keys[1], 1)
-try('TIME')
-if keys[3] then try('GET', keys[3]) end
-try('PUBLISH', ARGV[1], '')
-return refusals`;
-const PROBE_SHA = createHash('sha1').update(PROBE).digest('hex');
-
-const CONCERNS_KEYS = /\bkeys?\b/;
-
-/** @throws the error of the script, unless it is about permissions. */
-export async function findMissingPermissions(
-  server: Server,
-  options: { isCluster: boolean; hasQuarantine: boolean; prefix: string; root: string },
-): Promise<MissingPermissions> {
-  const { isCluster, hasQuarantine, prefix, root } = options;
-  // No lock has an empty key.
-  const names = [lockName('', root), fenceName('', root)];
-  const keys = isCluster ? [] : [...names, ...(hasQuarantine ? [markerName(root)] : [])];
-  const args = [...keys, prefix + handOffRoot(root), ...(isCluster ? names.map((name) => prefix + name) : [])];
-  const [evaluated, evaluatedBySha] = await Promise.allSettled([
-    server.eval(PROBE, keys.length, ...args),
-    // Requests for locks use this command.
-    server.evalsha(PROBE_SHA, keys.length, ...args),
-  ]);
-  const missing = new Set<string>();
-  const addMissing = (command: string, error: string): void =>
-    void missing.add(CONCERNS_KEYS.test(error) ? `keys such as ${root}*` : command);
-  for (const [command, result] of [['EVAL', evaluated] as const, ['EVALSHA', evaluatedBySha] as const]) {
-    if (result.status === 'fulfilled') continue;
-    const reason = reasonOf(result.reason);
-    if (isPermissionError(reason)) addMissing(command, reason);
-    else if (!reason.startsWith('NOSCRIPT')) throw result.reason;
-  }
-  const succeeded = [evaluated, evaluatedBySha].find((result) => result.status === 'fulfilled');
-  const refusals = succeeded ? succeeded.value : [];
-  if (!Array.isArray(refusals)) throw new Error(unexpectedReply(refusals));
-  let cannotPublish = false;
-  for (const refusal of refusals as string[]) {
-    const [command = '', error = ''] = /^(\S+) (.*)$/s.exec(refusal)?.slice(1) ?? [];
-    if (!isPermissionError(reasonOf(error))) continue;
-    if (command === 'PUBLISH') cannotPublish = true;
-    else addMissing(command, error);
-  }
-  return { commands: [...missing], cannotPublish };
 }

@@ -15,7 +15,14 @@ import type { BatchRenewalHandler, LockNode, NodeLogs, NodeReply, NodeRequest } 
 import type { RenewalBatch, ReplyHandler } from './lock-node.js';
 import { LockScripts, type ScriptCall } from './lock-scripts.js';
 import { MissedReleases } from './missed-releases.js';
-import { CONNECTION_LOST, mayBeRefusedAsRepeated, reasonOf } from './node-errors.js';
+import {
+  CONNECTION_LOST,
+  isConnectionError,
+  isCrossSlot,
+  isRepeatable,
+  mayBeRefusedAsRepeated,
+  reasonOf,
+} from './node-errors.js';
 import { createNodeLogs } from './node-logs.js';
 import type { PreflightCheck } from './preflight.js';
 import { ReplyParser } from './reply-parser.js';
@@ -57,19 +64,21 @@ const FIRST_PING_TIMEOUT_MS = 1000;
  * - **The server does not know the script** (`NOSCRIPT`, such as after a restart): `EVAL` sends it again, and loads it.
  * - **The reply is late**: the request fails at its timeout. `onLateReply` can then undo a lock that nobody waits for.
  *   The node counts as down until a reply arrives in time.
- * - **The connection breaks**: open requests fail, because their outcome is unknown, and new ones fail immediately.
- *   When the node is back, it gets the releases that it missed.
+ * - **The connection breaks**: attempts and reads wait for one reconnect, within their timeout, and are sent again. Other
+ *   open requests fail, because their outcome is unknown. If the reconnect fails, new requests fail immediately. When
+ *   the node is back, it gets the releases that it missed.
+ * - **The server is sharded** (`CROSSSLOT`): from then on, each request is a script of its own.
  */
 export class RedisNode implements LockNode {
   readonly name: string;
   readonly handOffs: HandOffs;
-  /** Missing on a Cluster, where a script can't access keys in different slots. */
-  readonly renewMany?: NonNullable<LockNode['renewMany']>;
+  /** Missing on a sharded Redis, where a script can't access keys in different slots. */
+  renewMany?: NonNullable<LockNode['renewMany']>;
   readonly scan?: NonNullable<LockNode['scan']>;
   readonly logs: NodeLogs;
   readonly #connection: ConnectionState;
   readonly #batcher: RequestBatcher;
-  readonly #scripts: LockScripts;
+  #scripts: LockScripts;
   readonly #parser: ReplyParser;
   readonly #missedReleases = new MissedReleases();
   readonly #subscriptions: Subscriptions;
@@ -102,10 +111,13 @@ export class RedisNode implements LockNode {
     this.logs = createNodeLogs(client, root, timers);
     const disconnectReason = (): string => this.#connection.disconnectReason;
     if (client.scan) this.scan = createKeyScan(client, this.#subscriptions.prefix + root, timers, disconnectReason);
-    this.#connection = new ConnectionState(name, client, own, timers, log, () => {
+    this.#connection = new ConnectionState(name, client, own, timers, log, (resume) => {
       this.#loadScripts();
+      // Before the missed releases, which may belong to these attempts.
+      resume();
       this.#recover();
     });
+    if (preflight) preflight.onSharded = () => this.#separateSlots();
     this.#connection.connect();
   }
 
@@ -169,7 +181,11 @@ export class RedisNode implements LockNode {
   send(request: NodeRequest, timeoutMs: number, handler: ReplyHandler, failIfHanging = false): void {
     const { verb } = request;
     const asksForLock = verb === 'acquire' || verb === 'queue' || verb === 'share';
-    const reason = this.#unavailableReason(failIfHanging) ?? (asksForLock ? this.configurationError() : undefined);
+    const { isConnected } = this.#connection;
+    const waits = !isConnected && !failIfHanging && this.#connection.expectsReconnect && isRepeatable(request);
+    const reason =
+      (waits ? undefined : this.#unavailableReason(failIfHanging)) ??
+      (asksForLock ? this.configurationError() : undefined);
     if (reason !== undefined) {
       this.#missedReleases.requestNotSent({ request, timeoutMs });
       return queueMicrotask(() => handler.onFailure(this, reason));
@@ -196,49 +212,98 @@ export class RedisNode implements LockNode {
         this.#deliver(first, this.#parser.parse(first.request, reply), mayBeRepeated),
       );
     }
+    const sendSeparately = (): void => batch.forEach((pending) => this.#sendBatch([pending]));
     const requests = batch.map(({ request }) => request);
-    this.#evaluate(this.#scripts.buildBatchCall(requests), batch, (reply, mayBeRepeated) => {
-      const replies = this.#parser.parseBatch(requests, reply);
-      for (let index = 0; index < batch.length; index++) {
-        this.#deliver(batch[index]!, typeof replies === 'string' ? replies : replies[index]!, mayBeRepeated);
-      }
-    });
+    this.#evaluate(
+      this.#scripts.buildBatchCall(requests),
+      batch,
+      (reply, mayBeRepeated) => {
+        const replies = this.#parser.parseBatch(requests, reply);
+        for (let index = 0; index < batch.length; index++) {
+          this.#deliver(batch[index]!, typeof replies === 'string' ? replies : replies[index]!, mayBeRepeated);
+        }
+      },
+      sendSeparately,
+    );
   }
 
   #renewMany(renewals: RenewalBatch, timeoutMs: number, handler: BatchRenewalHandler, failIfHanging = false): void {
     const reason = this.#unavailableReason(failIfHanging);
     if (reason !== undefined) return queueMicrotask(() => handler.onFailure(this, reason));
     const awaited: AwaitedReply = { timeoutMs, handler, timedOut: false };
-    this.#evaluate(this.#scripts.buildRenewalCall(renewals), [awaited], (reply) => {
-      const refused = this.#parser.parseRenewals(renewals.count, reply);
-      if (typeof refused === 'string') this.#fail(awaited, refused);
-      else if (!awaited.timedOut) handler.onRenewed(this, refused);
-    });
+    // The handler renews each refused lock with a request of its own.
+    const sendSeparately = (): void => handler.onRenewed(this, [...Array(renewals.count).keys()]);
+    this.#evaluate(
+      this.#scripts.buildRenewalCall(renewals),
+      [awaited],
+      (reply) => {
+        const refused = this.#parser.parseRenewals(renewals.count, reply);
+        if (typeof refused === 'string') this.#fail(awaited, refused);
+        else if (!awaited.timedOut) handler.onRenewed(this, refused);
+      },
+      sendSeparately,
+    );
+  }
+
+  #separateSlots(): void {
+    const { quarantineMs, retentionMs, root, readOnly } = this.settings;
+    this.#scripts = new LockScripts(quarantineMs, retentionMs, true, root, readOnly);
+    this.#batcher.sendsSeparately = true;
+    delete this.renewMany;
   }
 
   /** Runs a script, and calls `read` with its reply, also after the timeout. */
-  #evaluate(call: ScriptCall, awaited: readonly AwaitedReply[], read: ReplyReader): void {
+  #evaluate(call: ScriptCall, awaited: readonly AwaitedReply[], read: ReplyReader, sendSeparately?: () => void): void {
     this.settings.roundTrip?.measureIfDue();
-    const { disconnects } = this.#connection;
-    let sent: Promise<unknown>;
-    try {
-      sent = this.client.evalsha(call.sha, call.keyCount, ...call.args);
-    } catch (error) {
-      sent = Promise.reject(error as Error);
-    }
+    const connection = this.#connection;
+    const { disconnects } = connection;
+    const sent = connection.isConnected ? this.#evaluateBySha(call) : undefined;
     this.#openRequests += awaited.length;
-    const batch = new InFlightBatch(awaited, this, this.timers, this.#onTimeout, this.#connection.diagnose);
-    const notifyObservers = this.#connection.reachability.requestSent();
+    const batch = new InFlightBatch(awaited, this, this.timers, this.#onTimeout, connection.diagnose);
+    const notifyObservers = connection.reachability.requestSent();
     const onReply = (reply: unknown): void => {
       notifyObservers?.();
-      read(reply, this.#connection.disconnects !== disconnects);
+      read(reply, connection.disconnects !== disconnects);
       this.#settle(batch);
     };
+    if (!sent) return this.#sendAfterReconnect(call, batch, onReply);
     sent.then(onReply, (error: unknown) => {
+      const reason = reasonOf(error);
       // If all requests have timed out, nobody waits for the script any more, so it is not sent again.
-      if (batch.allTimedOut || !reasonOf(error).startsWith('NOSCRIPT')) return this.#failBatch(batch, error);
-      this.#evaluateAndLoad(call).then(onReply, (failure: unknown) => this.#failBatch(batch, failure));
+      if (reason.startsWith('NOSCRIPT') && !batch.allTimedOut) {
+        this.#evaluateAndLoad(call).then(onReply, (failure: unknown) => this.#failBatch(batch, failure));
+      } else if (sendSeparately && isCrossSlot(reason) && !batch.hasTimedOut) {
+        this.#settle(batch);
+        this.#separateSlots();
+        sendSeparately();
+      } else if (isConnectionError(reason)) this.#sendAfterReconnect(call, batch, onReply, error);
+      else this.#failBatch(batch, error);
     });
+  }
+
+  /** Sends a script on the next connection if that is safe. A process that was frozen notices a closed one only now. */
+  #sendAfterReconnect(
+    call: ScriptCall,
+    batch: InFlightBatch,
+    onReply: (reply: unknown) => void,
+    error?: unknown,
+  ): void {
+    const connection = this.#connection;
+    const fail = (failure: unknown = error ?? connection.disconnectReason): void => this.#failBatch(batch, failure);
+    if (!connection.expectsReconnect || !batch.awaited.every(({ request }) => request && isRepeatable(request)))
+      return fail();
+    connection.afterReconnect(() => {
+      if (batch.hasTimedOut || !connection.isConnected) fail();
+      else this.#evaluateAndLoad(call).then(onReply, fail);
+    });
+  }
+
+  #evaluateBySha({ sha, keyCount, args }: ScriptCall): Promise<unknown> {
+    try {
+      return this.client.evalsha(sha, keyCount, ...args);
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
   }
 
   /** Runs a script that the server does not know yet, and keeps for EVALSHA. */

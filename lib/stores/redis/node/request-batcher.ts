@@ -39,8 +39,8 @@ export class RequestBatcher {
   constructor(
     private readonly send: (batch: readonly PendingRequest[]) => void,
     private readonly countOpenRequests: () => number,
-    /** For a Cluster: a script may access only one slot, and each key has its own. */
-    private readonly sendsSeparately: boolean,
+    /** For a sharded Redis: a script may access only one slot, and each key has its own. */
+    public sendsSeparately: boolean,
   ) {}
 
   add(pending: PendingRequest): void {

@@ -17,7 +17,9 @@ describe('A connection that the lock module opens', () => {
     const { retryStrategy } = client.options as { retryStrategy: (attempt: number) => number };
     const delays = [1, 2, 3, 10, 1000].map(retryStrategy);
     expect(Math.max(...delays)).toBe(300);
-    expect(delays[0]).toBe(100);
+    expect(delays[0]).toBe(0);
+    // Connections that keep breaking are not replaced in a busy loop.
+    expect([1, 1].map(retryStrategy)).toEqual([0, 100]);
   });
 
   it('follows a failover of its Sentinels immediately, unless the application disables it', async () => {

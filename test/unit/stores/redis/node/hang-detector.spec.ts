@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
-import { HangDetector } from '../../../../../lib/stores/redis/node/connection-state.js';
+import { HangDetector } from '../../../../../lib/stores/redis/node/hang-detector.js';
 import { connect } from '../../../../../lib/stores/redis/node/connection.js';
 import { RedisNode } from '../../../../../lib/stores/redis/node/redis-node.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';

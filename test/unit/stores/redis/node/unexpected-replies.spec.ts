@@ -5,7 +5,7 @@ import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import type { RenewalRequest, LockStore } from '../../../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../../../lib/stores/redis/connect-redis.js';
 import { createKeyScan } from '../../../../../lib/stores/redis/node/key-scan.js';
-import { findMissingPermissions } from '../../../../../lib/stores/redis/node/preflight.js';
+import { findMissingPermissions } from '../../../../../lib/stores/redis/node/server-probe.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { AnsweringProxy } from '../../../../support/answering-proxy.js';
 import { eventually } from '../../../../support/eventually.js';

@@ -1,0 +1,60 @@
+import type { Timers } from '../../../common/runtime.js';
+import type { RedisClient } from '../redis-client.js';
+
+/** A lower value replaces a dead connection sooner. A higher value tolerates a server that is blocked for longer. */
+const MAX_HANG_MS = 5000;
+/** The time for a late reply, before a second connection is opened and after that one is ready. */
+const GRACE_MS = 200;
+
+/** Reconnects a client that is connected and does not get ready, or that does not answer after a timeout. */
+export class HangDetector {
+  #cancelTimer: (() => void) | undefined;
+  #cancelGrace: (() => void) | undefined;
+  #secondClient: RedisClient | undefined;
+
+  constructor(
+    private readonly client: RedisClient,
+    private readonly timers: Timers,
+  ) {
+    client.on('connect', this.start);
+    client.on('ready', this.stop);
+    client.on('close', this.stop);
+  }
+
+  readonly start = (): void => {
+    this.#cancelTimer ??= this.timers.start(this.#reconnect, MAX_HANG_MS);
+  };
+
+  /**
+   * Like `start`, but reconnects sooner if the server answers on a second connection. Then the network has dropped the
+   * first one in silence, as it does while a serverless function is frozen.
+   */
+  requestTimedOut(): void {
+    this.start();
+    if (this.client.isCluster) return;
+    this.#cancelGrace ??= this.timers.start(() => this.#openSecondClient(), GRACE_MS);
+  }
+
+  readonly stop = (): void => {
+    this.#cancelTimer?.();
+    this.#cancelGrace?.();
+    this.#secondClient?.disconnect();
+    this.#cancelTimer = this.#cancelGrace = this.#secondClient = undefined;
+  };
+
+  #openSecondClient(): void {
+    if (this.client.status !== 'ready') return;
+    const second = (this.#secondClient = this.client.duplicate?.() as RedisClient | undefined);
+    second?.on('error', () => undefined);
+    second?.on('ready', () => {
+      if (second !== this.#secondClient) return;
+      this.#cancelGrace?.();
+      this.#cancelGrace = this.timers.start(this.#reconnect, GRACE_MS);
+    });
+  }
+
+  readonly #reconnect = (): void => {
+    this.stop();
+    this.client.disconnect(true);
+  };
+}

@@ -1,0 +1,112 @@
+import { createHash } from 'node:crypto';
+import type { Server } from '../redis-client.js';
+import { handOffRoot, markerName, probeName } from './key-names.js';
+import { isCrossSlot, isPermissionError, reasonOf } from './node-errors.js';
+import { unexpectedReply } from './reply-parser.js';
+
+export interface MissingPermissions {
+  /** Commands or keys that the user may not use. Without them no lock works. */
+  readonly commands: readonly string[];
+  /** Commands that the server offers to no user, or not in scripts. Without them no lock works. */
+  readonly unsupported: readonly string[];
+  /** Why scripts can't publish. Waiting callers then poll. */
+  readonly publishError: string | undefined;
+  /** Why the server refuses writes at present, for example because it is a replica. */
+  readonly writeError: string | undefined;
+}
+
+/**
+ * Runs all commands of the lock scripts on keys that don't exist, with an empty message. Redis still refuses what the
+ * user may not do. For a server of a Cluster, the keys are arguments, because it may not have their slot. They must
+ * share a slot even then: after a command across slots in a script, Valkey 9 fails the scripts of all clients.
+ */
+const PROBE = `
+local keys, refusals = #KEYS > 0 and KEYS or { ARGV[2], ARGV[3] }, {}
+local function try(name, ...)
+  local reply = redis.pcall(name, ...)
+  if type(reply) == 'table' and reply.err then refusals[#refusals + 1] = name .. ' ' .. reply.err end
+end
+try('SET', keys[1], '', 'XX', 'PX', 1, 'GET')
+try('GET', keys[1])
+try('DEL', keys[1], keys[2])
+try('PTTL', keys[1])
+try('PEXPIRE', keys[1], 1)
+try('TIME')
+if keys[3] then try('GET', keys[3]) end
+try('PUBLISH', ARGV[1], '')
+return refusals`;
+const PROBE_SHA = createHash('sha1').update(PROBE).digest('hex');
+
+const CONCERNS_KEYS = /\bkeys?\b/;
+const UNSUPPORTED = /unknown (?:\w+ )?command|not allowed from script|not supported|unsupported|syntax error/i;
+const REFUSES_WRITES = /\b(?:READONLY|OOM|MISCONF|NOREPLICAS) .*/;
+
+/** @throws the error of the script, unless it is about permissions or commands. */
+export async function findMissingPermissions(
+  server: Server,
+  options: { isCluster: boolean; hasQuarantine: boolean; prefix: string; root: string },
+): Promise<MissingPermissions> {
+  const { isCluster, hasQuarantine, prefix, root } = options;
+  const names = [probeName(root), `${probeName(root)}:fence`];
+  const keys = isCluster ? [] : [...names, ...(hasQuarantine ? [markerName(root)] : [])];
+  const args = [...keys, prefix + handOffRoot(root), ...(isCluster ? names.map((name) => prefix + name) : [])];
+  const [evaluated, evaluatedBySha] = await Promise.allSettled([
+    server.eval(PROBE, keys.length, ...args),
+    // Requests for locks use this command.
+    server.evalsha(PROBE_SHA, keys.length, ...args),
+  ]);
+  const errors = new Map<string, string>();
+  for (const [command, result] of [['EVAL', evaluated] as const, ['EVALSHA', evaluatedBySha] as const]) {
+    if (result.status === 'fulfilled') continue;
+    const reason = reasonOf(result.reason);
+    if (isPermissionError(reason) || UNSUPPORTED.test(reason)) errors.set(command, reason);
+    else if (!reason.startsWith('NOSCRIPT')) throw result.reason;
+  }
+  const succeeded = [evaluated, evaluatedBySha].find((result) => result.status === 'fulfilled');
+  const refusals = succeeded ? succeeded.value : [];
+  if (!Array.isArray(refusals)) throw new Error(unexpectedReply(refusals));
+  for (const refusal of refusals as string[]) {
+    const [command = '', error = ''] = /^(\S+) (.*)$/s.exec(refusal)?.slice(1) ?? [];
+    errors.set(command, reasonOf(error));
+  }
+  const denied = new Set<string>();
+  const unsupported: string[] = [];
+  let publishError: string | undefined;
+  for (const [command, error] of errors) {
+    if (isPermissionError(error)) {
+      if (command === 'PUBLISH') publishError = `NOPERM its user may not PUBLISH to channels such as ${root}*`;
+      else denied.add(CONCERNS_KEYS.test(error) ? `keys such as ${root}*` : command);
+    } else if (!isCluster && UNSUPPORTED.test(error)) {
+      // Some services refuse only scripts without keys, which locks don't send.
+      if (command === 'PUBLISH') publishError = 'it does not offer PUBLISH in scripts';
+      else unsupported.push(command);
+    }
+  }
+  return {
+    commands: [...denied],
+    unsupported,
+    publishError,
+    writeError: REFUSES_WRITES.exec(errors.get('SET') ?? '')?.[0],
+  };
+}
+
+/**
+ * What is behind an address.
+ * - `single`: a script may use any keys.
+ * - `sharded`: a proxy serves all keys, but those of a script must share a slot.
+ * - `member`: one server of a Cluster, which redirects the keys of the others.
+ */
+export type Topology = 'single' | 'sharded' | 'member';
+
+/** So many that no member of a Cluster has them all by chance. */
+const PROBED_SLOTS = 16;
+
+/** The script touches no key, and a sharded server refuses it before it runs. */
+export async function findTopology(server: Server, root: string): Promise<Topology> {
+  const errorFor = (...keys: string[]): Promise<string> =>
+    server.eval('return 0', keys.length, ...keys).then(() => '', reasonOf);
+  const names = Array.from({ length: PROBED_SLOTS }, (_, index) => probeName(root, String(index)));
+  if (!isCrossSlot(await errorFor(...names))) return 'single';
+  const errors = await Promise.all(names.map((name) => errorFor(name)));
+  return errors.some((error) => /^(?:MOVED|ASK)\b/.test(error)) ? 'member' : 'sharded';
+}
