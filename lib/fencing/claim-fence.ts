@@ -43,7 +43,9 @@ export async function claimFence(db: SqlClient, { resource, token }: Fence): Pro
   const resources = toResources(resource);
   checkToken(token);
   for (const name of resources) {
-    if ((await runClaim(db, name, token)).length === 0) throw new StaleTokenError(name, token);
+    const rows = await runClaim(db, name, token);
+    if (rows.length === 0) throw new StaleTokenError(name, token);
+    if (rows.length > 1 || !hasToken(rows[0], token)) throw unknownResult(rows);
   }
 }
 
@@ -66,13 +68,23 @@ async function runClaim(db: SqlClient, name: string, token: number): Promise<rea
   return rowsOf(result);
 }
 
-/** Returns the rows of a result. pg, PGlite and Knex return them in an object, TypeORM and Prisma directly. */
+/** pg, PGlite and Knex return the rows in an object, TypeORM and Prisma directly, Sequelize as `[rows, metadata]`. */
 function rowsOf(result: unknown): readonly unknown[] {
   const rows = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
-  if (Array.isArray(rows)) return rows;
-  // An unknown result must not count as a claim, because outdated writes would then succeed.
+  if (!Array.isArray(rows)) throw unknownResult(result);
+  return rows.length === 2 && Array.isArray(rows[0]) ? rows[0] : rows;
+}
+
+/** Libraries return a row as an object or an array, and a `bigint` as text, a number or a BigInt. */
+function hasToken(row: unknown, token: number): boolean {
+  const value: unknown = Array.isArray(row) ? row[0] : (row as { token?: unknown } | null | undefined)?.token;
+  return String(value) === String(token);
+}
+
+/** An unknown result must not count as a claim, because outdated writes would then succeed. */
+function unknownResult(result: unknown): LockOptionsError {
   const remedy = 'its `query` must return the rows of the statement: an array, or an object with `rows`.';
-  throw new LockOptionsError('db', result, remedy);
+  return new LockOptionsError('db', result, remedy);
 }
 
 const UNDEFINED_TABLE = '42P01';

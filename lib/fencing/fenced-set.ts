@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { toMs, type Duration } from '../common/duration.js';
-import { quote } from '../common/redact.js';
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
+import { quote } from '../common/redact.js';
 import { checkToken } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
@@ -22,7 +22,6 @@ export interface FencedValue {
 /** How much longer than its value a token is kept. */
 const TOKEN_EXTRA_TTL_MS = 86_400_000;
 const REFUSED = 0;
-const WRITTEN = 1;
 
 const CHECK = `
 local token = ARGV[1]
@@ -37,7 +36,7 @@ else
   redis.call('SET', KEYS[1], ARGV[2], 'PX', ttl)
   redis.call('SET', KEYS[2], token, 'PX', ttl + ${TOKEN_EXTRA_TTL_MS})
 end
-return ${WRITTEN}`);
+return { token }`);
 
 const GET = script(`${CHECK}
 local left = redis.call('PTTL', KEYS[2])
@@ -46,7 +45,7 @@ if left == -1 then -- no ttl
 else
   redis.call('SET', KEYS[2], token, 'PX', math.max(left, ${TOKEN_EXTRA_TTL_MS}))
 end
-return { redis.call('GET', KEYS[1]) }`);
+return { token, redis.call('GET', KEYS[1]) }`);
 
 /**
  * Sets a Redis key, unless a later holder of the lock has already used it. You can read the key with a normal `GET`. If
@@ -68,8 +67,7 @@ export async function fencedSet(
   if (typeof value !== 'string') {
     throw new LockOptionsError('value', value, 'give text, such as from JSON.stringify().');
   }
-  const reply = await run(redis, SET, key, token, value, ttl === undefined ? '' : String(toMs('ttl', ttl, 1)));
-  if (!isNumber(reply, WRITTEN)) throw unexpectedReply(key);
+  await run(redis, SET, key, token, value, ttl === undefined ? '' : String(toMs('ttl', ttl, 1)));
 }
 
 /**
@@ -85,8 +83,8 @@ export async function fencedGet(
   { token }: { readonly token: number },
 ): Promise<string | null> {
   const reply = await run(redis, GET, key, token);
-  if (!Array.isArray(reply) || reply.length !== 1) throw unexpectedReply(key);
-  return (reply as [string | null])[0];
+  if (reply.length !== 2) throw unexpectedReply(key);
+  return reply[1] as string | null;
 }
 
 function script(text: string) {
@@ -105,7 +103,9 @@ async function run(redis: ScriptingClient, { sha, text }: typeof SET, key: strin
     return client.eval(text, ...call);
   });
   if (isNumber(reply, REFUSED)) throw new StaleTokenError(key, token);
-  return reply;
+  // Only the token shows that this is the reply of the script.
+  if (!Array.isArray(reply) || !isNumber(reply[0], token)) throw unexpectedReply(key);
+  return reply as readonly unknown[];
 }
 
 /** Some clients are configured to return numbers as text. */

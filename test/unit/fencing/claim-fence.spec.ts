@@ -23,6 +23,23 @@ describe('claimFence', () => {
   const claim = (token: number, name: string | readonly string[] = resource): Promise<void> =>
     claimFence(database.pool, { resource: name, token });
 
+  it('reads `[rows, metadata]`, which Sequelize returns', async () => {
+    const db: SqlClient = {
+      query: (sql, params) => database.pool.query(sql, params).then(({ rows, rowCount }) => [rows, rowCount]),
+    };
+    await claimFence(db, { resource, token: NEW });
+    await expect(claimFence(db, { resource, token: OLD })).rejects.toThrow(StaleTokenError);
+  });
+
+  it.each([[[{}]], [[undefined, 1]], [[{ token: OLD }]], [{ rows: [1] }]])(
+    'takes no reply without the token for a claim: %j',
+    async (reply) => {
+      await expect(claimFence({ query: async () => reply }, { resource, token: NEW })).rejects.toThrow(
+        LockOptionsError,
+      );
+    },
+  );
+
   it('refuses a token that is lower than an earlier one, and names the resource', async () => {
     await claim(NEW);
     const refusal = claim(OLD);

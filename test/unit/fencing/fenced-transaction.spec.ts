@@ -185,7 +185,7 @@ class ScriptedClient extends EventEmitter {
     const verb = sql.split(' ')[0]!;
     this.log.push(verb);
     if (this.failures[verb]) throw this.failures[verb];
-    return { rows: [{}], command: verb };
+    return { rows: [{ token: '1' }], command: verb };
   }
 
   release(destroy = false): void {
