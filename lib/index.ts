@@ -18,7 +18,8 @@ export { InjectLockManager, lockManagerToken } from './nest/inject-lock-manager.
 export { LockExceptionFilter } from './nest/lock-exception.filter.js';
 
 // Locks
-export { LockManager, type LockLog, type LockManagerOptions } from './locks/lock-manager.js';
+export type { LockLog } from './locks/lock-warnings.js';
+export { LockManager, type LockManagerOptions } from './locks/lock-manager.js';
 export { Lock } from './locks/lock.js';
 export type {
   Election,

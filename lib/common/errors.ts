@@ -128,6 +128,11 @@ export function isPermanent({ causes }: LockUnavailableError): boolean {
   return causes.length > 0 && causes.every(({ permanent }) => permanent);
 }
 
+/** Whether the store has failed in a way that can end by itself. */
+export function isTemporary(error: unknown): boolean {
+  return error instanceof LockUnavailableError && !isPermanent(error);
+}
+
 /** Creates the error for a `renew()` whose outcome is unknown. */
 export function renewalError(key: string, error: unknown, remainingMs: number): LockUnavailableError {
   const causes = toNodeFailures(error);
@@ -223,15 +228,16 @@ export class LockLostError extends LockError {
   }
 }
 
-/** This async context already holds the key, so waiting for it would never end. */
+/** Work under a lock has asked for its own key, and has not ended while the call could wait. */
 export class LockReentryError extends LockError {
   override readonly name = 'LockReentryError';
   readonly code = 'LOCK_REENTRY';
 
   constructor(readonly key: string) {
     super(
-      `Lock ${quote(key)} is already held by the code that asks for it, so waiting would never end. ` +
-        'Pass `reentrant: true` to share the lock already held, or take all keys in the outer call.',
+      `Lock ${quote(key)} is already held by the code that asks for it. ` +
+        'Pass `reentrant: true` to share the lock already held, or take all keys in the outer call. ' +
+        'If the holder does not await this call, as with an event handler, give it a `wait` that is longer than the work of the holder.',
     );
   }
 }
@@ -330,8 +336,8 @@ export function toNodeFailures(error: unknown): readonly NodeFailure[] {
 
 export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
-  const isTemporary = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
-  return `${reasons}. ${isTemporary ? 'Try again after that.' : 'Check these nodes.'}`;
+  const hasEnd = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
+  return `${reasons}. ${hasEnd ? 'Try again after that.' : 'Check these nodes.'}`;
 }
 
 function describeBusy(

@@ -1,4 +1,4 @@
-import type { Timers } from './runtime.js';
+import { startPause, type Runtime, type Timers } from './runtime.js';
 
 /** Returns false if any result is false. Otherwise rejects if any promise has rejected. */
 export async function allTrue(promises: readonly Promise<boolean>[]): Promise<boolean> {
@@ -25,4 +25,21 @@ export function withTimeout<T>(promise: Promise<T>, limitMs: number, timers: Tim
     cancel = timers.start(() => reject(new Error(`no answer within ${limitMs} ms`)), limitMs, true);
   });
   return Promise.race([promise, late]).finally(cancel);
+}
+
+/** Resolves after `ms`. */
+export function pause(runtime: Runtime, ms: number): Promise<void> {
+  return new Promise((resolve) => startPause(runtime, resolve, ms));
+}
+
+/** Resolves when the promise has settled, and after `ms` at the latest. Never rejects. */
+export function waitAtMost(runtime: Runtime, ms: number, promise: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const cancel = startPause(runtime, resolve, ms);
+    const end = (): void => {
+      cancel();
+      resolve();
+    };
+    promise.then(end, end);
+  });
 }

@@ -1,7 +1,9 @@
+import { hash } from 'node:crypto';
 import { isPermanent, LockDoneError, LockOptionsError, toUnavailableError } from '../common/errors.js';
 import { withTimeout } from '../common/promises.js';
 import { startPause, type Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
+import type { LockSettings } from './lock.options.js';
 import type { StoredLock } from './store-client.js';
 
 /** The key stays taken meanwhile, so a lost answer must not delay its release for long. */
@@ -9,11 +11,20 @@ const FIRST_RETRY_MS = 50;
 const LONGEST_RETRY_MS = 1000;
 const RETRIES_PER_TTL = 20;
 
+type Keys = StoredLock['keys'];
+type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
+
 /**
- * Which named pieces of work are done: the option `once`. The store remembers that under the first key of the lock.
+ * Which named pieces of work are done: the option `once`.
  *
  * The holder marks its work as done while it still holds the key, and releases the key only after the store has
  * confirmed the mark. The next holder looks for the mark after it has acquired the key. So it can't miss the mark.
+ *
+ * All marks are stored under the first key of the lock:
+ * - The plain mark has the name of the work. Earlier releases write and read only this one, so without the others it
+ *   counts for all sets of keys.
+ * - The exact mark names the work and all its keys.
+ * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
  */
 export class CompletedWork {
   constructor(
@@ -26,12 +37,12 @@ export class CompletedWork {
   }
 
   /** @throws LockDoneError if the work is done; LockUnavailableError if that is unknown, after the ttl at the latest */
-  async refuseDone(key: string, work: string, ttlMs: number): Promise<void> {
-    if (await this.isDone(key, work, ttlMs)) throw new LockDoneError(key, work);
+  async refuseDone(keys: Keys, work: string, settings: MarkSettings): Promise<void> {
+    if (await this.isDone(keys, work, settings)) throw new LockDoneError(keys[0], work);
   }
 
-  /** @throws LockUnavailableError if it is unknown, after `limitMs` at the latest */
-  async isDone(key: string, work: string, limitMs: number): Promise<boolean> {
+  /** @throws LockUnavailableError if it is unknown, after the ttl at the latest */
+  async isDone(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {
     if (!this.isSupported) {
       throw new LockOptionsError(
         'store',
@@ -40,9 +51,9 @@ export class CompletedWork {
       );
     }
     try {
-      return await withTimeout(this.store.isDone!(key, work), limitMs, this.runtime.timers);
+      return await withTimeout(this.#findMarks(keys, work, settings), settings.ttlMs, this.runtime.timers);
     } catch (error) {
-      throw toUnavailableError(key, error);
+      throw toUnavailableError(keys[0], error);
     }
   }
 
@@ -51,15 +62,14 @@ export class CompletedWork {
    * @returns false if the lock is not held any more
    * @throws LockUnavailableError if the store has not confirmed the mark
    */
-  async add(lock: StoredLock, work: string, rememberForMs: number): Promise<boolean> {
-    const { keys, owner, owners, ttlMs } = lock;
+  async add(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
+    const { keys, ttlMs } = lock;
     const { clock } = this.runtime;
     const giveUpAt = clock.monotonic() + ttlMs;
     const longestPauseMs = Math.min(LONGEST_RETRY_MS, ttlMs / RETRIES_PER_TTL);
     for (let pauseMs = FIRST_RETRY_MS; ; pauseMs *= 2) {
       try {
-        const answer = this.store.markDone!(keys[0], owners?.[0] ?? owner, work, rememberForMs);
-        return await withTimeout(answer, ttlMs, this.runtime.timers);
+        return await withTimeout(this.#writeMarks(lock, work, settings), ttlMs, this.runtime.timers);
       } catch (cause) {
         const error = toUnavailableError(keys[0], cause);
         if (lock.hasEnded) return false;
@@ -68,4 +78,34 @@ export class CompletedWork {
       await new Promise<void>((resolve) => startPause(this.runtime, resolve, Math.min(pauseMs, longestPauseMs)));
     }
   }
+
+  async #findMarks(keys: Keys, work: string, { usesFirstKeyOnly }: MarkSettings): Promise<boolean> {
+    const has = (mark: string): Promise<boolean> => this.store.isDone!(keys[0], mark);
+    if (usesFirstKeyOnly) return has(work);
+    if (keys.length > 1 && (await has(markOf(work, keys)))) return true;
+    if (!(await has(work))) return false;
+    const [ofSeveral, ofFirstKey] = await Promise.all([has(markOf(work, 'several')), has(markOf(work, [keys[0]]))]);
+    return ofFirstKey ? keys.length === 1 : !ofSeveral;
+  }
+
+  /** The plain mark comes last, because `inspect` shows the last one. */
+  async #writeMarks(
+    { keys, owner, owners, ttlMs }: StoredLock,
+    work: string,
+    settings: LockSettings,
+  ): Promise<boolean> {
+    const write = (mark: string, extraMs = 0): Promise<boolean> =>
+      this.store.markDone!(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
+    if (settings.usesFirstKeyOnly) return write(work);
+    if (!(await write(markOf(work, keys)))) return false;
+    if (keys.length === 1) return write(work);
+    // An existing plain mark belongs to other work, and must keep its time.
+    if (await this.store.isDone!(keys[0], work)) return true;
+    return (await write(markOf(work, 'several'), ttlMs)) && write(work);
+  }
+}
+
+/** Stays below the limit for names, and begins like the name of the work, because `inspect` can show it. */
+function markOf(work: string, keys: Keys | 'several'): string {
+  return `${[...work].slice(0, 64).join('')} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
 }

@@ -3,7 +3,7 @@ import { LockLostError, LockOptionsError, renewalError, type LossReason } from '
 import { parallelOption } from '../common/lock-key.js';
 import type { Clock } from '../common/runtime.js';
 import type { CompletedWork } from './completed-work.js';
-import { Lease } from './lease.js';
+import { Lease, RENEWALS_PER_TTL } from './lease.js';
 import { Lock } from './lock.js';
 import type { LockSettings, TransferOptions } from './lock.options.js';
 import type { StoreClient, StoredLock } from './store-client.js';
@@ -34,6 +34,10 @@ export interface HeldLockListener {
   onEnded(lock: HeldLock, loss: LockLostError | undefined): void;
   /** Called when a renewal or a release failed, unless a caller of `renew()` gets the error or the lock is lost. */
   onRequestFailed(lock: HeldLock, request: 'renew' | 'release', error: unknown): void;
+  /** Called when work with `once` releases its lock before it is done. */
+  onEarlyRelease(lock: HeldLock): void;
+  /** Called once, if re-entered calls still hold the lock a whole ttl after the outer call has released it. */
+  onOutlived(lock: HeldLock): void;
 }
 
 /** What all locks of a manager share. */
@@ -58,6 +62,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   renewals = 0;
   /** Whether a caller has received this lock. Otherwise it is released without any events, and without `minHold`. */
   isReported = false;
+  /** Set while work with `once` runs that will be marked as done. Without the mark, a release would let it run twice. */
+  awaitsMark = false;
   /** Set by the watchdog, as is `timerSlotIndex`. */
   timerSlot: TimerSlot | undefined = undefined;
   timerSlotIndex = 0;
@@ -73,6 +79,10 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** When the release began or the loss was noticed, on the monotonic clock. */
   #endNoticedAt: number | undefined = undefined;
   #abortController: AbortController | undefined = undefined;
+  #innerHolders = 0;
+  /** The number of renewals when the outer call released the lock, if re-entered calls still held it. */
+  #leftAtRenewal: number | undefined = undefined;
+  #onSettled: (() => void) | undefined = undefined;
   readonly #stopWatchingLoss: (() => void) | undefined;
 
   constructor(
@@ -165,6 +175,31 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     return this.#loss !== undefined || this.#release !== undefined;
   }
 
+  /** Whether the release has begun, also after a loss. */
+  get isReleased(): boolean {
+    return this.#release !== undefined;
+  }
+
+  get isElection(): boolean {
+    return this.settings.isElection === true;
+  }
+
+  get isReentered(): boolean {
+    return this.#innerHolders > 0;
+  }
+
+  /** Keeps the lock for a re-entered call. Returns the release function of that call. */
+  addHolder(): () => Promise<boolean> {
+    this.#innerHolders++;
+    return async () => (--this.#innerHolders === 0 && this.#leftAtRenewal !== undefined ? this.release() : this.held);
+  }
+
+  /** Calls back once, when the lock is released or lost. After an abort by a shutdown, only the release counts. */
+  onSettled(callback: () => void): void {
+    this.#onSettled = callback;
+    if (this.hasEnded) this.#settle();
+  }
+
   assertHeld(): void {
     if (!this.#endIfExpired(now(this.context.clock))) return;
     throw this.#loss ?? this.toLostError('released');
@@ -188,12 +223,13 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   async complete(): Promise<void> {
-    const { once, rememberForMs } = this.settings;
+    const { once } = this.settings;
     if (once === undefined) {
       throw new LockOptionsError('once', once, 'pass the name of the work when you acquire the lock.');
     }
     this.assertHeld();
-    const isOwner = await this.context.completedWork.add(this, once, rememberForMs);
+    const isOwner = await this.context.completedWork.add(this, once, this.settings);
+    this.awaitsMark = false;
     if (isOwner) return;
     this.abort('taken');
     this.assertHeld();
@@ -204,7 +240,10 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   release(): Promise<boolean> {
-    return (this.#release ??= new Promise((resolve) => this.#sendRelease(resolve)));
+    if (this.awaitsMark && this.held) this.context.listener.onEarlyRelease(this);
+    else if (this.isReentered) this.#leftAtRenewal ??= this.renewals;
+    else return (this.#release ??= new Promise((resolve) => this.#sendRelease(resolve)));
+    return Promise.resolve(this.held);
   }
 
   /** Like `release`, but `send` sends the request that ends the lock. */
@@ -290,6 +329,12 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.renewals++;
     if (this.#lease.extend(sentAt)) this.context.watchdog.reschedule(this);
     this.context.listener.onRenewed(this, isLate);
+    if (this.#leftAtRenewal === this.renewals - RENEWALS_PER_TTL - 1) this.context.listener.onOutlived(this);
+  }
+
+  #settle(): void {
+    this.#onSettled?.();
+    this.#onSettled = undefined;
   }
 
   #answerRenewalCallers(error: unknown): void {
@@ -305,6 +350,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.#stopWatchingLoss?.();
     this.context.listener.onEnded(this, this.#loss);
     this.#abortController?.abort(this.#loss);
+    if (reason !== 'shutdown') this.#settle();
   }
 
   /** No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release. */
@@ -322,6 +368,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
       // The loss of a lost lock has already been reported.
       if (error !== undefined && wasHeld) listener.onRequestFailed(this, 'release', error);
       if (wasHeld) listener.onEnded(this, this.#loss);
+      this.#settle();
       resolve(wasHeld && isOwner);
     };
     // A lost lock is released as well, because a minority of nodes may still have it.
@@ -333,4 +380,9 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     if (!wasHeld) watchdog.watch(this, at);
     this.#stopWatchingLoss?.();
   }
+}
+
+/** Keeps `withLock` from marking the work of `once` as done, for work that has failed without an error. */
+export function leaveUndone(lock: Lock): void {
+  if (lock instanceof HeldLock) lock.awaitsMark = false;
 }

@@ -113,13 +113,9 @@ export class JobHistory {
   /** Records an event in the background. A shutdown waits for it. */
   record(job: string, type: JobEventType, event: JobEvent): void {
     if (!this.store.appendToLog || this.#isPaused) return;
-    this.shutdown.workStarted();
     // Later, because the release of the lock is more urgent.
-    setImmediate(() => {
-      this.#append(job, type, event)
-        .catch((error: unknown) => this.#pauseIfPermanent(error))
-        .finally(() => this.shutdown.workEnded());
-    });
+    const written = new Promise((resolve) => setImmediate(resolve)).then(() => this.#append(job, type, event));
+    this.shutdown.waitFor(written.catch((error: unknown) => this.#pauseIfPermanent(error)));
   }
 
   /** @throws LockUnavailableError */

@@ -2,13 +2,14 @@ import type { Duration } from '../common/duration.js';
 import { formatDuration, LockOptionsError, LockShutdownError } from '../common/errors.js';
 import { toKeys } from '../common/lock-key.js';
 import { quote } from '../common/redact.js';
-import { startPause, type Runtime } from '../common/runtime.js';
+import { startPause } from '../common/runtime.js';
 import type { Keys } from './acquirer.js';
 import type { HeldLock } from './held-lock.js';
+import { LockCall, type LockCallContext } from './lock-call.js';
+import { findScope } from './lock-scope.js';
 import type { Lock } from './lock.js';
 import { toLockSettings, type LockSettings } from './lock.options.js';
-import { findCurrentLock, ReentrantLock, runWithLock } from './reentrancy.js';
-import type { Shutdown } from './shutdown.js';
+import { ReentrantLock } from './reentrancy.js';
 
 /** Options of `elect` and `@LeaderElection`. */
 export interface LeaderElectionOptions {
@@ -56,19 +57,11 @@ export interface Election {
   stop(): Promise<void>;
 }
 
-/** What an election needs from its lock manager. */
-interface ElectionContext {
-  readonly defaults: LockSettings;
-  readonly runtime: Runtime;
-  readonly shutdown: Shutdown;
-  readonly info: (message: string) => void;
-  readonly warn: (message: string) => void;
-  readonly acquire: (keys: Keys, settings: LockSettings) => Promise<Lock>;
-}
-
 /** Pauses after a failure are random and double each time. Meanwhile, another instance can become the leader. */
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
+/** Waiting instances ask for the key at least once a second, so one of them gets it within this time. */
+const STEP_DOWN_PAUSE_MS = 1200;
 
 /** Waits for the key, leads until the lock is lost or this process steps down, and waits again. */
 export class LeaderElector implements Election {
@@ -87,7 +80,7 @@ export class LeaderElector implements Election {
     key: string,
     options: LeaderElectionOptions | undefined,
     private readonly callbacks: LeaderCallbacks,
-    private readonly context: ElectionContext,
+    private readonly context: LockCallContext,
   ) {
     const { defaults, shutdown } = context;
     this.#keys = toKeys(key);
@@ -103,8 +96,8 @@ export class LeaderElector implements Election {
       throw new LockOptionsError('participant of a leader election', callbacks, remedy);
     }
     if (shutdown.hasStarted) throw new LockShutdownError(key);
-    shutdown.elections.add(this);
-    this.#ended = this.#run().finally(() => shutdown.elections.delete(this));
+    shutdown.services.add(this);
+    this.#ended = this.#run().finally(() => shutdown.services.delete(this));
   }
 
   get isLeader(): boolean {
@@ -115,7 +108,7 @@ export class LeaderElector implements Election {
     this.#stopped.abort();
     this.#interrupt();
     // A callback that waits for its own end would never end.
-    const isCallback = findCurrentLock((lock): lock is Lock => lock === this.#lock) !== undefined;
+    const isCallback = findScope(({ handle }) => handle === this.#lock) !== undefined;
     return isCallback ? Promise.resolve() : this.#ended;
   }
 
@@ -125,67 +118,63 @@ export class LeaderElector implements Election {
       const startedAt = this.context.runtime.clock.monotonic();
       try {
         // While the store is unavailable, this waits, and the store logs the outage.
-        const lock = await this.context.acquire(this.#keys, this.#settings);
-        if (signal.aborted) await lock.release();
-        else await this.#lead(lock as HeldLock);
+        const call = new LockCall(this.context, this.#keys, this.#settings);
+        const heldLock = (await call.acquire()) as HeldLock;
+        if (signal.aborted) return void (await heldLock.release());
+        const lock = (this.#lock = new LeaderLock(heldLock));
+        const term = call.runInScope(lock, () => this.#lead(lock)).finally(() => heldLock.release());
+        // The callbacks can still run after a loss of the lock.
+        this.context.shutdown.waitFor(term);
+        await term;
         this.#failures = 0;
         this.#loggedFailure = '';
+        if (!lock.loss && !signal.aborted) await this.#pause(STEP_DOWN_PAUSE_MS);
       } catch (error) {
         if (signal.aborted) return;
         if (this.context.runtime.clock.monotonic() - startedAt > LONGEST_PAUSE_MS) this.#failures = 0;
         this.#warnOnce((error as Error).message);
-        await this.#pause();
+        const longestMs = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** this.#failures++);
+        await this.#pause(longestMs * (0.5 + this.context.runtime.random.fraction() / 2));
       }
     }
   }
 
   /** Resolves when the leadership and both callbacks have ended. Rejects if `onLeadershipAcquired` has failed. */
-  async #lead(heldLock: HeldLock): Promise<void> {
-    const { runtime, shutdown, info, warn } = this.context;
-    const lock = (this.#lock = new LeaderLock(heldLock));
+  async #lead(lock: LeaderLock): Promise<void> {
+    const { runtime, log } = this.context;
     const { signal } = lock;
-    const call = (name: keyof LeaderCallbacks): Promise<unknown> =>
-      // The inner lock is the current one. The outer one is found by calls that lock the same key again.
-      runWithLock(heldLock, () => runWithLock(lock, async () => this.callbacks[name]?.(lock)));
+    const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.callbacks[name]?.(lock);
     let failure: Error | undefined;
-    shutdown.workStarted();
     this.#interrupt = () => void lock.release();
-    try {
-      info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
-      const work = call('onLeadershipAcquired').catch((error: unknown) => {
-        // Work that is interrupted fails.
-        if (signal.aborted) return;
-        failure = toFailure('onLeadershipAcquired', error);
-        void lock.release();
-      });
-      await aborted(signal);
-      await call('onLeadershipLost').catch((error: unknown) => {
-        warn(toFailure('onLeadershipLost', error).message);
-      });
-      // Otherwise, the work of two leaders could overlap.
-      const stopTimer = runtime.timers.start(() => warn(describeUnfinishedWork(lock)), this.#settings.ttlMs);
-      await work;
-      stopTimer();
-      await heldLock.release();
-    } finally {
-      shutdown.workEnded();
-    }
+    log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
+    const work = call('onLeadershipAcquired').catch((error: unknown) => {
+      // Work that is interrupted fails.
+      if (signal.aborted) return;
+      failure = toFailure('onLeadershipAcquired', error);
+      void lock.release();
+    });
+    await aborted(signal);
+    await call('onLeadershipLost').catch((error: unknown) => {
+      log.warn(toFailure('onLeadershipLost', error).message);
+    });
+    // Otherwise, the work of two leaders could overlap.
+    const stopTimer = runtime.timers.start(() => log.warn(describeUnfinishedWork(lock)), this.#settings.ttlMs);
+    await work;
+    stopTimer();
     if (failure) throw failure;
   }
 
   #warnOnce(failure: string): void {
     if (failure === this.#loggedFailure) return;
     this.#loggedFailure = failure;
-    this.context.warn(
+    this.context.log.warn(
       `This instance tries again to become the leader for ${quote(this.#keys[0])}, with pauses of up to ${formatDuration(LONGEST_PAUSE_MS)}. ${failure}`,
     );
   }
 
-  #pause(): Promise<void> {
-    const { runtime } = this.context;
-    const longestMs = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** this.#failures++);
+  #pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const cancel = startPause(runtime, resolve, longestMs * (0.5 + runtime.random.fraction() / 2));
+      const cancel = startPause(this.context.runtime, resolve, ms);
       this.#interrupt = () => {
         cancel();
         resolve();

@@ -1,28 +1,20 @@
-import {
-  LockBusyError,
-  LockDoneError,
-  type LockLostError,
-  LockOptionsError,
-  LockReentryError,
-  LockShutdownError,
-  toUnavailableError,
-} from '../common/errors.js';
-import { checkWorkName, parallelOption, refuseSeveralKeys, semaphoreOf, toKeys } from '../common/lock-key.js';
+import { LockBusyError, LockDoneError, LockOptionsError, type LockLostError } from '../common/errors.js';
+import { checkWorkName, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
 import type { LockStore } from '../stores/lock-store.js';
-import { Acquirer, isFailedAttempt, repeatAfterSplitVote, type FailedAttempt, type Keys } from './acquirer.js';
+import { Acquirer } from './acquirer.js';
 import { CompletedWork } from './completed-work.js';
 import { ForcedReleases } from './forced-releases.js';
 import type { HeldLock, HeldLockContext } from './held-lock.js';
 import type { JobHistory, JobStatus } from './job-history.js';
-import { KeyCollector } from './key-collector.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
+import { LeaderElector } from './leader-election.js';
+import { LockCall, type LockCallContext } from './lock-call.js';
 import {
   LockEventEmitter,
   LockEventReporter,
-  type CallProgress,
   type CallTracer,
   type LockEventListener,
   type LockEventName,
@@ -35,10 +27,11 @@ import {
   type LockPage,
   type LockQuery,
 } from './lock-info.js';
-import { LockWarnings } from './lock-warnings.js';
+import { findScope } from './lock-scope.js';
+import { transferLock, TransferredLock } from './lock-transfer.js';
+import { LockWarnings, type LockLog } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import {
-  SHARED_LOCKS_REMEDY,
   toDefaultSettings,
   toLockSettings,
   type LockDefaults,
@@ -47,20 +40,10 @@ import {
   type ResumeOptions,
   type WithLockOptions,
 } from './lock.options.js';
-import { currentLock, findCurrentLock, ReentrantLock, runWithLock } from './reentrancy.js';
-import type { WaitForKeys } from './semaphore.js';
-import { Shutdown } from './shutdown.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT_MS, Shutdown } from './shutdown.js';
 import { StoreClient } from './store-client.js';
-import { Waiters, type AttemptMaker } from './waiters.js';
+import { Waiters } from './waiters.js';
 import { Watchdog } from './watchdog.js';
-
-/** Gets messages about events that no caller waits for, such as lost locks and failed renewals. */
-export interface LockLog {
-  /** Something that needs attention. */
-  warn(message: string): void;
-  /** Progress, such as waiting for work to end at a shutdown. Default: not logged. */
-  info?(message: string): void;
-}
 
 /** Options for a manager that you create without Nest. */
 export interface LockManagerOptions {
@@ -73,11 +56,6 @@ export interface LockManagerOptions {
   /** Traces calls of `withLock` and `@WithLock` methods. */
   readonly tracer?: CallTracer;
 }
-
-/** Only applications with semaphores load their code. */
-let semaphoreModule: Promise<typeof import('./semaphore.js')> | undefined;
-/** Only applications that transfer locks load this code. */
-let transferModule: Promise<typeof import('./lock-transfer.js')> | undefined;
 
 type Work<T> = (lock: Lock) => Promise<T> | T;
 
@@ -95,13 +73,10 @@ export class LockManager {
   private readonly warnings: LockWarnings;
   private readonly forcedReleases: ForcedReleases;
   private readonly waiters: Waiters;
-  /** Calls that wait for a slot of a semaphore. */
-  private readonly slotWaiters: Waiters;
-  private readonly shutdownState: Shutdown;
+  /** @internal */
+  readonly shutdownState: Shutdown;
   private readonly completedWork: CompletedWork;
-  private readonly acquirer: Acquirer;
-  private readonly warn: (message: string) => void;
-  private readonly info: (message: string) => void;
+  private readonly context: LockCallContext;
   private history: Promise<JobHistory> | undefined;
 
   /** @throws LockOptionsError if `defaults` are not valid lock options. */
@@ -115,16 +90,16 @@ export class LockManager {
     this.defaults = options.defaults ?? {};
     this.settings = toDefaultSettings(this.defaults);
     this.tracer = options.tracer;
-    const warn = (this.warn = (message) => options.log?.warn(message));
-    this.info = (message) => options.log?.info?.(message);
+    const warn = (message: string): void => options.log?.warn(message);
+    const log = { warn, info: (message: string) => options.log?.info?.(message) };
     this.events = new LockEventEmitter(warn);
     this.reporter = new LockEventReporter(this.events, this.name, runtime.clock);
     this.warnings = new LockWarnings(warn);
     this.forcedReleases = new ForcedReleases(store, runtime, warn);
     this.waiters = new Waiters(runtime, store);
     // These calls queue only in this process. The first one then waits for the keys of the slots.
-    this.slotWaiters = new Waiters(runtime, { leaveQueue: () => undefined });
-    this.shutdownState = new Shutdown(runtime, store, this.waiters, this.info);
+    const slotWaiters = new Waiters(runtime, { leaveQueue: () => undefined });
+    this.shutdownState = new Shutdown(runtime, store, log);
     const client = new StoreClient(store);
     const watchdog = new Watchdog(runtime, (send) => client.batch(send));
     const listener = {
@@ -133,6 +108,8 @@ export class LockManager {
         this.warnings.clear(lock);
         this.reporter.renewed(lock, isLate);
       },
+      onEarlyRelease: (lock: HeldLock) => this.warnings.releasedEarly(lock),
+      onOutlived: (lock: HeldLock) => this.warnings.outlived(lock),
       onEnded: (lock: HeldLock, loss: LockLostError | undefined) => this.onEnded(lock, loss),
       onRequestFailed: (lock: HeldLock, request: 'renew' | 'release', error: unknown) => {
         if (request === 'renew') this.warnings.notRenewed(lock, error);
@@ -141,18 +118,29 @@ export class LockManager {
     };
     this.completedWork = new CompletedWork(store, runtime);
     const { completedWork } = this;
-    const transfer: HeldLockContext['transfer'] = async (...args) => {
-      const { transferLock } = await (transferModule ??= import('./lock-transfer.js'));
-      return transferLock(store, runtime, ...args);
-    };
+    const transfer: HeldLockContext['transfer'] = (...args) => transferLock(store, runtime, ...args);
     const { clock } = runtime;
-    this.acquirer = new Acquirer(store, runtime, { client, watchdog, completedWork, listener, clock, transfer });
+    const acquirer = new Acquirer(store, runtime, { client, watchdog, completedWork, listener, clock, transfer });
+    const { settings: defaults, waiters, shutdownState: shutdown, reporter, warnings } = this;
+    this.context = {
+      store,
+      runtime,
+      defaults,
+      log,
+      acquirer,
+      completedWork,
+      waiters,
+      slotWaiters,
+      shutdown,
+      reporter,
+      warnings,
+    };
     store.observe?.(withObserverAliases(this.reporter));
   }
 
   /** Returns the innermost lock that the running code holds, inside of `withLock` or a `@WithLock` method. */
   static current(): Lock | undefined {
-    return currentLock();
+    return findScope(({ handle }) => handle.held)?.handle;
   }
 
   /** @internal Whether the store can remember work that is done: the option `once`. */
@@ -179,7 +167,7 @@ export class LockManager {
   acquire(keys: string | readonly string[], options?: LockOptions): Promise<Lock> {
     try {
       const settings = toLockSettings(options, this.settings);
-      return this.acquireWith(toKeys(keys), settings);
+      return new LockCall(this.context, toKeys(keys), settings).acquire();
     } catch (error) {
       return Promise.reject(error as Error);
     }
@@ -205,10 +193,9 @@ export class LockManager {
    *   another call can use the ticket; LockDoneError if the work of `once` is done; LockShutdownError; LockOptionsError.
    */
   async resume(ticket: string, options?: ResumeOptions): Promise<Lock> {
-    const { TransferredLock } = await (transferModule ??= import('./lock-transfer.js'));
     const lock = new TransferredLock(ticket, this.store, this.runtime.clock);
     const settings = lock.toSettings(options, this.settings);
-    return this.acquireWith([lock.key], settings, () => lock.resume(this.acquirer, settings));
+    return new LockCall(this.context, [lock.key], settings, lock).acquire();
   }
 
   /**
@@ -236,9 +223,10 @@ export class LockManager {
       }
       const settings = toLockSettings(options, this.settings);
       const sortedKeys = toKeys(keys);
-      if (!this.tracer) return this.runLocked(sortedKeys, settings, work);
-      const call = { manager: this.name, keys: sortedKeys, label: settings.label };
-      return this.tracer.trace(call, (progress) => this.runLocked(sortedKeys, settings, work, progress));
+      const call = new LockCall(this.context, sortedKeys, settings);
+      if (!this.tracer) return call.run(work);
+      const traced = { manager: this.name, keys: sortedKeys, label: settings.label };
+      return this.tracer.trace(traced, (progress) => call.run(work, progress));
     } catch (error) {
       return Promise.reject(error as Error);
     }
@@ -265,18 +253,7 @@ export class LockManager {
     second?: LeaderCallbacks,
   ): Promise<Election> {
     const options = second && (first as LeaderElectionOptions);
-    // Only applications with an election load its code.
-    const { LeaderElector } = await import('./leader-election.js');
-    const { settings: defaults, runtime, shutdownState: shutdown, info, warn } = this;
-    const acquire = this.acquireWith.bind(this);
-    return new LeaderElector(key, options, second ?? (first as LeaderCallbacks), {
-      defaults,
-      runtime,
-      shutdown,
-      info,
-      warn,
-      acquire,
-    });
+    return new LeaderElector(key, options, second ?? (first as LeaderCallbacks), this.context);
   }
 
   /**
@@ -288,11 +265,13 @@ export class LockManager {
   }
 
   /**
-   * Returns whether this work is done: the name that was given to the option `once`, together with this key.
+   * Returns whether this work is done: the name that was given to the option `once`, together with its keys. A single key
+   * that is not in an array also finds work under several keys of which it is the first in sorted order.
    * @throws LockUnavailableError if the store can't tell.
    */
-  async isDone(key: string, work: string): Promise<boolean> {
-    return this.completedWork.isDone(toKeys(key)[0], checkWorkName(work), this.settings.ttlMs);
+  async isDone(key: string | readonly string[], work: string): Promise<boolean> {
+    const settings = { ttlMs: this.settings.ttlMs, usesFirstKeyOnly: typeof key === 'string' };
+    return this.completedWork.isDone(toKeys(key), checkWorkName(work), settings);
   }
 
   /**
@@ -381,178 +360,23 @@ export class LockManager {
   }
 
   /**
-   * Grants no more locks, and waits for the work under held locks while it renews them. Then it aborts the signals of
-   * the remaining locks, releases them, and closes the connections that the store has opened.
+   * Grants locks only to work that already runs under one, and waits for that work. Shortly before the timeout, it aborts
+   * the signals of the remaining locks. The key of work that does not stop stays taken until its lease expires. Then it
+   * closes the connections that the store has opened.
    * @param timeoutMs resolves after this time at the latest, also if the store doesn't answer. Default 10 s.
    */
   shutdown(timeoutMs?: number): Promise<void> {
-    this.slotWaiters.stop();
-    return this.shutdownState.start(timeoutMs);
+    return this.shutdownState.close(timeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
   }
 
   /** Only applications with scheduled jobs, and those that ask for them, load its code. */
   private async loadHistory(): Promise<JobHistory> {
     const { JobHistory: History } = await import('./job-history.js');
-    return new History(this.store, this.runtime, this.shutdownState, this.warn);
-  }
-
-  private async runLocked<T>(
-    keys: Keys,
-    settings: LockSettings,
-    work: Work<T>,
-    progress?: CallProgress,
-  ): Promise<T | undefined> {
-    let lock: Lock;
-    try {
-      lock = await this.acquireWith(keys, settings);
-    } catch (error) {
-      if (error instanceof LockDoneError) return undefined;
-      throw error;
-    }
-    progress?.granted(lock);
-    let result: T;
-    try {
-      result = await runWithLock(lock, () => work(lock));
-    } catch (error) {
-      await lock.release();
-      throw error;
-    }
-    // The work is done, also if the store can't remember that. So its result is returned.
-    if (settings.once !== undefined) await lock.complete().catch((error) => this.warnings.notMarked(lock, error));
-    await lock.release();
-    if (lock.loss && settings.onLost === 'throw') throw lock.loss.withResult(result);
-    return result;
-  }
-
-  /** @param resume makes an attempt to get a transferred lock, instead of a new one */
-  private async acquireWith(
-    keys: Keys,
-    settings: LockSettings,
-    resume?: () => Promise<HeldLock | FailedAttempt>,
-  ): Promise<Lock> {
-    settings.signal?.throwIfAborted();
-    const ownLock = this.reenter(keys, settings);
-    if (ownLock) return ownLock;
-    if (keys.length > 1) {
-      refuseSeveralKeys(keys, settings);
-      if (!this.store.raiseFence) {
-        const reason = 'it has no `raiseFence`, so it cannot lock several keys together.';
-        throw new LockOptionsError('store', this.store, reason);
-      }
-    }
-    if (settings.mode === 'shared' && !this.supportsShared) {
-      throw new LockOptionsError('store', this.store, SHARED_LOCKS_REMEDY);
-    }
-    if (this.shutdownState.hasStarted) throw new LockShutdownError(keys[0]);
-    this.shutdownState.workStarted();
-    const startedAt = this.runtime.clock.monotonic();
-    try {
-      if (settings.once !== undefined) await this.completedWork.refuseDone(keys[0], settings.once, settings.ttlMs);
-      const lock = await (resume ? this.acquireAtOnce(resume) : this.acquireKeys(keys, settings));
-      // Nobody else can have done the work of a transferred lock.
-      if (settings.once !== undefined && !resume) await this.refuseDoneAfterGrant(lock, settings.once);
-      if (!this.shutdownState.hasStarted && !settings.signal?.aborted) {
-        this.reporter.granted(lock, this.runtime.clock.monotonic() - startedAt);
-        return lock;
-      }
-      await lock.release();
-      settings.signal?.throwIfAborted();
-      throw new LockShutdownError(lock.key);
-    } catch (error) {
-      this.reporter.refused({ keys, label: settings.label }, error, this.runtime.clock.monotonic() - startedAt);
-      throw error;
-    } finally {
-      this.shutdownState.workEnded();
-    }
-  }
-
-  private acquireKeys(keys: Keys, settings: LockSettings): Promise<HeldLock> {
-    const { slots, waitMs, label } = settings;
-    if (slots === undefined && waitMs === 0) return this.acquireAtOnce(() => this.acquirer.attempt(keys, settings));
-    const onWait = (): void => this.reporter.waiting({ keys, label });
-    return slots === undefined ? this.waitForKeys(keys, settings, onWait) : this.acquireSlot(keys, settings, onWait);
-  }
-
-  private async acquireSlot(keys: Keys, settings: LockSettings, onWait: () => void): Promise<HeldLock> {
-    const { Semaphore } = await (semaphoreModule ??= import('./semaphore.js'));
-    const waitForKeys: WaitForKeys = (...call) => this.waitForKeys(...call);
-    const semaphore = new Semaphore(keys, settings, this.acquirer, this.runtime, onWait, waitForKeys);
-    if (settings.waitMs === 0) return this.acquireAtOnce(() => semaphore.tryAll());
-    return this.wait(this.slotWaiters, keys[0], settings, semaphore, semaphore.reportWait).catch(semaphore.rethrow);
-  }
-
-  /**
-   * Another holder may have done the work since the first check. If the lease expires before the store answers, another
-   * holder may do it now.
-   */
-  private async refuseDoneAfterGrant(lock: HeldLock, work: string): Promise<void> {
-    try {
-      await this.completedWork.refuseDone(lock.key, work, lock.ttlMs);
-      if (!lock.held) {
-        const reason = 'it answered whether the work is done after the lease had expired';
-        throw toUnavailableError(lock.key, reason);
-      }
-    } catch (error) {
-      await lock.release();
-      throw error;
-    }
-  }
-
-  /**
-   * Returns a handle of the lock that the running code already holds, or undefined if it holds none of the keys.
-   * @throws LockReentryError if the lock must not be shared, or doesn't have all the keys.
-   */
-  private reenter(keys: Keys, { reentrant, slots, mode }: LockSettings): Lock | undefined {
-    const isRequested = (key: string): boolean => keys.includes(slots === undefined ? key : semaphoreOf(key));
-    const outer = findCurrentLock(
-      (lock): lock is HeldLock =>
-        lock.held && this.shutdownState.heldLocks.has(lock as HeldLock) && lock.keys.some(isRequested),
-    );
-    if (!outer) return undefined;
-    // A lock with parallel holders is only enough for a call that allows the same ones.
-    const outerOption = parallelOption(outer);
-    const isEnough = outerOption === undefined || outerOption === parallelOption({ slots, mode });
-    const hasAll = slots !== undefined || keys.every((key) => outer.keys.includes(key));
-    if (reentrant && isEnough && hasAll) return new ReentrantLock(outer);
-    throw new LockReentryError(keys.find((key) => outer.keys.includes(key)) ?? keys[0]);
-  }
-
-  private waitForKeys(keys: Keys, settings: LockSettings, onWait: () => void): Promise<HeldLock> {
-    const collector = new KeyCollector(keys, settings, this.acquirer, this.runtime, (key) =>
-      this.waiters.onLocalRelease(key),
-    );
-    return this.wait(this.waiters, keys[0], settings, collector, onWait);
-  }
-
-  private async wait(
-    waiters: Waiters,
-    key: string,
-    settings: LockSettings,
-    collector: AttemptMaker,
-    onWait: () => void,
-  ): Promise<HeldLock> {
-    // A shutdown ends only the waits that have begun.
-    if (this.shutdownState.hasStarted) throw new LockShutdownError(key);
-    try {
-      return await waiters.wait(key, settings, collector, onWait);
-    } catch (error) {
-      // An attempt may still get the lock, which then has to be released before the store is closed.
-      this.shutdownState.workStarted();
-      void collector.cancel().finally(() => this.shutdownState.workEnded());
-      throw error;
-    }
-  }
-
-  /** Makes one attempt, and repeats it only after a split vote. */
-  private async acquireAtOnce(attempt: () => Promise<HeldLock | FailedAttempt>): Promise<HeldLock> {
-    const isSplitVote = (each: HeldLock | FailedAttempt): boolean => isFailedAttempt(each) && each.kind === 'splitVote';
-    const outcome = await repeatAfterSplitVote(this.runtime, attempt, isSplitVote);
-    if (isFailedAttempt(outcome)) throw outcome.error(0);
-    return outcome;
+    return new History(this.store, this.runtime, this.shutdownState, this.context.log.warn);
   }
 
   private onEnded(lock: HeldLock, loss: LockLostError | undefined): void {
-    this.shutdownState.lockEnded(lock);
+    this.shutdownState.heldLocks.delete(lock);
     for (const key of lock.keys) this.waiters.onLocalRelease(key);
     this.reporter.ended(lock, loss);
     this.warnings.clear(lock);

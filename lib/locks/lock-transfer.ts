@@ -56,6 +56,11 @@ function hashTicket(content: string): { readonly checksum: string; readonly id: 
   return { checksum: digest.slice(0, 16), id: digest.slice(16, 48) };
 }
 
+/** `minHold` can keep the key locked after the ticket has expired. */
+function lockedForMs({ withinMs, keepForMs }: TicketContent): number {
+  return Math.max(withinMs, keepForMs);
+}
+
 /** Ends a lock, and returns the ticket for the next process. `Lock.transfer` describes the errors. */
 export async function transferLock(
   store: LockStore,
@@ -71,6 +76,13 @@ export async function transferLock(
     const remedy = `it has ${option ?? 'several keys'}. Transfer a lock on a single key with a single holder.`;
     throw new LockOptionsError('transfer of lock', key, remedy);
   }
+  if (lock.isReentered) {
+    throw new LockOptionsError(
+      'transfer of lock',
+      key,
+      'a call with `reentrant: true` still holds it. Await that call first.',
+    );
+  }
   const transfer = transferOf(store);
   lock.assertHeld();
   let ticket = '';
@@ -84,7 +96,7 @@ export async function transferLock(
     const nextOwner = ticketOwner(holder, id);
     let isOwner = true;
     try {
-      isOwner = await transfer(key, holder, nextOwner, withinMs);
+      isOwner = await transfer(key, holder, nextOwner, lockedForMs(content));
       if (isOwner && isAwaited && !lock.loss) {
         ticket = `${text}.${checksum}`;
         return true;
@@ -93,7 +105,9 @@ export async function transferLock(
       failure = error;
     }
     // Nobody gets the ticket, but some nodes can have either owner. A late transfer fails once the first is released.
-    await Promise.allSettled([store.release(key, holder), store.release(key, nextOwner)]);
+    await Promise.allSettled(
+      [holder, nextOwner].map((owner) => store.release(key, owner, content.keepForMs || undefined)),
+    );
     return isOwner;
   });
   isAwaited = false;
@@ -108,6 +122,7 @@ export async function transferLock(
 export class TransferredLock {
   readonly #content: TicketContent;
   readonly #owner: string;
+  #cleanup: Promise<unknown> | undefined;
   readonly #transfer: NonNullable<LockStore['transfer']>;
 
   /** @throws LockTicketError for an invalid ticket; LockOptionsError for a store that can't transfer locks. */
@@ -147,24 +162,37 @@ export class TransferredLock {
     const exchange: LockStore = {
       acquire: (_key, owner, ttlMs) => this.#exchange(owner, ttlMs),
       renew: (...args) => store.renew(...args),
-      release: (...args) => store.release(...args),
+      release: (_key, owner) => this.#undoExchange(owner),
       clockCorrection: () => store.clockCorrection?.() ?? 0,
     };
     const outcome = await acquirer.through(exchange).attempt([this.key], settings);
     return isFailedAttempt(outcome) && outcome.kind === 'busy' ? { ...outcome, error: () => this.#refusal() } : outcome;
   }
 
+  /** Ends a resumed lock that no caller has received, so that the ticket works again. */
+  giveBack(lock: HeldLock): Promise<boolean> {
+    return lock.releaseWith(() => this.#undoExchange(lock.owner));
+  }
+
+  async #undoExchange(owner: string): Promise<boolean> {
+    await this.#cleanup;
+    const remainingMs = lockedForMs(this.#content) - this.#elapsedMs;
+    return remainingMs > 0
+      ? this.#transfer(this.key, owner, this.#owner, remainingMs)
+      : this.store.release(this.key, owner);
+  }
+
   async #exchange(owner: string, ttlMs: number): Promise<AcquireResult> {
-    const { key, fencingToken, withinMs } = this.#content;
+    const { key, fencingToken, withinMs, keepForMs } = this.#content;
+    if (keepForMs > withinMs && this.#elapsedMs >= withinMs) return { acquired: false };
     try {
       const acquired = await this.#transfer(key, this.#owner, owner, ttlMs);
       // On a node that did not answer, the key can still have the owner of the ticket, or this one after a refusal.
-      this.store.release(key, acquired ? this.#owner : owner).catch(() => undefined);
+      this.#cleanup = this.store.release(key, acquired ? this.#owner : owner).catch(() => undefined);
       return acquired ? { acquired, fencingToken } : { acquired };
     } catch (error) {
       // Some nodes may have made the exchange. They undo it, so that the ticket still works.
-      const remainingMs = withinMs - this.#elapsedMs;
-      if (remainingMs > 0) await this.#transfer(key, owner, this.#owner, remainingMs).catch(() => undefined);
+      await this.#undoExchange(owner).catch(() => undefined);
       throw error;
     }
   }

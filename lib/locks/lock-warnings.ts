@@ -1,4 +1,3 @@
-import { quote } from '../common/redact.js';
 import {
   describeFailures,
   describeLoss,
@@ -7,10 +6,19 @@ import {
   LockLostError,
   toNodeFailures,
 } from '../common/errors.js';
+import { quote } from '../common/redact.js';
 import { queueMicrotask } from '../common/runtime.js';
 import type { HeldLock } from './held-lock.js';
 import type { Lock } from './lock.js';
 import { readOwner } from './owner.js';
+
+/** Gets messages about events that no caller waits for, such as lost locks and failed renewals. */
+export interface LockLog {
+  /** Something that needs attention. */
+  warn(message: string): void;
+  /** Progress, such as waiting for work to end at a shutdown. Default: not logged. */
+  info?(message: string): void;
+}
 
 const MOST_KEYS = 3;
 
@@ -28,6 +36,8 @@ export class LockWarnings {
   readonly #groups = new Map<string, WarningGroup>();
   /** Locks whose last renewal failed. Renewals are retried often, so only the first failure is logged. */
   readonly #notRenewed = new Set<HeldLock>();
+  /** The labels of locks that were released too early. Each call of the same code would do it again. */
+  readonly #releasedEarly = new Set<string | undefined>();
 
   constructor(private readonly log: (message: string) => void) {}
 
@@ -71,6 +81,22 @@ export class LockWarnings {
       const work = count === 1 ? 'Its work is done, but' : 'Their work is done, but';
       return `${locks} will be released. ${work} the store could not remember that, so it can run again: ${failures}`;
     });
+  }
+
+  releasedEarly({ key, label }: HeldLock): void {
+    if (this.#releasedEarly.has(label)) return;
+    this.#releasedEarly.add(label);
+    this.log(
+      `Lock ${quote(key)} stays held until its work ends, although \`release()\` was called, because the work could otherwise run twice. ` +
+        'If the work is done at that point, call `await lock.complete()` first. If it has failed, throw an error.',
+    );
+  }
+
+  outlived({ key }: HeldLock): void {
+    this.log(
+      `Lock ${quote(key)} is still held by a call with \`reentrant: true\`, although the outer call ended more than a ttl ago. ` +
+        'If that call has no more work, release the lock that `acquire` has returned to it.',
+    );
   }
 
   /** Must be called when a lock was renewed or has ended. */

@@ -37,7 +37,7 @@ export interface LockOptions {
   readonly maxHold?: Duration;
   /**
    * If the running code already holds the key, returns another handle of that lock instead of throwing
-   * `LockReentryError`. Default false.
+   * `LockReentryError`. The lock lasts until its last holder has ended, with the options of the first. Default false.
    */
   readonly reentrant?: boolean;
   /**
@@ -112,6 +112,8 @@ export interface LockSettings {
   readonly isElection?: true;
   readonly onLost: 'throw' | 'ignore';
   readonly once: string | undefined;
+  /** The mark of `once` need not tell sets of keys apart, which saves requests. */
+  readonly usesFirstKeyOnly?: boolean;
   readonly rememberForMs: number;
   readonly signal: AbortSignal | undefined;
   readonly label: string | undefined;

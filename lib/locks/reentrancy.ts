@@ -1,40 +1,17 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { LockOptionsError, type LockLostError } from '../common/errors.js';
 import type { HeldLock } from './held-lock.js';
 import { Lock } from './lock.js';
 
-interface LockScope {
-  readonly lock: Lock;
-  readonly outer: LockScope | undefined;
-}
-
-const scopes = new AsyncLocalStorage<LockScope>();
-
-/** Runs `work` with `lock` as its current lock. This includes everything that `work` calls or starts. */
-export function runWithLock<T>(lock: Lock, work: () => T): T {
-  return scopes.run({ lock, outer: scopes.getStore() }, work);
-}
-
-/** Returns the innermost lock that the running code holds. */
-export function currentLock(): Lock | undefined {
-  return findCurrentLock((lock): lock is Lock => lock.held);
-}
-
-/** Returns the innermost lock of the running code that `matches`. */
-export function findCurrentLock<T extends Lock>(matches: (lock: Lock) => lock is T): T | undefined {
-  for (let scope = scopes.getStore(); scope; scope = scope.outer) {
-    if (matches(scope.lock)) return scope.lock;
-  }
-  return undefined;
-}
-
-/** Another handle of a lock that an outer call holds. Only the outer call releases the lock. */
+/** Another handle of a lock that an outer call holds. The key is released when the last holder has ended. */
 export class ReentrantLock extends Lock {
   readonly key: string;
   readonly keys: readonly string[];
   #isReleased = false;
 
-  constructor(private readonly outer: HeldLock) {
+  constructor(
+    private readonly outer: HeldLock,
+    private readonly onRelease?: () => Promise<boolean>,
+  ) {
     super();
     this.key = outer.key;
     this.keys = outer.keys;
@@ -92,8 +69,8 @@ export class ReentrantLock extends Lock {
   }
 
   async release(): Promise<boolean> {
-    const wasHeld = this.held;
+    if (this.#isReleased) return false;
     this.#isReleased = true;
-    return wasHeld;
+    return this.onRelease?.() ?? this.outer.held;
   }
 }

@@ -1,89 +1,137 @@
 import { formatDuration } from '../common/errors.js';
-import { startPause, type Runtime } from '../common/runtime.js';
+import { waitAtMost } from '../common/promises.js';
+import type { Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { HeldLock } from './held-lock.js';
-import { describeLocks } from './lock-warnings.js';
-import type { Waiters } from './waiters.js';
+import { describeLocks, type LockLog } from './lock-warnings.js';
+import { WorkGroup, workingMs, type Work } from './work-group.js';
 
 /**
  * A shorter time cuts off long jobs, a longer one delays deployments. Kubernetes kills a process after 30 s by default.
  */
-const DEFAULT_TIMEOUT_MS = 10_000;
-/** The part of the timeout that is reserved for releasing locks and closing the store. */
-const CLOSING_FACTOR = 0.2;
+export const DEFAULT_SHUTDOWN_TIMEOUT_MS = 10_000;
 const LONGEST_CLOSING_MS = 1000;
 
-/** Knows what a manager has to wait for before it can close its store: held locks and calls in progress. */
+/**
+ * The shutdown of a manager, in three steps. An application runs its own hooks between them.
+ *
+ * 1. `begin` ends elections and scheduled jobs, and waits for running work.
+ * 2. `drain` waits for the work that has started since. Consumers such as microservices still deliver work after the
+ *    first step, and it would be lost without its lock. Each of these calls has the whole timeout.
+ * 3. `close` grants locks only to running work, waits for it, and closes the store.
+ */
 export class Shutdown {
   readonly heldLocks = new Set<HeldLock>();
-  /** A leader holds its lock until its election is stopped. */
-  readonly elections = new Set<{ stop(): Promise<void> }>();
-  /** The number of calls and other work in progress. */
-  #pending = 0;
-  #done: Promise<void> | undefined;
-  #onIdle: (() => void) | undefined;
+  /** Sources of new work that other instances can take over. They are stopped in the first step. */
+  readonly services = new Set<{ stop(): unknown }>();
+  /**
+   * Set while the application starts. Work from that time often lasts until a shutdown hook of the application ends it,
+   * so the first step does not wait for it.
+   */
+  isStartingUp = false;
+  readonly #running = new WorkGroup();
+  readonly #sinceStartup = new WorkGroup();
+  readonly #groups = new Set([this.#running, this.#sinceStartup]);
+  #timeoutMs: number | undefined;
+  #closed: Promise<void> | undefined;
 
   constructor(
     private readonly runtime: Runtime,
     private readonly store: LockStore,
-    private readonly waiters: Waiters,
-    private readonly log: (message: string) => void,
+    private readonly log: Required<LockLog>,
   ) {}
 
   get hasStarted(): boolean {
-    return this.#done !== undefined;
+    return this.#timeoutMs !== undefined;
   }
 
-  start(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<void> {
-    return (this.#done ??= this.#shutDown(timeoutMs));
+  get hasWork(): boolean {
+    return [...this.#groups].some(({ members }) => members.size > 0);
   }
 
-  /** The store stays open until `workEnded` is called as often as this method. */
-  workStarted(): void {
-    this.#pending++;
+  /** Whether a call can still get a lock. `outer` is the group of the running work that makes the call. */
+  admits(outer: WorkGroup | undefined): boolean {
+    return outer ? !outer.isAborted : this.#closed === undefined;
   }
 
-  workEnded(): void {
-    this.#pending--;
-    this.#checkIdle();
+  /** Returns the group that the work must be removed from when it ends. */
+  add(work: Work, outer: WorkGroup | undefined, mayEndInHook: boolean): WorkGroup {
+    const existing = outer ?? (this.hasStarted ? undefined : mayEndInHook ? this.#sinceStartup : this.#running);
+    const group = existing ?? new WorkGroup();
+    group.members.add(work);
+    if (!existing) this.#limit(group);
+    return group;
   }
 
-  lockEnded(lock: HeldLock): void {
-    this.heldLocks.delete(lock);
-    this.#checkIdle();
+  /** Keeps the store open until the promise has settled. */
+  waitFor(task: Promise<unknown>, outer?: WorkGroup): void {
+    const work = {};
+    const group = this.add(work, outer, false);
+    const remove = (): void => group.remove(work);
+    task.then(remove, remove);
   }
 
-  #checkIdle(): void {
-    if (this.heldLocks.size === 0 && this.#pending === 0) this.#onIdle?.();
-  }
-
-  async #shutDown(timeoutMs: number): Promise<void> {
-    const closingMs = Math.min(LONGEST_CLOSING_MS, timeoutMs * CLOSING_FACTOR);
-    for (const election of this.elections) void election.stop();
-    this.waiters.stop();
-    const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
-    this.#checkIdle();
+  begin(timeoutMs: number): Promise<void> {
+    if (this.hasStarted) return this.#running.ended;
+    for (const service of this.services) service.stop();
+    this.#timeoutMs = timeoutMs;
+    for (const group of this.#groups) this.#limit(group);
     if (this.heldLocks.size > 0) {
       const locks = describeLocks([...this.heldLocks].map(({ key }) => key));
-      this.log(`Waiting up to ${formatDuration(timeoutMs - closingMs)} for the work under ${locks} to end.`);
+      this.log.info(`Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end.`);
     }
-    await this.#within(timeoutMs - closingMs, idle);
-    const left = [...this.heldLocks];
-    for (const lock of left) lock.abort('shutdown');
-    const closed = Promise.all(left.map((lock) => lock.release())).then(() => this.store.close?.());
-    await this.#within(closingMs, closed);
+    return this.#running.ended;
   }
 
-  /** Waits for `work`, but not longer than `ms`. Ignores errors, because nobody can act on them any more. */
-  #within(ms: number, work: Promise<unknown>): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = startPause(this.runtime, resolve, ms);
-      work
-        .catch(() => undefined)
-        .finally(() => {
-          cancel();
-          resolve();
-        });
-    });
+  drain(): Promise<unknown> {
+    // A call that has waited since the startup is a standby, not work.
+    refuseOutermostCalls(this.#sinceStartup);
+    return Promise.all([...this.#groups].map(({ ended }) => ended));
   }
+
+  close(timeoutMs: number): Promise<void> {
+    return (this.#closed ??= this.#close(timeoutMs));
+  }
+
+  #limit(group: WorkGroup): void {
+    this.#groups.add(group);
+    group.limit(this.runtime, this.#timeoutMs!);
+    void group.emptied.then(() => this.#groups.delete(group));
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { runtime } = this;
+    const endsAt = runtime.clock.monotonic() + timeoutMs;
+    void this.begin(timeoutMs);
+    this.#groups.forEach(refuseOutermostCalls);
+    await this.drain();
+    const leftMs = Math.max(0, endsAt - runtime.clock.monotonic());
+    const closingMs = Math.min(LONGEST_CLOSING_MS, leftMs);
+    const closingEndsAt = runtime.clock.monotonic() + closingMs;
+    // The end of work starts last writes. A lock that is still held has arrived after its call had ended.
+    const lastWrites = Promise.all([this.drain(), ...[...this.heldLocks].map((lock) => lock.release())]);
+    await waitAtMost(runtime, closingMs / 2, lastWrites);
+    await waitAtMost(runtime, Math.max(0, closingEndsAt - runtime.clock.monotonic()), this.#closeStore());
+  }
+
+  async #closeStore(): Promise<void> {
+    const groups = [...this.#groups].filter(({ locks }) => locks.length > 0);
+    const locks = groups.flatMap((group) => group.locks);
+    if (locks.length > 0) {
+      const ttlMs = locks.reduce((longest, lock) => Math.max(longest, lock.ttlMs), 0);
+      this.log.warn(
+        `The work under ${describeLocks(locks.map(({ key }) => key))} has not stopped, so each key stays taken for up to ${formatDuration(ttlMs)}. ` +
+          'Stop the work when the signal of its lock aborts, and release each lock that `acquire` has returned.',
+      );
+      // Closing a store whose locks belong to its connection would free the keys under the work.
+      if (this.store.onLoss && this.store.close) {
+        await waitAtMost(this.runtime, ttlMs, Promise.all(groups.map(({ emptied }) => emptied)));
+      }
+    }
+    await this.store.close?.();
+  }
+}
+
+function refuseOutermostCalls({ members }: WorkGroup): void {
+  for (const work of [...members]) if (!work.isNested) work.refuse?.();
 }

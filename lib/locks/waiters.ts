@@ -1,4 +1,4 @@
-import { LockBusyError, LockShutdownError } from '../common/errors.js';
+import { LockBusyError } from '../common/errors.js';
 import { hasFakeTimers, nextTick, queueMicrotask, realTime, type Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
@@ -14,6 +14,12 @@ const LONGEST_QUEUE_CHECK_MS = 800;
 
 /** Makes the attempts of one waiting call. */
 export type AttemptMaker = Pick<KeyCollector, 'hadKey' | 'attempt' | 'takeHandOff' | 'cancel'>;
+
+interface Wait {
+  readonly lock: Promise<HeldLock>;
+  /** Makes `lock` reject with the reason. */
+  readonly stop: (reason: unknown) => void;
+}
 
 /**
  * All waiting calls of one manager. For each key they queue in the order of arrival, and only the first one sends
@@ -40,24 +46,19 @@ export class Waiters {
    * the reason of the signal.
    * @param onWait called once, if the first attempt doesn't get the lock
    */
-  wait(key: string, settings: LockSettings, collector: AttemptMaker, onWait: () => void): Promise<HeldLock> {
-    return new Promise((resolve, reject) => {
-      const waiter = new Waiter(this, key, settings, collector, onWait, resolve, reject);
+  wait(key: string, settings: LockSettings, collector: AttemptMaker, onWait: () => void): Wait {
+    let waiter: Waiter;
+    const lock = new Promise<HeldLock>((resolve, reject) => {
+      waiter = new Waiter(this, key, settings, collector, onWait, resolve, reject);
       if (settings.signal) this.#listen(settings.signal, waiter);
       waiter.start();
     });
+    return { lock, stop: (reason) => waiter.stop(reason) };
   }
 
   /** Must be called when this process has released the key or lost it. */
   onLocalRelease(key: string): void {
     for (const queues of [this.#priorityQueues, this.#queues]) queues.get(key)?.first?.onLocalRelease();
-  }
-
-  /** Ends all waits with `LockShutdownError`. */
-  stop(): void {
-    for (const [key, queue] of [...this.#queues, ...this.#priorityQueues]) {
-      for (const waiter of queue.waiters) waiter.stop(new LockShutdownError(key));
-    }
   }
 
   queueOf(key: string, hasPriority = false): WaitQueue {

@@ -3,23 +3,24 @@ import {
   Inject,
   Logger,
   Module,
-  type BeforeApplicationShutdown,
   type ConfigurableModuleAsyncOptions,
   type DynamicModule,
   type FactoryProvider,
   type OnApplicationBootstrap,
+  type OnModuleDestroy,
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common';
 import { APP_FILTER, HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
-import type { Server } from 'node:http';
 import { LockOptionsError } from '../common/errors.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { LockManager } from '../locks/lock-manager.js';
-import { type LockStore, isStoreSource } from '../stores/lock-store.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from '../locks/shutdown.js';
+import { isStoreSource, type LockStore } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
 import { describeStore } from '../stores/support/describe-store.js';
+import { ApplicationShutdown, LockLastHooksModule } from './application-shutdown.js';
 import { bindMethods } from './bind-methods.js';
 import {
   requireObject,
@@ -100,7 +101,7 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
 @Module({})
 export class DistributedLockModule
   extends ConfigurableModuleClass
-  implements OnModuleInit, OnApplicationBootstrap, BeforeApplicationShutdown
+  implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy
 {
   private readonly boundModules = new WeakSet<object>();
   private shutdownHooksTimer: NodeJS.Timeout | undefined;
@@ -112,11 +113,15 @@ export class DistributedLockModule
     @Inject(NAME) private readonly name: ManagerName,
     @Inject(ModulesContainer) private readonly modules: ModulesContainer,
     @Inject(LazyModuleLoader) private readonly lazyModules: LazyModuleLoader,
-    @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
+    @Inject(HttpAdapterHost) http: HttpAdapterHost,
+    @Inject(ApplicationShutdown) shutdown: ApplicationShutdown,
   ) {
     super();
     addResponseArguments(modules.values());
     setHttpAdapterHost(manager, http);
+    // A test may have replaced it with `overrideProvider(LockManager)`.
+    if (manager instanceof LockManager)
+      shutdown.add(manager.shutdownState, settings.shutdownTimeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
   }
 
   /**
@@ -158,6 +163,7 @@ export class DistributedLockModule
     const history = this.manager instanceof LockManager ? await this.manager.jobHistory : undefined;
     this.scheduler = new Scheduler(registry, this.manager, history);
     setScheduler(this.manager, this.scheduler);
+    if (history) this.manager.shutdownState.services.add(this.scheduler);
   }
 
   /** @internal */
@@ -168,18 +174,9 @@ export class DistributedLockModule
     await this.startElections(this.modules.values());
   }
 
-  /**
-   * @internal Waits for work under locks. This must happen in `beforeApplicationShutdown`: after it, Nest waits for
-   * open HTTP requests, which may wait for a lock, and then closes database modules, which the work may still need.
-   */
-  async beforeApplicationShutdown(): Promise<void> {
+  /** @internal */
+  onModuleDestroy(): void {
     clearTimeout(this.shutdownHooksTimer);
-    // Nest does this only after the hook, but a process that replaces this one needs the port now.
-    (this.http.httpAdapter?.getHttpServer() as Server | undefined)?.close();
-    // A test may have replaced it with `overrideProvider(LockManager)`.
-    if (!(this.manager instanceof LockManager)) return;
-    this.scheduler?.stop();
-    await this.manager.shutdown(this.settings.shutdownTimeoutMs);
   }
 
   private bindNewModules(): NestModule[] {
@@ -237,6 +234,7 @@ function addProviders(definition: DynamicModule, extras: DistributedLockModuleEx
   return {
     ...definition,
     global: isGlobal,
+    imports: [...(definition.imports ?? []), LockLastHooksModule],
     providers: [
       ...(definition.providers ?? []).map(toSettingsProvider),
       { provide: NAME, useValue: { value: name } satisfies ManagerName },

@@ -8,7 +8,7 @@ import {
   type FailoverSettings,
 } from '../stores/failover/failover.options.js';
 import type { FallbackStore } from '../stores/fallback-store.js';
-import { type LockStore, isStoreSource, type StoreSource } from '../stores/lock-store.js';
+import { isStoreSource, type LockStore, type StoreSource } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { checkNodes } from '../stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../stores/redis/redis-client.js';
@@ -67,9 +67,9 @@ export interface DistributedLockModuleOptions {
    */
   readonly quarantine?: Duration;
   /**
-   * How long `app.close()` waits for work under locks before it aborts the signals of these locks. Keep it shorter than
-   * the time that your platform allows (Kubernetes: 30 s by default). Otherwise the process is killed and its keys stay
-   * busy until their ttl ends. Default: 10 s.
+   * How long `app.close()` waits for each call under a lock. Its signal aborts shortly before. Calls can still arrive
+   * during a shutdown, so keep it below half the time that your platform allows (Kubernetes: 30 s by default). Otherwise
+   * the process is killed and its keys stay busy until their ttl ends. Default: 10 s.
    */
   readonly shutdownTimeout?: Duration;
   /**

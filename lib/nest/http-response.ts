@@ -15,6 +15,7 @@ import {
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
+const FIRST_ERROR_STATUS = 400;
 
 /** The response of a route handler with `@WithLock`. The lock is held until the response has been sent. */
 export class HttpResponse {
@@ -32,6 +33,16 @@ export class HttpResponse {
   /** Whether the client may have received a part of the response. */
   get hasStarted(): boolean {
     return this.response.headersSent;
+  }
+
+  /** Whether the status of the response, or of the `Response` that the handler has returned, reports an error. */
+  hasFailed(result: unknown): boolean {
+    return (isWebResponse(result) ? result.status : this.response.statusCode) >= FIRST_ERROR_STATUS;
+  }
+
+  /** Whether the whole body was written. */
+  get isComplete(): boolean {
+    return this.response.writableEnded;
   }
 
   /** Resolves when the response has been sent or has failed, or the client has disconnected. */
@@ -83,11 +94,12 @@ export class HttpResponse {
 /** Whether the value is a `StreamableFile`, a Node.js or web stream, a `Response` or an async generator. */
 export function isStream(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false;
-  if (Object.prototype.toString.call(value) === '[object Response]') {
-    const { body, bodyUsed } = value as Response;
-    return body !== null && !bodyUsed;
-  }
+  if (isWebResponse(value)) return value.body !== null && !value.bodyUsed;
   return Symbol.asyncIterator in value || ('getStream' in value && typeof value.getStream === 'function');
+}
+
+function isWebResponse(value: unknown): value is Response {
+  return Object.prototype.toString.call(value) === '[object Response]';
 }
 
 const connectionListeners = new WeakMap<Socket, { all: Set<() => void>; callAll: () => void }>();

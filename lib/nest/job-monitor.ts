@@ -36,6 +36,7 @@ export function intervalSchedule(intervalMs: number, startedAt: number): JobSche
 /** Records the runs of scheduled jobs in the history that all instances share, and logs overdue jobs. */
 export class JobMonitor {
   readonly #overdue = new Set<string>();
+  #isStopped = false;
   #cancelTimer: (() => void) | undefined;
 
   constructor(private readonly history: JobHistory) {}
@@ -52,6 +53,7 @@ export class JobMonitor {
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#cancelTimer?.();
   }
 
@@ -77,7 +79,7 @@ export class JobMonitor {
         return result;
       } catch (error) {
         // The message can contain data of customers.
-        end('failed', (error as object | undefined)?.constructor?.name);
+        end(this.#isStopped ? 'lost' : 'failed', (error as object | undefined)?.constructor?.name);
         throw error;
       }
     };

@@ -2,10 +2,10 @@ import type { InjectionToken, Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
+import { SHARED_LOCKS_REMEDY } from '../locks/lock.options.js';
 import { hasCron, isBackgroundHandler, isScheduled, receivesAllMessageArguments } from './handler-metadata.js';
 import { removeInheritedResponse } from './http-response.js';
 import { importOf, lockManagerToken } from './inject-lock-manager.decorator.js';
-import { SHARED_LOCKS_REMEDY } from '../locks/lock.options.js';
 import { electionOf } from './leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './lock-parameter.decorators.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
@@ -197,6 +197,17 @@ export function findScheduledJobs(modules: Iterable<NestModule>, manager: string
       handler: decoratedMethod(locked.prototype, locked.name),
     })),
   );
+}
+
+/** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
+export function instancesOf(modules: Iterable<NestModule>): object[] {
+  return [...modules]
+    .flatMap(({ providers }) => [...providers.values()])
+    .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
+}
+
+export function hasLockedMethods(instance: object): boolean {
+  return prototypeChain(instance).some((prototype) => lockedMethods(prototype).size > 0);
 }
 
 function classesOf(modules: Iterable<NestModule>): Set<Type> {

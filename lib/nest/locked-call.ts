@@ -10,6 +10,7 @@ import {
   LockUnavailableError,
 } from '../common/errors.js';
 import { queueMicrotask, systemRuntime } from '../common/runtime.js';
+import { leaveUndone } from '../locks/held-lock.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
 import type { WithLockOptions } from '../locks/lock.options.js';
@@ -69,11 +70,12 @@ export class LockedCall {
         let removeLimits = response.isSentByHandler ? this.#limitResponse(response, lock) : undefined;
         try {
           const result = await this.#callAsync(lock);
+          if (response.hasFailed(result)) leaveUndone(lock);
           if (!response.isStreamed(result)) return result;
           removeLimits ??= this.#limitResponse(response, lock);
           // Nest sends the response only when it has the result.
           resolve(bindToContext(result));
-          return await response.waitForEnd();
+          return await waitUntilSent(response, result, lock);
         } finally {
           removeLimits?.();
         }
@@ -93,11 +95,12 @@ export class LockedCall {
       if (subscriber.closed) return;
       const lastValue = await this.#forwardValues(lock, subscriber);
       if (!response) return this.#refuseStream(lastValue);
+      if (response.hasFailed(lastValue)) leaveUndone(lock);
       if (!response.isStreamed(lastValue)) return;
       const removeLimits = this.#limitResponse(response, lock);
       // Nest sends the last value only when the Observable has completed.
       subscriber.complete();
-      await response.waitForEnd();
+      await waitUntilSent(response, lastValue, lock);
       removeLimits();
     };
     const onSkip = (): void => {
@@ -169,16 +172,19 @@ export class LockedCall {
     const tick = scheduler?.takeTick(this.#handler, this.method.oncePerTick === true);
     const recordedWork = scheduler?.recorded(this.#handler, tick, this.#instanceName, work) ?? work;
     let isAcquired = false;
-    const withLock: LockAttempt = (options, run) =>
-      manager.withLock(
-        this.method.keysOf(this.instance, this.args),
-        abort ? { ...options, signal: abort.signal } : options,
-        (lock) => {
-          isAcquired = true;
-          stopWatchingClient?.();
-          return run(lock);
-        },
-      );
+    const isScheduledRun = tick !== undefined || recordedWork !== work;
+    const withLock: LockAttempt = async (options, run) => {
+      const keys = this.method.keysOf(this.instance, this.args);
+      // Other instances take over the schedule.
+      if (isScheduledRun && scheduler!.stopped.aborted) throw new LockShutdownError([keys].flat()[0]!);
+      const isWaitingRun = isScheduledRun && toMs('wait', options.wait ?? wait) > 0;
+      const signal = isWaitingRun ? scheduler!.stopped : abort?.signal;
+      return await manager.withLock(keys, signal ? { ...options, signal } : options, (lock) => {
+        isAcquired = true;
+        stopWatchingClient?.();
+        return run(lock);
+      });
+    };
     try {
       const result = await (this.#runsOncePerTick(manager, tick)
         ? scheduler!.runOnce(tick, this.method, this.#instanceName, recordedWork, withLock)
@@ -230,8 +236,8 @@ export class LockedCall {
       if (isJob && scheduler?.warnOfUnfinishedRun(name, this.#handler, tick, error)) return;
       logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
     } else if (isBackground && error instanceof LockShutdownError) {
-      // Other instances continue to run the scheduled methods.
-      logger.debug(`Skipped ${name}, because this application is shutting down.`);
+      // Other instances continue to run the scheduled methods, but an event is lost.
+      logger[isJob ? 'debug' : 'warn'](`Skipped ${name}, because this application is shutting down.`);
     } else if (isJob && error instanceof LockUnavailableError) {
       if (scheduler) scheduler.outages.skipped(manager, name, error);
       else logger.error(`Skipped ${name}. ${error.message}`);
@@ -365,4 +371,10 @@ function bindToContext(result: unknown): unknown {
   const next = generator.next.bind(generator);
   generator.next = (...args) => context.runInAsyncScope(next, undefined, ...args);
   return generator;
+}
+
+/** Work whose response reports an error or breaks off is not done, because the client sends its request again. */
+async function waitUntilSent(response: HttpResponse, result: unknown, lock: Lock): Promise<void> {
+  await response.waitForEnd();
+  if (response.hasFailed(result) || !response.isComplete) leaveUndone(lock);
 }

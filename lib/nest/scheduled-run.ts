@@ -105,7 +105,8 @@ export class ScheduledRun {
     try {
       return await work(lock);
     } catch (error) {
-      await lock.complete().catch(() => undefined);
+      // During a shutdown, the likely cause is a closed connection, which another instance does not have.
+      if (!stoppedManagers.has(this.manager)) await lock.complete().catch(() => undefined);
       throw error;
     }
   }

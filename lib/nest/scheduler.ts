@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
 import { AsyncLocalStorage, executionAsyncId } from 'node:async_hooks';
-import { formatTime, LockBusyError } from '../common/errors.js';
+import { formatTime, LockBusyError, LockShutdownError } from '../common/errors.js';
 import type { JobHistory } from '../locks/job-history.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
@@ -70,6 +70,9 @@ const currentTick = new AsyncLocalStorage<{ tick: Tick | undefined }>();
 export class Scheduler {
   readonly outages = jobOutages;
   readonly #unfinishedRuns = new UnfinishedRuns();
+  readonly #stopping = new AbortController();
+  /** Aborts when the shutdown begins. */
+  readonly stopped: AbortSignal = this.#stopping.signal;
   readonly #monitor: JobMonitor | undefined;
 
   constructor(
@@ -193,6 +196,7 @@ export class Scheduler {
 
   /** Runs that wait for another attempt end at once. */
   stop(): void {
+    this.#stopping.abort(new LockShutdownError('of a scheduled job'));
     stopRetries(this.manager);
     this.#monitor?.stop();
   }

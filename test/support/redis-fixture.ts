@@ -9,6 +9,7 @@ import { LOGIN } from './least-user.js';
 import { RedisMonitor } from './redis-monitor.js';
 import { type RedisServer, startRedisNodes, stopAll } from './redis-server.js';
 import { TcpProxy } from './tcp-proxy.js';
+import { releaseAndShutDown } from './shut-down.js';
 
 export interface PodOptions {
   nodes: readonly RedisNodeEntry[];
@@ -68,7 +69,7 @@ export class RedisFixture {
   async reset(): Promise<void> {
     for (const server of this.servers) server.thaw();
     await Promise.all(this.servers.map(async (server) => server.running || server.restart()));
-    await Promise.all(this.pods.splice(0).map(async (pod) => pod.shutdown(1000)));
+    await Promise.all(this.pods.splice(0).map(async (pod) => releaseAndShutDown(pod)));
     for (const client of this.clients.splice(0)) client.disconnect();
     await Promise.all(this.proxies.splice(0).map(async (proxy) => proxy.close()));
   }

@@ -2,6 +2,7 @@ import { LockManager } from '../../lib/locks/lock-manager.js';
 import type { LockStore } from '../../lib/stores/lock-store.js';
 import type { ServerProcess } from './server-process.js';
 import { TcpProxy } from './tcp-proxy.js';
+import { releaseAndShutDown } from './shut-down.js';
 
 /** A real server, or a simulated one. */
 type LabServer = Pick<ServerProcess, 'port' | 'running' | 'thaw' | 'restart' | 'stop'>;
@@ -40,7 +41,7 @@ export abstract class ServerLab<Server extends LabServer, Options> {
   async openManager(options?: Options): Promise<LockManager> {
     const manager = new LockManager(await this.open(options));
     // Some tests end while they hold a lock.
-    this.onEnd(() => manager.shutdown(100));
+    this.onEnd(() => releaseAndShutDown(manager, 100));
     return manager;
   }
 

@@ -35,7 +35,7 @@ class Work {
 
   @WithLock('held', { wait: '60s' })
   async waiting(): Promise<string> {
-    return 'never';
+    return 'waited';
   }
 
   onModuleDestroy(): void {
@@ -126,7 +126,7 @@ describe('app.close()', () => {
 
   afterEach(() => gate.resolve());
 
-  it('stops waiting calls immediately, lets work finish under its lock while the database is open, and then closes the store', async () => {
+  it('lets running and waiting work finish before the hooks of other modules, and then closes the store', async () => {
     const store = new ClosingStore();
     await start(store, '60s');
     const held = app.get(Work).held();
@@ -137,8 +137,6 @@ describe('app.close()', () => {
     await attempt.promise;
 
     const closed = app.close().then(() => log.push('app closed'));
-    await expect(waiting).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
-    await expect(app.get(Work).held()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
 
     // Three renewals are a ttl and more: the lock of the held work outlives it.
     for (let renewals = 0; renewals < 4; renewals++) {
@@ -149,20 +147,21 @@ describe('app.close()', () => {
     }
     await expect(store.inspect('held')).resolves.toMatchObject({ locked: true });
     expect(signal?.aborted).toBe(false);
-    expect(log).toEqual(['module destroyed']);
+    expect(log).toEqual([]);
 
     gate.resolve();
     await expect(held).resolves.toBe('done');
+    await expect(waiting).resolves.toBe('waited');
     await closed;
-    expect(log).toEqual(['module destroyed', 'held work ended', 'store closed', 'database closed', 'app closed']);
+    await expect(app.get(Work).held()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
+    expect(log).toEqual(['held work ended', 'module destroyed', 'database closed', 'store closed', 'app closed']);
     await expect(store.inspect('held')).resolves.toEqual({ locked: false });
   });
 
-  it('responds with 503 to requests that wait for a lock, so that the HTTP server can close', async () => {
+  it('responds with 503 to requests that still wait for a lock at the timeout, so that the HTTP server can close', async () => {
     const store = new ClosingStore();
-    await start(store, '60s');
-    const held = request(`${url}/held`);
-    await entered.promise;
+    await start(store, '500ms');
+    await store.acquire('held', 'another instance', 60_000);
     const attempt = deferred();
     store.attempt = () => attempt.resolve();
     const waiting = request(`${url}/waiting`);
@@ -170,23 +169,20 @@ describe('app.close()', () => {
 
     const closed = app.close();
     expect((await waiting).status).toBe(503);
-    gate.resolve();
-    await expect(held).resolves.toEqual({ status: 200, text: 'done' });
     await closed;
   });
 
   it('aborts the signal of work that does not end in time, also in open HTTP requests', async () => {
     const store = new ClosingStore();
     await start(store, '500ms');
-    const stuck = app.get(Work).held();
-    await entered.promise;
-    entered = deferred();
+    const stuck = app.get(LockManager).withLock('held', () => gate.promise.then(() => 'done'));
     const answer = request(`${url}/until-aborted`);
     const signal = await entered.promise;
     await app.close();
     expect(signal?.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'shutdown' });
     expect((await answer).status).toBe(500);
-    await expect(store.inspect('held')).resolves.toEqual({ locked: false });
+    await expect(store.inspect('held')).resolves.toMatchObject({ locked: true });
+    await expect(store.inspect('until-aborted')).resolves.toEqual({ locked: false });
     gate.resolve();
     await expect(stuck).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'shutdown', result: 'done' });
   });

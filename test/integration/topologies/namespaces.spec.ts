@@ -12,6 +12,7 @@ import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 const TTL_MS = 60_000;
 
@@ -76,7 +77,7 @@ describe.each<[string, Open]>([
 ])('Namespaces on %s', (_, open) => {
   async function start(namespace?: string): Promise<LockManager> {
     const locks = new LockManager(await open(namespace));
-    ends.push(() => locks.shutdown(0));
+    ends.push(() => releaseAndShutDown(locks));
     return locks;
   }
 
@@ -143,7 +144,7 @@ describe('A Redis user who may only access one namespace', () => {
       const quarantine = count > 1 ? '1ms' : 0;
       const store = await connectRedis({ nodes, namespace, log, ttlMs: TTL_MS, nodeTimeout: '5s', quarantine });
       const locks = new LockManager(store);
-      ends.push(() => locks.shutdown(0));
+      ends.push(() => releaseAndShutDown(locks));
       return locks;
     };
     const [one, other] = [await start('billing'), await start('billing')];
@@ -186,7 +187,7 @@ describe('A Redis user who may only access one namespace', () => {
     const open = (): Promise<LockStore> =>
       connectRedis({ nodes: redis.map(({ url }) => url), namespace: 'billing', ttlMs: 1, nodeTimeout: '5s' });
     const [one, other] = [new LockManager(await open()), new LockManager(await open())];
-    ends.push(() => Promise.all([one.shutdown(0), other.shutdown(0)]));
+    ends.push(() => Promise.all([releaseAndShutDown(one), releaseAndShutDown(other)]));
     const lock = await one.acquire('a', { wait: '30s' });
     const next = other.acquire('a', { wait: '30s' });
     await eventually(async () => expect(await admin.pubsub('CHANNELS')).toEqual(['lock:billing:{a}:free']));

@@ -8,6 +8,7 @@ import { isAlive } from '../../support/managed-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { CliRun } from './cli-run.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 const WORK = 'test/unit/cli/fixtures/work.mjs';
 const NO_LOCKS = 'No locks. If the application has a namespace, give --namespace.\n';
@@ -47,7 +48,7 @@ function testCommands(count: number): void {
     const nodes = servers.map(({ url }) => url);
     const store = await connectRedis({ nodes, ttlMs: 30_000, nodeTimeout: '5s', quarantine: 0 });
     const locks = new LockManager(store);
-    ends.push(() => locks.shutdown(500));
+    ends.push(() => releaseAndShutDown(locks, 500));
     return locks;
   }
 
@@ -275,7 +276,7 @@ describe('The command line', () => {
       const env = { DATABASE_URL: postgres!.url };
       expect(await cli(['ls'], env)).toMatchObject({ code: 64, said: expect.stringContaining('createTables') });
       const locks = new LockManager(await connectPostgres(postgres!.url));
-      ends.push(() => locks.shutdown(500));
+      ends.push(() => releaseAndShutDown(locks, 500));
       const lock = await locks.acquire('job:a');
       expect(await cli(['ls'], env)).toMatchObject({ code: 0, said: expect.stringContaining('job:a') });
       expect(await cli(['run', 'job:a', ...work('exit', '0')], env)).toMatchObject({ code: 75 });
@@ -296,7 +297,7 @@ describe('The command line', () => {
               ? await connectRedis({ nodes: [redis!.url], ...context })
               : await connectPostgres(postgres!.url, context);
           const manager = new LockManager(store);
-          ends.push(() => manager.shutdown(0));
+          ends.push(() => releaseAndShutDown(manager));
           return manager;
         };
         const [none, billing] = [await locks(), await locks('billing')];

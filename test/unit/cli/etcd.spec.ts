@@ -3,6 +3,7 @@ import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
 import { CliRun } from './cli-run.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 describe('The command line with etcd', () => {
   let servers: EtcdServer[] = [];
@@ -12,7 +13,7 @@ describe('The command line with etcd', () => {
     locks = new LockManager(await connectEtcd(servers[0]!.url));
   });
   afterAll(async () => {
-    await locks?.shutdown(0);
+    if (locks) await releaseAndShutDown(locks);
     await stopEtcd(servers);
   });
 

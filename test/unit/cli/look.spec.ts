@@ -4,13 +4,14 @@ import { parseArguments, EXIT } from '../../../lib/cli/usage.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 const args = parseArguments(['release', 'job:a', '--yes'])!;
 
 describe('The command release', () => {
   const store = new MemoryStore();
   const pod = new LockManager(store);
-  afterEach(() => pod.shutdown(0));
+  afterEach(() => releaseAndShutDown(pod));
 
   it('leaves a lock alone that was taken after it saw a free key', async () => {
     const printed: string[] = [];

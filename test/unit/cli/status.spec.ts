@@ -11,6 +11,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { address, on } from '../../support/redis-fixture.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { CliRun } from './cli-run.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 const TTL_MS = 30_000;
 
@@ -37,7 +38,7 @@ async function connectApplication(servers: readonly RedisServer[], log: string[]
   const nodes = servers.map(({ url }) => url);
   const store = await connectRedis({ nodes, ttlMs: TTL_MS, log: (message) => void log.push(message) });
   const locks = new LockManager(store);
-  ends.push(() => locks.shutdown(500));
+  ends.push(() => releaseAndShutDown(locks, 500));
   return locks;
 }
 
@@ -99,7 +100,7 @@ describe('The command status', () => {
     const postgres = await PostgresServer.start();
     ends.push(() => postgres.stop());
     const locks = new LockManager(await connectPostgres(postgres.url));
-    ends.push(() => locks.shutdown(0));
+    ends.push(() => releaseAndShutDown(locks));
     const env = { ...redis, DATABASE_URL: postgres.url };
     expect(await cli(['status', '--fallback'], env)).toMatchObject({
       code: 0,

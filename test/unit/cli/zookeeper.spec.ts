@@ -4,6 +4,7 @@ import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
 import { CliRun } from './cli-run.js';
+import { releaseAndShutDown } from '../../support/shut-down.js';
 
 let servers: ZooKeeperServer[] | undefined;
 beforeAll(async () => void (servers = await startZooKeeper(1)));
@@ -26,6 +27,6 @@ it('The command line lists and releases locks in ZooKeeper, and shows the state 
     expect(await cli('release', 'job:a', '--yes')).toContain('Released');
     await expect(lock.renew()).rejects.toMatchObject({ reason: 'taken' });
   } finally {
-    await locks.shutdown(500);
+    await releaseAndShutDown(locks, 500);
   }
 });

@@ -142,7 +142,10 @@ describe('LockManager.elect', () => {
         if (calls.length < 5) calls.push(`b released ${await lock.release()}, ${await lock.release()}`);
       },
     });
-    await runtime.advance(100);
+    await runtime.advance(1000);
+    // Meanwhile, another instance could become the leader.
+    expect(calls).toHaveLength(4);
+    await runtime.advance(300);
     expect(calls.slice(0, 5)).toEqual(['a leads', 'a has left', 'b leads', 'b released true, false', 'b leads']);
     expect([election.isLeader, second.isLeader]).toEqual([false, true]);
     await other.elect('feed', callbacks('b'));

@@ -150,3 +150,48 @@ describe('LockManager with the option once', () => {
     await expect((await locks.acquire('migrate')).complete()).rejects.toThrow('pass the name of the work');
   });
 });
+
+describe('The option once, together with', () => {
+  it.each([
+    ['ab ac ba a ca a', 'ab ac a'],
+    ['a ab a ba', 'a ab'],
+  ])('several keys tells the sets of keys apart: %s', async (calls, expected) => {
+    const { locks, memory } = manualLocks();
+    const ran: string[] = [];
+    for (const keys of calls.split(' ')) await locks.withLock([...keys], ONCE, () => ran.push(keys));
+    expect(ran.join(' ')).toBe(expected);
+    expect([await locks.isDone(['b', 'a'], 'users'), await locks.isDone(['a', 'd'], 'users')]).toEqual([true, false]);
+    expect(await memory.inspect('a')).toHaveProperty('lastDone', expect.stringMatching(/^users/));
+  });
+
+  it('several keys reads and writes the mark of earlier releases', async () => {
+    const { locks, memory } = manualLocks();
+    await memory.acquire('a', 'old', 1000);
+    await memory.markDone('a', 'old', 'users', 60_000);
+    await expect(locks.acquire(['a', 'b'], ONCE)).rejects.toThrow(LockDoneError);
+    await locks.withLock(['c', 'd'], ONCE, () => undefined);
+    expect(await memory.isDone('c', 'users')).toBe(true);
+  });
+
+  it.each([['isDone'], ['isDone', 'acquire']] as const)('`wait` waits for the store: %s %s', async (...methods) => {
+    const { locks, store, runtime } = manualLocks();
+    for (const method of methods) store.fail(method, 'reject');
+    const short = watch(locks.withLock('a', { ...ONCE, wait: '1s' }, () => 'ran'));
+    const long = watch(locks.withLock('b', { ...ONCE, wait: '1m' }, () => 'ran'));
+    await runtime.advance(5000);
+    store.heal();
+    await runtime.advance(1000);
+    expect([short.outcome, long.outcome]).toEqual([{ error: expect.any(LockUnavailableError) }, { value: 'ran' }]);
+  });
+
+  it.each([false, true])('an early release keeps the key unless the work is completed: %s', async (completes) => {
+    const { locks, warnings } = manualLocks();
+    await locks.withLock('a', ONCE, async (lock) => {
+      if (completes) await lock.complete();
+      await lock.release();
+      expect(await locks.isLocked('a')).toBe(!completes);
+    });
+    expect([await locks.isDone('a', 'users'), await locks.isLocked('a')]).toEqual([true, false]);
+    expect(warnings).toEqual(completes ? [] : [expect.stringContaining('call `await lock.complete()` first')]);
+  });
+});

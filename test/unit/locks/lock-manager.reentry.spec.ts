@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { LockReentryError } from '../../../lib/common/errors.js';
+import { findScope } from '../../../lib/locks/lock-scope.js';
 import { manualLocks, watch } from '../../support/manual-locks.js';
 
 const SHARE = { reentrant: true } as const;
@@ -161,5 +162,50 @@ describe('Re-entry', () => {
       lock.assertHeld();
     });
     expect(other.store.calls.acquire).toBe(1);
+  });
+});
+
+describe('A call for the same key that the holder does not await', () => {
+  it('waits for its turn, also inside of another lock', async () => {
+    const { runtime, locks } = manualLocks();
+    let handler: Promise<number> | undefined;
+    const token = await locks.withLock('a', async (lock) => {
+      handler = locks.withLock('b', () => locks.withLock('a', { wait: '5s' }, (next) => next.fencingToken));
+      await runtime.advance(1000);
+      return lock.fencingToken;
+    });
+    expect(await handler).toBeGreaterThan(token);
+  });
+
+  it('ends in `LockReentryError` if the holder waits for it through a callback', async () => {
+    const { runtime, locks } = manualLocks();
+    const viaCallback = () =>
+      new Promise((resolve) => void locks.acquire('a', { wait: '5s' }).catch((error) => resolve(error)));
+    const call = watch(locks.withLock('a', viaCallback));
+    await runtime.advance(5000);
+    expect(call.outcome).toEqual({ value: expect.any(LockReentryError) });
+  });
+
+  it('keeps a re-entered lock until it ends, and warns once if that takes long', async () => {
+    const { runtime, locks, warnings } = manualLocks();
+    const inner = await locks.withLock('a', async (outer) => {
+      const handle = await locks.acquire('a', SHARE);
+      await expect(outer.transfer({ within: 5 })).rejects.toThrow('Await that call first');
+      return handle;
+    });
+    await runtime.advance(300_000);
+    expect([inner.held, await locks.isLocked('a')]).toEqual([true, true]);
+    expect(warnings).toEqual([expect.stringContaining('is still held by a call with `reentrant: true`')]);
+    expect([await inner.release(), await locks.isLocked('a')]).toEqual([true, false]);
+  });
+
+  it('does not keep the earlier rounds of a poller in memory', async () => {
+    const { locks } = manualLocks();
+    const chain = await new Promise((resolve) => {
+      const poll = (left: number): unknown =>
+        locks.withLock('outbox', () => (left > 0 ? setImmediate(poll, left - 1) : resolve(findScope(() => true))));
+      poll(5);
+    });
+    expect(chain).toHaveProperty('outer', undefined);
   });
 });

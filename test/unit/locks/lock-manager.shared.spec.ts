@@ -89,7 +89,7 @@ describe('Locks with `mode: shared`', () => {
     await locks.withLock('a', SHARED, async () => {
       await expect(locks.acquire('a', SHARED)).rejects.toThrow(LockReentryError);
       await expect(locks.acquire('a', { reentrant: true })).rejects.toThrow(LockReentryError);
-      const inner = await locks.acquire('a', { ...SHARED, reentrant: true });
+      await using inner = await locks.acquire('a', { ...SHARED, reentrant: true });
       expect(inner.mode).toBe('shared');
     });
     await locks.withLock('a', async () => {

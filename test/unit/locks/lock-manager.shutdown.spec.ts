@@ -111,25 +111,64 @@ describe('LockManager.shutdown', () => {
     expect(shutdown.outcome).toEqual({ value: undefined });
   });
 
-  it('aborts the remaining locks near its timeout, releases them, and then closes the store', async () => {
-    const { runtime, memory, store, locks, closed } = closable();
-    const working = watch(locks.withLock('a', () => new Promise<never>(() => undefined)));
+  it('aborts the signals near its timeout, and releases a key only when its work has stopped', async () => {
+    const { runtime, memory, locks, closed, warnings } = closable();
+    void locks.withLock('a', () => new Promise<never>(() => undefined));
     const lock = await locks.acquire('b');
-    const { signal } = lock;
     const shutdown = watch(locks.shutdown(10_000));
     await runtime.advance(8999);
-    expect(signal.aborted).toBe(false);
-    store.fail('release', 'hang', 1);
-    await runtime.advance(1);
-    expect(signal.aborted).toBe(true);
-    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'shutdown' });
-    expect(closed()).toBe(0);
-    store.heal();
+    expect(lock.signal.aborted).toBe(false);
+    await runtime.advance(500);
+    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'shutdown' });
+    expect([(await memory.inspect('b')).locked, closed()]).toEqual([true, 0]);
+    await lock.release();
+    expect((await memory.inspect('b')).locked).toBe(false);
+    await runtime.advance(501);
+    expect([shutdown.outcome, closed()]).toEqual([{ value: undefined }, 1]);
+    expect(await memory.inspect('a')).toMatchObject({ locked: true, remainingMs: 20_000 });
+    expect(warnings.at(-1)).toContain('The work under lock "a" has not stopped');
+  });
+
+  it('keeps the connection that holds a key open until the work has stopped', async () => {
+    let isClosed = false;
+    const close = async () => void (isClosed = true);
+    const { runtime, locks } = manualLocks((memory) => withMethods(memory, { close, onLoss: () => () => undefined }));
+    const lock = await locks.acquire('a');
+    const shutdown = watch(locks.shutdown(10_000));
+    await runtime.advance(15_000);
+    expect([shutdown.outcome, isClosed]).toEqual([{ value: undefined }, false]);
+    await lock.release();
     await runtime.advance(0);
-    expect(closed()).toBe(1);
-    expect(shutdown.outcome).toEqual({ value: undefined });
-    for (const key of ['a', 'b']) expect((await memory.inspect(key)).locked).toBe(false);
-    expect(working.outcome).toBe('pending');
+    expect([isClosed, runtime.pendingTimers]).toEqual([true, 0]);
+  });
+
+  it('lets running work take further locks, and wait for them until the signals abort', async () => {
+    const { runtime, memory, locks } = closable();
+    await memory.acquire('row:2', 'someone else', 5000);
+    await memory.acquire('row:4', 'someone else', 60_000);
+    const rows: number[] = [];
+    const batch = watch(
+      locks.withLock('batch', { slots: 4 }, async () => {
+        for (const row of [1, 2, 3, 4]) await locks.withLock(`row:${row}`, { wait: '1m' }, () => rows.push(row));
+      }),
+    );
+    await runtime.advance(0);
+    void locks.shutdown(10_000);
+    await runtime.advance(8999);
+    expect([rows, batch.outcome]).toEqual([[1, 2, 3], 'pending']);
+    await runtime.advance(1);
+    expect(batch.outcome).toMatchObject(SHUTDOWN);
+  });
+
+  it('gives the whole timeout to a call that arrives after the first step', async () => {
+    const { runtime, locks } = closable();
+    await locks.shutdownState.begin(10_000);
+    await runtime.advance(8000);
+    const lock = await locks.acquire('a');
+    await runtime.advance(8999);
+    expect(lock.held).toBe(true);
+    await runtime.advance(1);
+    expect(lock.loss?.reason).toBe('shutdown');
   });
 
   it('makes work that ends later fail with `LockLostError`', async () => {
@@ -188,9 +227,9 @@ describe('LockManager.shutdown', () => {
     const { runtime, locks } = closable();
     await locks.acquire('a');
     const shutdown = watch(locks.shutdown());
-    await runtime.advance(8999);
+    await runtime.advance(9800);
     expect(shutdown.outcome).toBe('pending');
-    await runtime.advance(1);
+    await runtime.advance(200);
     expect(shutdown.outcome).toEqual({ value: undefined });
   });
 });

@@ -290,3 +290,27 @@ describe('LockManager.resume', () => {
     await expect(worker.resume(ticket, { wait: '1s' } as never)).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
   });
 });
+
+describe('A ticket', () => {
+  it('stays valid if a shutdown interrupts `resume`', async () => {
+    const { locks, worker, store, runtime } = setUp();
+    const ticket = await (await locks.acquire('a')).transfer({ within });
+    store.fail('transfer', 'late', 1);
+    const interrupted = watch(worker.resume(ticket));
+    await runtime.advance(0);
+    const shutdown = worker.shutdown();
+    store.heal();
+    await shutdown;
+    expect((await locks.resume(ticket)).held).toBe(true);
+    expect(interrupted.outcome).toMatchObject({ error: { code: 'LOCK_SHUTDOWN' } });
+  });
+
+  it('expires without ending `minHold`', async () => {
+    const { locks, worker, runtime } = setUp();
+    const ticket = await (await locks.acquire('a', { minHold: '1m' })).transfer({ within: '1s' });
+    await runtime.advance(59_999);
+    expect([await reasonOf(worker.resume(ticket)), await locks.isLocked('a')]).toEqual(['expired', true]);
+    await runtime.advance(1);
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+});

@@ -56,19 +56,16 @@ async function stop(instance: ChildProcess): Promise<void> {
 }
 
 describe('An instance that gets SIGTERM', () => {
-  it('rejects waiting attempts, finishes its job, hands the lock to the next instance, and exits', async () => {
+  it('finishes its job, hands the lock to the next instance, and exits', async () => {
     const key = lab.key('job');
     const instance = await start([server.url]);
     const next = await start([server.url]);
     send(instance, { do: 'work', key });
     const { token } = await reported(instance, 'works');
-    send(instance, { do: 'wait', key, waiters: 5 });
     send(next, { do: 'work', key });
 
     process.kill(instance.pid, 'SIGTERM');
-    for (let waiter = 0; waiter < 5; waiter++) {
-      expect(await reported(instance, 'waited')).toMatchObject({ outcome: 'LOCK_SHUTDOWN' });
-    }
+    await reported(instance, 'closing');
     // Four renewals take longer than the ttl, so the lock is still renewed.
     for (let renewals = 0; renewals < 4; renewals++) await reported(instance, 'renewed');
     send(instance, { do: 'finish' });
@@ -88,9 +85,8 @@ describe('An instance that gets SIGTERM', () => {
     send(instance, { do: 'work', key });
     await reported(instance, 'works');
     await reported(instance, 'ticked');
-    send(instance, { do: 'wait', key, waiters: 1 });
     process.kill(instance.pid, 'SIGTERM');
-    await reported(instance, 'waited');
+    await reported(instance, 'closing');
     const ticked = instance.next<Report>(({ type }) => type === 'ticked', 60_000).then(() => 'ticked', () => 'ended'); // prettier-ignore
     for (let renewals = 0; renewals < 10; renewals++) await reported(instance, 'renewed');
     send(instance, { do: 'finish' });

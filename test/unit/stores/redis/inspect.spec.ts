@@ -10,6 +10,7 @@ import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js
 import { eventually } from '../../../support/eventually.js';
 import { RedisCluster } from '../../../support/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
+import { releaseAndShutDown } from '../../../support/shut-down.js';
 
 const TTL_MS = 600_000;
 
@@ -52,7 +53,7 @@ describe('Inspecting locks on a single Redis', () => {
 
   const manager = async (): Promise<LockManager> => {
     const made = new LockManager(await open(servers[0]!.url));
-    cleanups.push(() => made.shutdown(500));
+    cleanups.push(() => releaseAndShutDown(made, 500));
     return made;
   };
 
@@ -307,7 +308,7 @@ describe('Inspecting locks on three nodes', () => {
     expect(next.fencingToken).toBeGreaterThan(lock.fencingToken);
     expect(await lost).toMatchObject({ reason: 'taken' });
     expect(next.held).toBe(true);
-    await Promise.all([holder.shutdown(1000), waiter.shutdown(1000)]);
+    await Promise.all([releaseAndShutDown(holder), releaseAndShutDown(waiter)]);
   });
 });
 
@@ -339,6 +340,6 @@ describe('Inspecting locks on a Cluster', () => {
     expect(found.map(({ key }) => key).sort()).toEqual([...keys].sort());
     expect(await locks.forceRelease('job:7')).toBe(true);
     expect((await locks.list({ prefix: 'job:7' })).locks).toEqual([]);
-    await locks.shutdown(1000);
+    await releaseAndShutDown(locks);
   });
 });

@@ -1,0 +1,282 @@
+import { Backoff } from '../common/backoff.js';
+import {
+  isTemporary,
+  LockBusyError,
+  LockDoneError,
+  LockOptionsError,
+  LockReentryError,
+  LockShutdownError,
+  toUnavailableError,
+} from '../common/errors.js';
+import { parallelOption, refuseSeveralKeys, semaphoreOf } from '../common/lock-key.js';
+import { pause } from '../common/promises.js';
+import type { Runtime } from '../common/runtime.js';
+import type { LockStore } from '../stores/lock-store.js';
+import { isFailedAttempt, repeatAfterSplitVote, type Acquirer, type FailedAttempt, type Keys } from './acquirer.js';
+import type { CompletedWork } from './completed-work.js';
+import type { HeldLock } from './held-lock.js';
+import { KeyCollector } from './key-collector.js';
+import type { CallProgress, LockEventReporter } from './lock-events.js';
+import { findScope, isAwaitedBy, runInLockScope, type LockScope } from './lock-scope.js';
+import type { TransferredLock } from './lock-transfer.js';
+import type { LockLog, LockWarnings } from './lock-warnings.js';
+import type { Lock } from './lock.js';
+import { SHARED_LOCKS_REMEDY, type LockSettings } from './lock.options.js';
+import { ReentrantLock } from './reentrancy.js';
+import { Semaphore } from './semaphore.js';
+import type { Shutdown } from './shutdown.js';
+import type { AttemptMaker, Waiters } from './waiters.js';
+import type { Work, WorkGroup } from './work-group.js';
+
+/** What all calls of a manager share. */
+export interface LockCallContext {
+  readonly store: LockStore;
+  readonly runtime: Runtime;
+  readonly defaults: LockSettings;
+  readonly log: Required<LockLog>;
+  readonly acquirer: Acquirer;
+  readonly completedWork: CompletedWork;
+  readonly waiters: Waiters;
+  /** Calls that wait for a slot of a semaphore. */
+  readonly slotWaiters: Waiters;
+  readonly shutdown: Shutdown;
+  readonly reporter: LockEventReporter;
+  readonly warnings: LockWarnings;
+}
+
+/** For a store that grants a lock, and then can't tell whether its work is done. */
+const DONE_CHECK_BACKOFF = new Backoff(50, 250);
+
+/** One call for a lock, from its first attempt until its work has ended and the lock is released. */
+export class LockCall implements Work {
+  lock: HeldLock | undefined = undefined;
+  isNested = false;
+  #group: WorkGroup | undefined = undefined;
+  /** The call ends with the last of its parts: acquiring, holding the lock, and running the work. */
+  #openParts = 0;
+  #isRefused = false;
+  #stopWaiting: ((reason: unknown) => void) | undefined = undefined;
+
+  /** @param transferred the lock to continue, instead of a new one */
+  constructor(
+    private readonly context: LockCallContext,
+    private readonly keys: Keys,
+    private readonly settings: LockSettings,
+    private readonly transferred?: TransferredLock,
+  ) {}
+
+  /** `LockManager.acquire` describes the errors. */
+  async acquire(): Promise<Lock> {
+    const { context, keys, settings, transferred } = this;
+    const { shutdown, reporter, runtime } = context;
+    settings.signal?.throwIfAborted();
+    this.#checkSupport();
+    // An election outlives the code that starts it.
+    const outer = settings.isElection ? undefined : findScope(({ manager }) => manager === context);
+    const holder = outer && this.#findHolder();
+    if (holder && this.#canShare(holder.lock)) return this.#reenter(holder);
+    if (holder && settings.waitMs === 0) throw this.#reentryError(holder);
+    if (!shutdown.admits(outer?.group)) throw new LockShutdownError(keys[0]);
+    this.isNested = outer !== undefined;
+    this.#group = shutdown.add(this, outer?.group, shutdown.isStartingUp && !settings.isElection);
+    this.#openParts++;
+    const startedAt = runtime.clock.monotonic();
+    try {
+      // A leader keeps its key, and so does a holder that awaits this call.
+      if (holder && (holder.lock.isElection || (await isAwaitedBy(holder)))) throw this.#reentryError(holder);
+      const lock = await (settings.once === undefined ? this.#acquireKeys(settings) : this.#acquireOnce(settings.once));
+      if (this.#isRefused || settings.signal?.aborted) {
+        await (transferred ? transferred.giveBack(lock) : lock.release());
+        this.#throwIfStopped();
+      }
+      this.lock = lock;
+      this.#openParts++;
+      lock.onSettled(this.#endPart);
+      reporter.granted(lock, runtime.clock.monotonic() - startedAt);
+      return lock;
+    } catch (error) {
+      if (error instanceof LockBusyError && holder?.isRunning && holder.handle.held) throw this.#reentryError(holder);
+      reporter.refused({ keys, label: settings.label }, error, runtime.clock.monotonic() - startedAt);
+      throw error;
+    } finally {
+      this.#endPart();
+    }
+  }
+
+  /** `LockManager.withLock` describes the result and the errors. */
+  async run<T>(work: (lock: Lock) => Promise<T> | T, progress?: CallProgress): Promise<T | undefined> {
+    let handle: Lock;
+    let result: T;
+    this.#openParts++;
+    try {
+      handle = await this.acquire();
+    } catch (error) {
+      this.#endPart();
+      if (error instanceof LockDoneError) return undefined;
+      throw error;
+    }
+    const lock = this.lock!;
+    const hasOnce = this.settings.once !== undefined;
+    try {
+      if (hasOnce) lock.awaitsMark = true;
+      progress?.granted(handle);
+      result = await this.runInScope(handle, () => work(handle));
+      if (hasOnce && lock.awaitsMark) {
+        // The work is done, also if the store can't remember that. So its result is returned.
+        await lock.complete().catch((error) => this.context.warnings.notMarked(lock, error));
+      }
+    } finally {
+      if (hasOnce) lock.awaitsMark = false;
+      await handle.release();
+      this.#endPart();
+    }
+    if (handle.loss && this.settings.onLost === 'throw') throw handle.loss.withResult(result);
+    return result;
+  }
+
+  /** Runs `work` with `handle` as its current lock. The call must have its lock. */
+  runInScope<T>(handle: Lock, work: () => Promise<T> | T): Promise<T> {
+    const { lock, context: manager } = this;
+    return runInLockScope(
+      { handle, lock: lock!, manager, group: this.#group!, isRunning: true, outer: undefined },
+      work,
+    );
+  }
+
+  refuse(): void {
+    if (this.lock) return;
+    this.#isRefused = true;
+    this.#stopWaiting?.(new LockShutdownError(this.keys[0]));
+  }
+
+  readonly #endPart = (): void => {
+    if (--this.#openParts === 0) this.#group?.remove(this);
+  };
+
+  #throwIfStopped(): void {
+    this.settings.signal?.throwIfAborted();
+    if (this.#isRefused) throw new LockShutdownError(this.keys[0]);
+  }
+
+  #checkSupport(): void {
+    const { store } = this.context;
+    refuseSeveralKeys(this.keys, this.settings);
+    if (this.keys.length > 1 && !store.raiseFence) {
+      throw new LockOptionsError('store', store, 'it has no `raiseFence`, so it cannot lock several keys together.');
+    }
+    if (this.settings.mode === 'shared' && !store.shared)
+      throw new LockOptionsError('store', store, SHARED_LOCKS_REMEDY);
+  }
+
+  /** Returns the work around the running code that holds one of the keys. */
+  #findHolder(): LockScope | undefined {
+    const { keys, settings, context } = this;
+    const isRequested = (key: string): boolean => keys.includes(settings.slots === undefined ? key : semaphoreOf(key));
+    return findScope(({ manager, handle }) => manager === context && handle.held && handle.keys.some(isRequested));
+  }
+
+  #canShare(outer: HeldLock): boolean {
+    const { keys, settings } = this;
+    // A lock with parallel holders is only enough for a call that allows the same ones.
+    const outerOption = parallelOption(outer);
+    const isEnough = outerOption === undefined || outerOption === parallelOption(settings);
+    const hasAll = settings.slots !== undefined || keys.every((key) => outer.keys.includes(key));
+    return settings.reentrant && isEnough && hasAll;
+  }
+
+  /** The outer call stays in its group until the last holder has released the lock. */
+  #reenter({ lock, group }: LockScope): Lock {
+    this.lock = lock;
+    this.#group = group;
+    return new ReentrantLock(lock, lock.addHolder());
+  }
+
+  #reentryError({ lock }: LockScope): LockReentryError {
+    return new LockReentryError(this.keys.find((key) => lock.keys.includes(key)) ?? this.keys[0]);
+  }
+
+  /** Looks for the mark before the grant, which usually saves it, and after it, when nobody else can add one. */
+  async #acquireOnce(work: string): Promise<HeldLock> {
+    const { keys, settings } = this;
+    const { completedWork, runtime } = this.context;
+    const waitEndsAt = runtime.clock.monotonic() + settings.waitMs;
+    const leftMs = (): number => Math.max(0, Math.ceil(waitEndsAt - runtime.clock.monotonic()));
+    const refuseDone = (): Promise<void> => completedWork.refuseDone(keys, work, settings);
+    const throwUnlessWaiting = (error: unknown): void => {
+      if (!isTemporary(error) || leftMs() === 0) throw error;
+    };
+    await refuseDone().catch(throwUnlessWaiting);
+    for (let failures = 0; ; failures++) {
+      const attemptSettings = failures === 0 ? settings : { ...settings, waitMs: leftMs() };
+      const lock = await this.#acquireKeys(attemptSettings).catch(async (error: unknown) => {
+        // The holder may have done the work, and keep the key because of its `minHold`.
+        if (error instanceof LockBusyError && error.released && settings.waitMs > 0) await refuseDone();
+        throw error;
+      });
+      // Nobody else can have done the work of a transferred lock.
+      if (this.transferred) return lock;
+      try {
+        await refuseDone();
+        if (lock.held) return lock;
+        throw toUnavailableError(lock.key, 'it answered whether the work is done after the lease had expired');
+      } catch (error) {
+        await lock.release();
+        throwUnlessWaiting(error);
+      }
+      await pause(runtime, Math.min(DONE_CHECK_BACKOFF.pauseMs(failures, runtime.random), leftMs()));
+    }
+  }
+
+  #acquireKeys(settings: LockSettings): Promise<HeldLock> {
+    const { keys, transferred } = this;
+    const { acquirer, runtime, reporter, slotWaiters } = this.context;
+    const { slots, waitMs, label } = settings;
+    this.#throwIfStopped();
+    if (transferred) return this.#attemptOnce(() => transferred.resume(acquirer, settings));
+    if (slots === undefined && waitMs === 0) return this.#attemptOnce(() => acquirer.attempt(keys, settings));
+    const onWait = (): void => reporter.waiting({ keys, label });
+    if (slots === undefined) return this.#waitForKeys(keys, settings, onWait);
+    const semaphore = new Semaphore(keys, settings, acquirer, runtime, onWait, (...call) => this.#waitForKeys(...call));
+    if (waitMs === 0) return this.#attemptOnce(() => semaphore.tryAll());
+    return this.#wait(slotWaiters, keys[0], settings, semaphore, semaphore.reportWait).catch(semaphore.rethrow);
+  }
+
+  #waitForKeys(keys: Keys, settings: LockSettings, onWait: () => void): Promise<HeldLock> {
+    const { acquirer, runtime, waiters } = this.context;
+    const collector = new KeyCollector(keys, settings, acquirer, runtime, (key) => waiters.onLocalRelease(key));
+    return this.#wait(waiters, keys[0], settings, collector, onWait);
+  }
+
+  async #wait(
+    waiters: Waiters,
+    key: string,
+    settings: LockSettings,
+    attempts: AttemptMaker,
+    onWait: () => void,
+  ): Promise<HeldLock> {
+    const { lock, stop } = waiters.wait(key, settings, attempts, onWait);
+    // The wait for a semaphore ends the waits for its slots.
+    const isOutermost = this.#stopWaiting === undefined;
+    if (isOutermost) this.#stopWaiting = stop;
+    try {
+      return await lock;
+    } catch (error) {
+      // An attempt may still get the lock, which then has to be released before the store is closed.
+      this.context.shutdown.waitFor(attempts.cancel(), this.#group);
+      throw error;
+    } finally {
+      if (isOutermost) this.#stopWaiting = undefined;
+    }
+  }
+
+  /** Makes one attempt, and repeats it only after a split vote. */
+  async #attemptOnce(attempt: () => Promise<HeldLock | FailedAttempt>): Promise<HeldLock> {
+    const outcome = await repeatAfterSplitVote(this.context.runtime, attempt, isSplitVote);
+    if (isFailedAttempt(outcome)) throw outcome.error(0);
+    return outcome;
+  }
+}
+
+function isSplitVote(outcome: HeldLock | FailedAttempt): boolean {
+  return isFailedAttempt(outcome) && outcome.kind === 'splitVote';
+}

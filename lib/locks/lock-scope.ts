@@ -1,0 +1,63 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { nextTick } from '../common/runtime.js';
+import type { HeldLock } from './held-lock.js';
+import type { Lock } from './lock.js';
+import type { WorkGroup } from './work-group.js';
+
+/** Work under a lock, as the code that it calls or starts sees it. */
+export interface LockScope {
+  /** What the work has received: `lock`, or another handle of it. */
+  readonly handle: Lock;
+  readonly lock: HeldLock;
+  /** Identifies the lock manager. */
+  readonly manager: object;
+  readonly group: WorkGroup;
+  /** Timers and listeners that the work has started keep its scope after it has ended. */
+  isRunning: boolean;
+  outer: LockScope | undefined;
+}
+
+const scopes = new AsyncLocalStorage<LockScope>();
+
+/** Runs `work` in the scope. This includes everything that `work` calls or starts. */
+export async function runInLockScope<T>(scope: LockScope, work: () => Promise<T> | T): Promise<T> {
+  scope.outer = scopes.getStore();
+  // Otherwise work that plans its own next round would keep the scopes of all earlier rounds.
+  for (let each: LockScope | undefined = scope; each; each = each.outer) {
+    while (each.outer && !each.outer.isRunning) each.outer = each.outer.outer;
+  }
+  try {
+    return await scopes.run(scope, work);
+  } finally {
+    scope.isRunning = false;
+  }
+}
+
+/** Returns the innermost scope of the running code that `matches`. */
+export function findScope(matches: (scope: LockScope) => boolean): LockScope | undefined {
+  for (let scope = scopes.getStore(); scope; scope = scope.outer) {
+    if (scope.isRunning && matches(scope)) return scope;
+  }
+  return undefined;
+}
+
+const MOST_FRAMES = 200;
+
+/**
+ * Returns whether the work of an outer scope is known to await the calling code. The async context can't tell, because
+ * an event handler inherits it too. An async stack trace can: it lists the functions that await a call. It ends at
+ * callbacks and Observables, so false proves nothing.
+ */
+export async function isAwaitedBy(outer: LockScope): Promise<boolean> {
+  // The callers start to await only after this function has returned its promise.
+  await Promise.resolve();
+  await new Promise<void>((resolve) => nextTick(resolve));
+  let depth = 0;
+  if (!findScope((scope) => ++depth > 0 && scope === outer)) return false;
+  const { stackTraceLimit } = Error;
+  // Unlike an assignment, this does not throw if the application has frozen `Error`.
+  Reflect.set(Error, 'stackTraceLimit', MOST_FRAMES);
+  const frames = String(new Error().stack).split('\n');
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  return frames.filter((frame) => frame.includes(` ${runInLockScope.name} (`)).length >= depth;
+}

@@ -1,0 +1,80 @@
+import { startPause, type Runtime } from '../common/runtime.js';
+import type { HeldLock } from './held-lock.js';
+
+/** Something that a shutdown waits for: a call from its first attempt to its release, or a write in the background. */
+export interface Work {
+  /** Undefined until the call has its lock. */
+  readonly lock?: HeldLock | undefined;
+  /** Whether running work has started it. */
+  readonly isNested?: boolean;
+  /** Makes the call fail with `LockShutdownError`, unless it has its lock already. */
+  refuse?(): void;
+}
+
+/** The end of the timeout is reserved for work to stop: a tenth of it, but a second if that is at most a fifth. */
+function stoppingMs(timeoutMs: number): number {
+  return Math.max(timeoutMs / 10, Math.min(1000, timeoutMs / 5));
+}
+
+/** The share of that time that is left for closing the store. */
+const CLOSING_SHARE = 0.1;
+
+/** How long work can run during a shutdown until its signal aborts. */
+export function workingMs(timeoutMs: number): number {
+  return timeoutMs - stoppingMs(timeoutMs);
+}
+
+/** Work with the same time limit in a shutdown. The calls that this work makes join its group. */
+export class WorkGroup {
+  readonly members = new Set<Work>();
+  #isAborted = false;
+  #onEmpty: (() => void) | undefined;
+  #emptied: Promise<void> = Promise.resolve();
+  #ended: Promise<void> = Promise.resolve();
+
+  /** Whether the time is over, so that the work gets no further locks. */
+  get isAborted(): boolean {
+    return this.#isAborted;
+  }
+
+  /** After `limit`: resolves when all work has stopped, however late. */
+  get emptied(): Promise<void> {
+    return this.#emptied;
+  }
+
+  /** After `limit`: resolves when all work has stopped, or has had its time to stop. */
+  get ended(): Promise<void> {
+    return this.#ended;
+  }
+
+  /** The locks whose work has not stopped. */
+  get locks(): HeldLock[] {
+    return [...this.members].flatMap(({ lock }) => (lock && !lock.isReleased ? lock : []));
+  }
+
+  remove(work: Work): void {
+    this.members.delete(work);
+    if (this.members.size === 0) this.#onEmpty?.();
+  }
+
+  /** Starts the countdown. It releases no lock: only the work knows when it has stopped. */
+  limit(runtime: Runtime, timeoutMs: number): void {
+    if (this.members.size === 0) return;
+    this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
+    this.#ended = new Promise((resolve) => {
+      const cancelAbort = startPause(runtime, () => this.#abort(), workingMs(timeoutMs));
+      const cancelEnd = startPause(runtime, resolve, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
+      void this.#emptied.then(() => {
+        cancelAbort();
+        cancelEnd();
+        resolve();
+      });
+    });
+  }
+
+  #abort(): void {
+    this.#isAborted = true;
+    for (const work of [...this.members]) work.refuse?.();
+    for (const lock of this.locks) lock.abort('shutdown');
+  }
+}

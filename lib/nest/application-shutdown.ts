@@ -1,0 +1,112 @@
+import { Inject, Injectable, Module } from '@nestjs/common';
+import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import type { Server } from 'node:http';
+import { waitAtMost } from '../common/promises.js';
+import { systemRuntime } from '../common/runtime.js';
+import type { Shutdown } from '../locks/shutdown.js';
+import { moveToEnd } from './internals/hook-order.js';
+import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
+import { hasLockedMethods, instancesOf } from './lock-explorer.js';
+
+/**
+ * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:
+ *
+ * 1. before the first `onModuleDestroy`, where many database clients close
+ * 2. before the first `onApplicationShutdown`, where Nest's database modules close
+ * 3. after the last `onApplicationShutdown`, when no consumer delivers work any more
+ */
+@Injectable()
+export class ApplicationShutdown {
+  private readonly timeouts = new Map<Shutdown, number>();
+  private hasBegun = false;
+  private hasDrained = false;
+
+  constructor(
+    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
+    @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
+  ) {
+    moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
+    moveToEnd(modules, LockLastHooksModule, 'startsLast');
+  }
+
+  /** Two lock modules of a test can share a manager. Then the shorter timeout counts. */
+  add(shutdown: Shutdown, timeoutMs: number): void {
+    this.timeouts.set(shutdown, Math.min(timeoutMs, this.timeouts.get(shutdown) ?? Infinity));
+  }
+
+  setStartingUp(isStartingUp: boolean): void {
+    for (const shutdown of this.timeouts.keys()) shutdown.isStartingUp = isStartingUp;
+  }
+
+  async begin(): Promise<void> {
+    if (this.hasBegun) return;
+    this.hasBegun = true;
+    const { hasWork } = this;
+    if (hasWork) this.freePort();
+    const ended = [...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs));
+    await Promise.all([...ended, this.closeQueueWorkers(hasWork)]);
+  }
+
+  /** The first call runs the second step, and the next one the third. */
+  async continue(): Promise<void> {
+    if (this.hasDrained) {
+      await Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.close(timeoutMs)));
+    } else {
+      this.hasDrained = true;
+      const workers = this.hasWork ? this.closeQueueWorkers(true) : undefined;
+      await Promise.all([workers, ...[...this.timeouts.keys()].map((shutdown) => shutdown.drain())]);
+    }
+  }
+
+  private get hasWork(): boolean {
+    return [...this.timeouts.keys()].some(({ hasWork }) => hasWork);
+  }
+
+  /**
+   * Nest closes workers in its last hook. While the shutdown waits, they would keep fetching jobs, which then lose their
+   * database.
+   */
+  private async closeQueueWorkers(isDelayed: boolean): Promise<void> {
+    const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
+    const closed = processors.filter((each) => isDelayed || hasLockedMethods(each)).map(closeQueueWorker);
+    await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
+  }
+
+  /**
+   * `nest start --watch` starts the next process at once. But an application with `beforeApplicationShutdown`, as Terminus
+   * has it, may want to serve requests until its load balancer has noticed the shutdown.
+   */
+  private freePort(): void {
+    const mayKeepServing = (instance: object): boolean =>
+      'beforeApplicationShutdown' in instance && !('closeCronJobs' in instance);
+    if (instancesOf(this.modules.values()).some(mayKeepServing)) return;
+    (this.http.httpAdapter?.getHttpServer() as Server | undefined)?.close();
+  }
+}
+
+/** Both modules have the same shutdown hooks, because their order depends on the version of Nest. */
+abstract class ShutdownHooks {
+  constructor(@Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown) {}
+
+  onModuleDestroy(): Promise<void> {
+    return this.shutdown.begin();
+  }
+
+  onApplicationShutdown(): Promise<void> {
+    return this.shutdown.continue();
+  }
+}
+
+@Module({ providers: [ApplicationShutdown], exports: [ApplicationShutdown] })
+class LockFirstHooksModule extends ShutdownHooks {
+  onModuleInit(): void {
+    this.shutdown.setStartingUp(true);
+  }
+}
+
+@Module({ imports: [LockFirstHooksModule], exports: [LockFirstHooksModule] })
+export class LockLastHooksModule extends ShutdownHooks {
+  onApplicationBootstrap(): void {
+    this.shutdown.setStartingUp(false);
+  }
+}

@@ -1,0 +1,20 @@
+/** `@Processor` of `@nestjs/bullmq` stores its options under this key. The package is optional, so it isn't imported. */
+const PROCESSOR_METADATA = 'bullmq:processor_metadata';
+
+interface WorkerHost {
+  /** Throws if the worker has not been created. */
+  readonly worker: { pause(withoutWaiting: boolean): Promise<void>; close(): Promise<void> };
+}
+
+export function isQueueProcessor(instance: object): boolean {
+  const type = (Object.getPrototypeOf(instance) as object | null)?.constructor;
+  return typeof type === 'function' && Reflect.hasMetadata(PROCESSOR_METADATA, type);
+}
+
+/** Stops fetching jobs, and resolves when the running ones have ended. Nest can close the worker a second time. */
+export async function closeQueueWorker(processor: object): Promise<void> {
+  const { worker } = processor as WorkerHost;
+  // A closed worker that is not paused connects again if a hook of the application pauses it.
+  await worker.pause(true);
+  await worker.close();
+}
