@@ -2,19 +2,15 @@
 export {
   DistributedLockModule,
   type DistributedLockModuleAsyncOptions,
-  type DistributedLockModuleExtras,
   type DistributedLockOptionsFactory,
 } from './nest/distributed-lock.module.js';
+export type { DistributedLockModuleExtras } from './nest/distributed-lock.providers.js';
 export type { DistributedLockModuleOptions } from './nest/distributed-lock.options.js';
-export {
-  WithLock,
-  type LockKey,
-  type WithLockDecorator,
-  type WithLockDecoratorOptions,
-} from './nest/with-lock.decorator.js';
-export { LeaderElection, type LeaderElectionDecoratorOptions } from './nest/leader-election.decorator.js';
-export { CurrentLock, FencingToken, LockSignal } from './nest/lock-parameter.decorators.js';
-export { InjectLockManager, lockManagerToken } from './nest/inject-lock-manager.decorator.js';
+export { WithLock, type LockKey, type WithLockDecorator } from './nest/decorators/with-lock.decorator.js';
+export type { WithLockDecoratorOptions } from './nest/decorators/with-lock.options.js';
+export { LeaderElection, type LeaderElectionDecoratorOptions } from './nest/decorators/leader-election.decorator.js';
+export { CurrentLock, FencingToken, LockSignal } from './nest/decorators/lock-parameter.decorators.js';
+export { InjectLockManager, lockManagerToken } from './nest/decorators/inject-lock-manager.decorator.js';
 export { LockExceptionFilter } from './nest/lock-exception.filter.js';
 
 // Locks
@@ -28,7 +24,7 @@ export type {
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from './locks/leader-election.js';
-export type { JobRun, JobStatus, MissedTimes } from './locks/job-history.js';
+export type { JobRun, JobStatus, MissedTimes } from './jobs/job-history.js';
 export type { LockEntry, LockHealth, LockInfo, LockPage, LockQuery } from './locks/lock-info.js';
 export type {
   LockDefaults,

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 import { now } from '../../lib/common/deadline.js';
 import { systemRuntime } from '../../lib/common/runtime.js';
 import { LockManager } from '../../lib/locks/lock-manager.js';
-import { Owners } from '../../lib/locks/owner.js';
+import { Owners } from '../../lib/stores/owner.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import { FENCE_RETENTION_MS } from '../../lib/stores/redis/node/lua.js';
 import { LockScripts } from '../../lib/stores/redis/node/lock-scripts.js';

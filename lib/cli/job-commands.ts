@@ -1,4 +1,4 @@
-import { describeOverdue, type JobRun, type JobStatus, type MissedTimes } from '../locks/job-history.js';
+import { describeOverdue, type JobRun, type JobStatus, type MissedTimes } from '../jobs/job-history.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';
 import { EXIT, type CliArguments } from './usage.js';

@@ -15,3 +15,5 @@ export class Backoff {
     return random ? fullMs * (1 - this.jitter + this.jitter * random.fraction()) : fullMs;
   }
 }
+
+export const RECONNECT_BACKOFF = new Backoff(50, 1000);

@@ -27,9 +27,17 @@ export function withTimeout<T>(promise: Promise<T>, limitMs: number, timers: Tim
   return Promise.race([promise, late]).finally(cancel);
 }
 
-/** Resolves after `ms`. */
-export function pause(runtime: Runtime, ms: number): Promise<void> {
-  return new Promise((resolve) => startPause(runtime, resolve, ms));
+/** Resolves after `ms`, or when the signal aborts. */
+export function pause(runtime: Runtime, ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      cancel();
+      signal?.removeEventListener('abort', end);
+      resolve();
+    };
+    const cancel = startPause(runtime, end, signal?.aborted ? 0 : ms);
+    signal?.addEventListener('abort', end);
+  });
 }
 
 /** Resolves when the promise has settled, and after `ms` at the latest. Never rejects. */

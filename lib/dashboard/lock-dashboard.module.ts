@@ -7,10 +7,10 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import type { LockManager } from '../locks/lock-manager.js';
-import { lockManagerToken } from '../nest/inject-lock-manager.decorator.js';
-import { LockMonitor } from './lock-monitor.js';
+import { lockManagerToken } from '../nest/decorators/inject-lock-manager.decorator.js';
 import { dashboardController } from './lock-dashboard.controller.js';
 import { toDashboardSettings, type DashboardSettings, type LockDashboardOptions } from './lock-dashboard.options.js';
+import { LockMonitor } from './lock-monitor.js';
 
 const SETTINGS = Symbol('nestjs-fenced-lock: settings of the dashboard');
 const logger = new Logger('LockDashboardModule');

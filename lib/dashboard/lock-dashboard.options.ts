@@ -1,6 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
-import { checkManagerName } from '../nest/inject-lock-manager.decorator.js';
+import { checkManagerName } from '../nest/decorators/inject-lock-manager.decorator.js';
 
 /** Options of `LockDashboardModule.forRoot()`. */
 export interface LockDashboardOptions {

@@ -1,11 +1,11 @@
 import type { ServerResponse } from 'node:http';
-import { messageOf } from '../common/redact.js';
 import { LockError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
+import { messageOf } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
-import { explainOverdue, type JobStatus } from '../locks/job-history.js';
+import { explainOverdue, type JobStatus } from '../jobs/job-history.js';
 import type { LockManager } from '../locks/lock-manager.js';
-import { podName } from '../locks/owner.js';
 import type { StoreHealth } from '../stores/lock-store.js';
+import { podName } from '../stores/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from './lock-table.js';
 import { ProcessStatistics, recordLockEvents } from './process-statistics.js';

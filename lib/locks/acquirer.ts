@@ -1,12 +1,13 @@
+import { Backoff } from '../common/backoff.js';
 import { monotonicEnd, now, validityMs, type Timestamp } from '../common/deadline.js';
 import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '../common/errors.js';
-import { allTrue } from '../common/promises.js';
-import { startPause, type Runtime } from '../common/runtime.js';
+import { allTrue, pause } from '../common/promises.js';
+import { type Runtime } from '../common/runtime.js';
 import { withLasting } from '../deprecated/fields.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../stores/lock-store.js';
+import { Owners, readOwner } from '../stores/owner.js';
 import { HeldLock, type HeldLockContext } from './held-lock.js';
 import type { LockSettings } from './lock.options.js';
-import { Owners, readOwner } from './owner.js';
 import { methodsFor } from './store-client.js';
 import { Timeout } from './watchdog.js';
 
@@ -44,7 +45,7 @@ export function isFailedAttempt(outcome: object): outcome is FailedAttempt {
 
 /** About 0.25 s in total on average, because the pauses are random and double each time. */
 const MOST_SPLIT_VOTES = 6;
-const FIRST_SPLIT_VOTE_PAUSE_MS = 8;
+const SPLIT_VOTE_BACKOFF = new Backoff(8, 256, 1);
 
 /**
  * Makes an attempt, and repeats it after a split vote. If all instances took a split vote for "busy", none of them would
@@ -57,8 +58,7 @@ export async function repeatAfterSplitVote<T>(
 ): Promise<T> {
   let outcome = await attempt();
   for (let count = 0; isSplitVote(outcome) && count < MOST_SPLIT_VOTES; count++) {
-    const pauseMs = runtime.random.fraction() * FIRST_SPLIT_VOTE_PAUSE_MS * 2 ** count;
-    await new Promise<void>((resolve) => startPause(runtime, resolve, pauseMs));
+    await pause(runtime, SPLIT_VOTE_BACKOFF.pauseMs(count, runtime.random));
     outcome = await attempt();
   }
   return outcome;
@@ -261,7 +261,9 @@ export class Acquirer {
     const lower = grants.filter((grant) => grant.fencingToken !== fencingToken);
     const send = (): Promise<boolean>[] => [
       ...reserved.map(({ key, owner }) => this.store.renew(key, owner, ttlMs)),
-      ...lower.map(({ key, owner }) => this.store.raiseFence!(key, owner, fencingToken)),
+      ...lower.map(({ key, owner }) =>
+        this.context.capabilities.require('severalKeys').raiseFence(key, owner, fencingToken),
+      ),
     ];
     const [{ key: requestedKey }] = granted as [KeyGrant];
     let failure = busy(requestedKey);

@@ -1,14 +1,14 @@
 import { hash } from 'node:crypto';
-import { isPermanent, LockDoneError, LockOptionsError, toUnavailableError } from '../common/errors.js';
-import { withTimeout } from '../common/promises.js';
-import { startPause, type Runtime } from '../common/runtime.js';
-import type { LockStore } from '../stores/lock-store.js';
+import { Backoff } from '../common/backoff.js';
+import { isPermanent, LockDoneError, toUnavailableError } from '../common/errors.js';
+import { pause, withTimeout } from '../common/promises.js';
+import { type Runtime } from '../common/runtime.js';
+import type { Capabilities } from '../stores/capabilities.js';
 import type { LockSettings } from './lock.options.js';
 import type { StoredLock } from './store-client.js';
 
 /** The key stays taken meanwhile, so a lost answer must not delay its release for long. */
-const FIRST_RETRY_MS = 50;
-const LONGEST_RETRY_MS = 1000;
+const BACKOFF = new Backoff(50, 1000);
 const RETRIES_PER_TTL = 20;
 
 type Keys = StoredLock['keys'];
@@ -28,13 +28,9 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  */
 export class CompletedWork {
   constructor(
-    private readonly store: LockStore,
+    private readonly capabilities: Capabilities,
     private readonly runtime: Runtime,
   ) {}
-
-  get isSupported(): boolean {
-    return this.store.isDone !== undefined && this.store.markDone !== undefined;
-  }
 
   /** @throws LockDoneError if the work is done; LockUnavailableError if that is unknown, after the ttl at the latest */
   async refuseDone(keys: Keys, work: string, settings: MarkSettings): Promise<void> {
@@ -43,13 +39,7 @@ export class CompletedWork {
 
   /** @throws LockUnavailableError if it is unknown, after the ttl at the latest */
   async isDone(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {
-    if (!this.isSupported) {
-      throw new LockOptionsError(
-        'store',
-        this.store,
-        'it has no `markDone` and `isDone`, so it does not support `once`.',
-      );
-    }
+    this.capabilities.require('marks');
     try {
       return await withTimeout(this.#findMarks(keys, work, settings), settings.ttlMs, this.runtime.timers);
     } catch (error) {
@@ -66,8 +56,7 @@ export class CompletedWork {
     const { keys, ttlMs } = lock;
     const { clock } = this.runtime;
     const giveUpAt = clock.monotonic() + ttlMs;
-    const longestPauseMs = Math.min(LONGEST_RETRY_MS, ttlMs / RETRIES_PER_TTL);
-    for (let pauseMs = FIRST_RETRY_MS; ; pauseMs *= 2) {
+    for (let failures = 0; ; failures++) {
       try {
         return await withTimeout(this.#writeMarks(lock, work, settings), ttlMs, this.runtime.timers);
       } catch (cause) {
@@ -75,12 +64,12 @@ export class CompletedWork {
         if (lock.hasEnded) return false;
         if (isPermanent(error) || clock.monotonic() >= giveUpAt) throw error;
       }
-      await new Promise<void>((resolve) => startPause(this.runtime, resolve, Math.min(pauseMs, longestPauseMs)));
+      await pause(this.runtime, Math.min(BACKOFF.pauseMs(failures), ttlMs / RETRIES_PER_TTL));
     }
   }
 
   async #findMarks(keys: Keys, work: string, { usesFirstKeyOnly }: MarkSettings): Promise<boolean> {
-    const has = (mark: string): Promise<boolean> => this.store.isDone!(keys[0], mark);
+    const has = (mark: string): Promise<boolean> => this.capabilities.require('marks').isDone(keys[0], mark);
     if (usesFirstKeyOnly) return has(work);
     if (keys.length > 1 && (await has(markOf(work, keys)))) return true;
     if (!(await has(work))) return false;
@@ -95,12 +84,14 @@ export class CompletedWork {
     settings: LockSettings,
   ): Promise<boolean> {
     const write = (mark: string, extraMs = 0): Promise<boolean> =>
-      this.store.markDone!(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
+      this.capabilities
+        .require('marks')
+        .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
     if (settings.usesFirstKeyOnly) return write(work);
     if (!(await write(markOf(work, keys)))) return false;
     if (keys.length === 1) return write(work);
     // An existing plain mark belongs to other work, and must keep its time.
-    if (await this.store.isDone!(keys[0], work)) return true;
+    if (await this.capabilities.require('marks').isDone(keys[0], work)) return true;
     return (await write(markOf(work, 'several'), ttlMs)) && write(work);
   }
 }

@@ -2,8 +2,8 @@ import { formatTime } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { setImmediate, type Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
+import { podName, readOwner } from '../stores/owner.js';
 import type { HeldLock } from './held-lock.js';
-import { podName, readOwner } from './owner.js';
 
 interface ForcedRelease {
   readonly owner: string;
@@ -50,7 +50,7 @@ export class ForcedReleases {
   }
 
   async #findReleases(): Promise<readonly ForcedRelease[]> {
-    const entries = (await this.store.readLogs!()).get(LOG) ?? [];
+    const entries = (await this.store.readLogs?.())?.get(LOG) ?? [];
     return entries.map((entry) => JSON.parse(entry) as ForcedRelease);
   }
 

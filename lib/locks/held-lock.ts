@@ -2,6 +2,7 @@ import { now, type Timestamp } from '../common/deadline.js';
 import { LockLostError, LockOptionsError, renewalError, type LossReason } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Clock } from '../common/runtime.js';
+import type { Capabilities } from '../stores/capabilities.js';
 import type { CompletedWork } from './completed-work.js';
 import { Lease, RENEWALS_PER_TTL } from './lease.js';
 import { Lock } from './lock.js';
@@ -43,6 +44,7 @@ export interface HeldLockListener {
 /** What all locks of a manager share. */
 export interface HeldLockContext {
   readonly client: StoreClient;
+  readonly capabilities: Capabilities;
   readonly watchdog: Watchdog;
   readonly completedWork: CompletedWork;
   readonly clock: Clock;

@@ -1,8 +1,9 @@
+import { Backoff } from '../common/backoff.js';
 import type { Duration } from '../common/duration.js';
 import { formatDuration, LockOptionsError, LockShutdownError } from '../common/errors.js';
 import { toKeys } from '../common/lock-key.js';
+import { pause } from '../common/promises.js';
 import { quote } from '../common/redact.js';
-import { startPause } from '../common/runtime.js';
 import type { Keys } from './acquirer.js';
 import type { HeldLock } from './held-lock.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
@@ -58,8 +59,7 @@ export interface Election {
 }
 
 /** Pauses after a failure are random and double each time. Meanwhile, another instance can become the leader. */
-const FIRST_PAUSE_MS = 1000;
-const LONGEST_PAUSE_MS = 30_000;
+const BACKOFF = new Backoff(1000, 30_000);
 /** Waiting instances ask for the key at least once a second, so one of them gets it within this time. */
 const STEP_DOWN_PAUSE_MS = 1200;
 
@@ -70,8 +70,6 @@ export class LeaderElector implements Election {
   readonly #stopped = new AbortController();
   readonly #ended: Promise<void>;
   #lock: LeaderLock | undefined;
-  /** Ends the current leadership or pause. */
-  #interrupt: () => void = () => undefined;
   #failures = 0;
   #loggedFailure = '';
 
@@ -106,7 +104,7 @@ export class LeaderElector implements Election {
 
   stop(): Promise<void> {
     this.#stopped.abort();
-    this.#interrupt();
+    void this.#lock?.release();
     // A callback that waits for its own end would never end.
     const isCallback = findScope(({ handle }) => handle === this.#lock) !== undefined;
     return isCallback ? Promise.resolve() : this.#ended;
@@ -114,8 +112,9 @@ export class LeaderElector implements Election {
 
   async #run(): Promise<void> {
     const { signal } = this.#stopped;
+    const { runtime } = this.context;
     while (!signal.aborted) {
-      const startedAt = this.context.runtime.clock.monotonic();
+      const startedAt = runtime.clock.monotonic();
       try {
         // While the store is unavailable, this waits, and the store logs the outage.
         const call = new LockCall(this.context, this.#keys, this.#settings);
@@ -128,13 +127,12 @@ export class LeaderElector implements Election {
         await term;
         this.#failures = 0;
         this.#loggedFailure = '';
-        if (!lock.loss && !signal.aborted) await this.#pause(STEP_DOWN_PAUSE_MS);
+        if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
       } catch (error) {
         if (signal.aborted) return;
-        if (this.context.runtime.clock.monotonic() - startedAt > LONGEST_PAUSE_MS) this.#failures = 0;
+        if (runtime.clock.monotonic() - startedAt > BACKOFF.longestMs) this.#failures = 0;
         this.#warnOnce((error as Error).message);
-        const longestMs = Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** this.#failures++);
-        await this.#pause(longestMs * (0.5 + this.context.runtime.random.fraction() / 2));
+        await pause(runtime, BACKOFF.pauseMs(this.#failures++, runtime.random), signal);
       }
     }
   }
@@ -145,7 +143,6 @@ export class LeaderElector implements Election {
     const { signal } = lock;
     const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.callbacks[name]?.(lock);
     let failure: Error | undefined;
-    this.#interrupt = () => void lock.release();
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
     const work = call('onLeadershipAcquired').catch((error: unknown) => {
       // Work that is interrupted fails.
@@ -153,7 +150,7 @@ export class LeaderElector implements Election {
       failure = toFailure('onLeadershipAcquired', error);
       void lock.release();
     });
-    await aborted(signal);
+    if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
     await call('onLeadershipLost').catch((error: unknown) => {
       log.warn(toFailure('onLeadershipLost', error).message);
     });
@@ -168,18 +165,8 @@ export class LeaderElector implements Election {
     if (failure === this.#loggedFailure) return;
     this.#loggedFailure = failure;
     this.context.log.warn(
-      `This instance tries again to become the leader for ${quote(this.#keys[0])}, with pauses of up to ${formatDuration(LONGEST_PAUSE_MS)}. ${failure}`,
+      `This instance tries again to become the leader for ${quote(this.#keys[0])}, with pauses of up to ${formatDuration(BACKOFF.longestMs)}. ${failure}`,
     );
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = startPause(this.context.runtime, resolve, ms);
-      this.#interrupt = () => {
-        cancel();
-        resolve();
-      };
-    });
   }
 }
 
@@ -204,13 +191,6 @@ class LeaderLock extends ReentrantLock {
     this.#leadership.abort();
     return wasLeader;
   }
-}
-
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener('abort', () => resolve(), { once: true });
-  });
 }
 
 /** Contains the stack of the error, because nobody else logs it. */

@@ -3,7 +3,6 @@ import {
   isTemporary,
   LockBusyError,
   LockDoneError,
-  LockOptionsError,
   LockReentryError,
   LockShutdownError,
   toUnavailableError,
@@ -11,9 +10,11 @@ import {
 import { parallelOption, refuseSeveralKeys, semaphoreOf } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
 import type { Runtime } from '../common/runtime.js';
+import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { isFailedAttempt, repeatAfterSplitVote, type Acquirer, type FailedAttempt, type Keys } from './acquirer.js';
 import type { CompletedWork } from './completed-work.js';
+import type { ForcedReleases } from './forced-releases.js';
 import type { HeldLock } from './held-lock.js';
 import { KeyCollector } from './key-collector.js';
 import type { CallProgress, LockEventReporter } from './lock-events.js';
@@ -21,7 +22,7 @@ import { findScope, isAwaitedBy, runInLockScope, type LockScope } from './lock-s
 import type { TransferredLock } from './lock-transfer.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { Lock } from './lock.js';
-import { SHARED_LOCKS_REMEDY, type LockSettings } from './lock.options.js';
+import { type LockSettings } from './lock.options.js';
 import { ReentrantLock } from './reentrancy.js';
 import { Semaphore } from './semaphore.js';
 import type { Shutdown } from './shutdown.js';
@@ -31,6 +32,7 @@ import type { Work, WorkGroup } from './work-group.js';
 /** What all calls of a manager share. */
 export interface LockCallContext {
   readonly store: LockStore;
+  readonly capabilities: Capabilities;
   readonly runtime: Runtime;
   readonly defaults: LockSettings;
   readonly log: Required<LockLog>;
@@ -42,6 +44,7 @@ export interface LockCallContext {
   readonly shutdown: Shutdown;
   readonly reporter: LockEventReporter;
   readonly warnings: LockWarnings;
+  readonly forcedReleases: ForcedReleases;
 }
 
 /** For a store that grants a lock, and then can't tell whether its work is done. */
@@ -70,7 +73,9 @@ export class LockCall implements Work {
     const { context, keys, settings, transferred } = this;
     const { shutdown, reporter, runtime } = context;
     settings.signal?.throwIfAborted();
-    this.#checkSupport();
+    refuseSeveralKeys(keys, settings);
+    if (keys.length > 1) context.capabilities.require('severalKeys');
+    if (settings.mode === 'shared') context.capabilities.require('shared');
     // An election outlives the code that starts it.
     const outer = settings.isElection ? undefined : findScope(({ manager }) => manager === context);
     const holder = outer && this.#findHolder();
@@ -156,16 +161,6 @@ export class LockCall implements Work {
   #throwIfStopped(): void {
     this.settings.signal?.throwIfAborted();
     if (this.#isRefused) throw new LockShutdownError(this.keys[0]);
-  }
-
-  #checkSupport(): void {
-    const { store } = this.context;
-    refuseSeveralKeys(this.keys, this.settings);
-    if (this.keys.length > 1 && !store.raiseFence) {
-      throw new LockOptionsError('store', store, 'it has no `raiseFence`, so it cannot lock several keys together.');
-    }
-    if (this.settings.mode === 'shared' && !store.shared)
-      throw new LockOptionsError('store', store, SHARED_LOCKS_REMEDY);
   }
 
   /** Returns the work around the running code that holds one of the keys. */

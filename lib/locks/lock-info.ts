@@ -1,5 +1,5 @@
 import type { LockState, StoreHealth } from '../stores/lock-store.js';
-import { readOwner } from './owner.js';
+import { readOwner } from '../stores/owner.js';
 
 /** The state of a key at one moment. It can change before you read it, so don't decide by it whether to write. */
 export interface LockInfo extends LockState {

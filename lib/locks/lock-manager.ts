@@ -1,17 +1,17 @@
-import { LockBusyError, LockDoneError, LockOptionsError, type LockLostError } from '../common/errors.js';
+import { LockBusyError, LockDoneError, LockOptionsError } from '../common/errors.js';
 import { checkWorkName, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
+import type { JobStatus } from '../jobs/job-history.js';
+import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
-import { Acquirer } from './acquirer.js';
-import { CompletedWork } from './completed-work.js';
-import { ForcedReleases } from './forced-releases.js';
-import type { HeldLock, HeldLockContext } from './held-lock.js';
-import type { JobHistory, JobStatus } from './job-history.js';
+import type { Keys } from './acquirer.js';
+import { listLocks, releaseByForce } from './administration.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
 import { LeaderElector } from './leader-election.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
+import { createLockContext } from './lock-context.js';
 import {
   LockEventEmitter,
   LockEventReporter,
@@ -28,8 +28,8 @@ import {
   type LockQuery,
 } from './lock-info.js';
 import { findScope } from './lock-scope.js';
-import { transferLock, TransferredLock } from './lock-transfer.js';
-import { LockWarnings, type LockLog } from './lock-warnings.js';
+import { TransferredLock } from './lock-transfer.js';
+import { type LockLog } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import {
   toDefaultSettings,
@@ -40,10 +40,7 @@ import {
   type ResumeOptions,
   type WithLockOptions,
 } from './lock.options.js';
-import { DEFAULT_SHUTDOWN_TIMEOUT_MS, Shutdown } from './shutdown.js';
-import { StoreClient } from './store-client.js';
-import { Waiters } from './waiters.js';
-import { Watchdog } from './watchdog.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from './shutdown.js';
 
 /** Options for a manager that you create without Nest. */
 export interface LockManagerOptions {
@@ -66,96 +63,33 @@ export class LockManager {
   readonly name: string;
   /** The default options of all locks: `forRoot({ defaults })`. */
   readonly defaults: LockDefaults;
-  private readonly settings: LockSettings;
+  /** @internal */
+  readonly context: LockCallContext;
+  /** @internal */
+  readonly scheduledJobs: ScheduledJobs;
   private readonly tracer: CallTracer | undefined;
   private readonly events: LockEventEmitter;
-  private readonly reporter: LockEventReporter;
-  private readonly warnings: LockWarnings;
-  private readonly forcedReleases: ForcedReleases;
-  private readonly waiters: Waiters;
-  /** @internal */
-  readonly shutdownState: Shutdown;
-  private readonly completedWork: CompletedWork;
-  private readonly context: LockCallContext;
-  private history: Promise<JobHistory> | undefined;
 
   /** @throws LockOptionsError if `defaults` are not valid lock options. */
-  constructor(
-    private readonly store: LockStore,
-    options: LockManagerOptions = {},
-    private readonly runtime: Runtime = systemRuntime,
-  ) {
-    this.store = store = upgradeStore(store);
+  constructor(store: LockStore, options: LockManagerOptions = {}, runtime: Runtime = systemRuntime) {
+    store = upgradeStore(store);
     this.name = options.name ?? 'default';
     this.defaults = options.defaults ?? {};
-    this.settings = toDefaultSettings(this.defaults);
+    const defaults = toDefaultSettings(this.defaults);
     this.tracer = options.tracer;
     const warn = (message: string): void => options.log?.warn(message);
     const log = { warn, info: (message: string) => options.log?.info?.(message) };
     this.events = new LockEventEmitter(warn);
-    this.reporter = new LockEventReporter(this.events, this.name, runtime.clock);
-    this.warnings = new LockWarnings(warn);
-    this.forcedReleases = new ForcedReleases(store, runtime, warn);
-    this.waiters = new Waiters(runtime, store);
-    // These calls queue only in this process. The first one then waits for the keys of the slots.
-    const slotWaiters = new Waiters(runtime, { leaveQueue: () => undefined });
-    this.shutdownState = new Shutdown(runtime, store, log);
-    const client = new StoreClient(store);
-    const watchdog = new Watchdog(runtime, (send) => client.batch(send));
-    const listener = {
-      onGranted: (lock: HeldLock) => void this.shutdownState.heldLocks.add(lock),
-      onRenewed: (lock: HeldLock, isLate: boolean) => {
-        this.warnings.clear(lock);
-        this.reporter.renewed(lock, isLate);
-      },
-      onEarlyRelease: (lock: HeldLock) => this.warnings.releasedEarly(lock),
-      onOutlived: (lock: HeldLock) => this.warnings.outlived(lock),
-      onEnded: (lock: HeldLock, loss: LockLostError | undefined) => this.onEnded(lock, loss),
-      onRequestFailed: (lock: HeldLock, request: 'renew' | 'release', error: unknown) => {
-        if (request === 'renew') this.warnings.notRenewed(lock, error);
-        else this.warnings.notReleased(lock, error);
-      },
-    };
-    this.completedWork = new CompletedWork(store, runtime);
-    const { completedWork } = this;
-    const transfer: HeldLockContext['transfer'] = (...args) => transferLock(store, runtime, ...args);
-    const { clock } = runtime;
-    const acquirer = new Acquirer(store, runtime, { client, watchdog, completedWork, listener, clock, transfer });
-    const { settings: defaults, waiters, shutdownState: shutdown, reporter, warnings } = this;
-    this.context = {
-      store,
-      runtime,
-      defaults,
-      log,
-      acquirer,
-      completedWork,
-      waiters,
-      slotWaiters,
-      shutdown,
-      reporter,
-      warnings,
-    };
-    store.observe?.(withObserverAliases(this.reporter));
+    const reporter = new LockEventReporter(this.events, this.name, runtime.clock);
+    this.context = createLockContext({ store, runtime, defaults, log, reporter });
+    this.scheduledJobs = new ScheduledJobs({ ...this.context, log: { warn, error: warn, debug: () => undefined } });
+    this.context.shutdown.services.add(this.scheduledJobs);
+    store.observe?.(withObserverAliases(reporter));
   }
 
   /** Returns the innermost lock that the running code holds, inside of `withLock` or a `@WithLock` method. */
   static current(): Lock | undefined {
     return findScope(({ handle }) => handle.held)?.handle;
-  }
-
-  /** @internal Whether the store can remember work that is done: the option `once`. */
-  get supportsOnce(): boolean {
-    return this.completedWork.isSupported;
-  }
-
-  /** @internal Whether the store supports the option `mode: 'shared'`. */
-  get supportsShared(): boolean {
-    return this.store.shared !== undefined;
-  }
-
-  /** @internal The runs of scheduled jobs. */
-  get jobHistory(): Promise<JobHistory> {
-    return (this.history ??= this.loadHistory());
   }
 
   /**
@@ -166,7 +100,7 @@ export class LockManager {
    */
   acquire(keys: string | readonly string[], options?: LockOptions): Promise<Lock> {
     try {
-      const settings = toLockSettings(options, this.settings);
+      const settings = toLockSettings(options, this.context.defaults);
       return new LockCall(this.context, toKeys(keys), settings).acquire();
     } catch (error) {
       return Promise.reject(error as Error);
@@ -193,8 +127,8 @@ export class LockManager {
    *   another call can use the ticket; LockDoneError if the work of `once` is done; LockShutdownError; LockOptionsError.
    */
   async resume(ticket: string, options?: ResumeOptions): Promise<Lock> {
-    const lock = new TransferredLock(ticket, this.store, this.runtime.clock);
-    const settings = lock.toSettings(options, this.settings);
+    const lock = new TransferredLock(ticket, this.context.capabilities.require('transfer'), this.context.runtime.clock);
+    const settings = lock.toSettings(options, this.context.defaults);
     return new LockCall(this.context, [lock.key], settings, lock).acquire();
   }
 
@@ -221,15 +155,20 @@ export class LockManager {
       if (typeof work !== 'function') {
         throw new LockOptionsError('work', work, 'give the function to run under the lock.');
       }
-      const settings = toLockSettings(options, this.settings);
-      const sortedKeys = toKeys(keys);
-      const call = new LockCall(this.context, sortedKeys, settings);
-      if (!this.tracer) return call.run(work);
-      const traced = { manager: this.name, keys: sortedKeys, label: settings.label };
-      return this.tracer.trace(traced, (progress) => call.run(work, progress));
+      const settings = toLockSettings(options, this.context.defaults);
+      return this.withSettings(toKeys(keys), settings, work);
     } catch (error) {
       return Promise.reject(error as Error);
     }
+  }
+
+  /** @internal `withLock` for keys and options that are checked. */
+  withSettings<T>(keys: Keys, settings: LockSettings, work: Work<T>): Promise<T | undefined> {
+    const call = new LockCall(this.context, keys, settings);
+    if (!this.tracer) return call.run(work);
+    return this.tracer.trace({ manager: this.name, keys, label: settings.label }, (progress) =>
+      call.run(work, progress),
+    );
   }
 
   /**
@@ -270,8 +209,8 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async isDone(key: string | readonly string[], work: string): Promise<boolean> {
-    const settings = { ttlMs: this.settings.ttlMs, usesFirstKeyOnly: typeof key === 'string' };
-    return this.completedWork.isDone(toKeys(key), checkWorkName(work), settings);
+    const settings = { ttlMs: this.context.defaults.ttlMs, usesFirstKeyOnly: typeof key === 'string' };
+    return this.context.completedWork.isDone(toKeys(key), checkWorkName(work), settings);
   }
 
   /**
@@ -279,8 +218,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async inspect(key: string): Promise<LockInfo> {
-    if (!this.store.inspect) throw this.unsupported('inspect');
-    return toLockInfo(await this.store.inspect(toKeys(key)[0]));
+    return toLockInfo(await this.context.capabilities.require('inspect').inspect(toKeys(key)[0]));
   }
 
   /**
@@ -289,11 +227,7 @@ export class LockManager {
    * @throws LockOptionsError for an invalid query; LockUnavailableError if the store can't tell.
    */
   async list(query: LockQuery = {}): Promise<LockPage> {
-    if (!this.store.list) throw this.unsupported('list');
-    // Loaded on demand, because most applications list no locks.
-    const { toKeyQuery } = await import('./key-query.js');
-    const { keys, cursor } = await this.store.list(toKeyQuery(query));
-    return { locks: keys.map(toLockInfo), ...(cursor === undefined ? {} : { cursor }) };
+    return listLocks(this.context, query);
   }
 
   /**
@@ -308,13 +242,7 @@ export class LockManager {
    * @throws LockUnavailableError if the key may still be locked.
    */
   async forceRelease(key: string, owner?: string, requestedBy = 'a call of `forceRelease()`'): Promise<boolean> {
-    if (!this.store.forceRelease) throw this.unsupported('forceRelease');
-    const [checkedKey] = toKeys(key);
-    const holder = owner ?? (await this.store.inspect?.(checkedKey))?.owner;
-    if (holder !== undefined) await this.forcedReleases.record(holder, requestedBy);
-    const isReleased = await this.store.forceRelease(checkedKey, owner);
-    if (isReleased) this.warnings.releasedByForce(key, holder, requestedBy);
-    return isReleased;
+    return releaseByForce(this.context, key, owner, requestedBy);
   }
 
   /**
@@ -323,7 +251,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async jobs(): Promise<readonly JobStatus[]> {
-    return (await this.jobHistory).read();
+    return this.scheduledJobs.history.read();
   }
 
   /**
@@ -332,7 +260,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store doesn't answer.
    */
   async forgetJob(name: string): Promise<boolean> {
-    return (await this.jobHistory).forget(name);
+    return this.scheduledJobs.history.forget(name);
   }
 
   /**
@@ -347,14 +275,14 @@ export class LockManager {
 
   /** @internal Returns `jobs()` as it was up to a minute ago. Never rejects. */
   async recentJobs(): Promise<readonly JobStatus[]> {
-    return (await this.jobHistory).recent();
+    return this.scheduledJobs.history.recent();
   }
 
   /** Returns the health of the store, of the locks that this process holds, and of scheduled jobs. Never rejects. */
   async health(): Promise<LockHealth> {
-    const { heldLocks } = this.shutdownState;
+    const { heldLocks } = this.context.shutdown;
     const lateRenewals = [...heldLocks].filter((lock) => lock.isLate).length;
-    const [health, jobs] = await Promise.all([this.store.checkHealth?.(), this.recentJobs()]);
+    const [health, jobs] = await Promise.all([this.context.store.checkHealth?.(), this.recentJobs()]);
     const overdueJobs = jobs.filter(({ overdue }) => overdue).map(({ name }) => name);
     return toLockHealth(health && withAuthority(health), { held: heldLocks.size, lateRenewals, overdueJobs });
   }
@@ -366,25 +294,6 @@ export class LockManager {
    * @param timeoutMs resolves after this time at the latest, also if the store doesn't answer. Default 10 s.
    */
   shutdown(timeoutMs?: number): Promise<void> {
-    return this.shutdownState.close(timeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
-  }
-
-  /** Only applications with scheduled jobs, and those that ask for them, load its code. */
-  private async loadHistory(): Promise<JobHistory> {
-    const { JobHistory: History } = await import('./job-history.js');
-    return new History(this.store, this.runtime, this.shutdownState, this.context.log.warn);
-  }
-
-  private onEnded(lock: HeldLock, loss: LockLostError | undefined): void {
-    this.shutdownState.heldLocks.delete(lock);
-    for (const key of lock.keys) this.waiters.onLocalRelease(key);
-    this.reporter.ended(lock, loss);
-    this.warnings.clear(lock);
-    if (loss) this.warnings.lost(loss);
-    if (loss?.reason === 'taken') this.forcedReleases.explainLoss(lock);
-  }
-
-  private unsupported(method: 'inspect' | 'list' | 'forceRelease'): LockOptionsError {
-    return new LockOptionsError('store', this.store, `it has no \`${method}\`. Use a store that has it.`);
+    return this.context.shutdown.close(timeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
   }
 }

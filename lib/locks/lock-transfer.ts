@@ -11,7 +11,9 @@ import {
 import { parallelOption, toKeys } from '../common/lock-key.js';
 import { quote } from '../common/redact.js';
 import type { Clock, Runtime } from '../common/runtime.js';
+import type { StoreWith } from '../stores/capabilities.js';
 import type { AcquireResult, LockStore } from '../stores/lock-store.js';
+import { ticketOwner } from '../stores/owner.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from './held-lock.js';
 import {
@@ -21,7 +23,6 @@ import {
   type ResumeOptions,
   type TransferOptions,
 } from './lock.options.js';
-import { ticketOwner } from './owner.js';
 
 /** What the next process needs to continue the lock. */
 interface TicketContent {
@@ -63,7 +64,7 @@ function lockedForMs({ withinMs, keepForMs }: TicketContent): number {
 
 /** Ends a lock, and returns the ticket for the next process. `Lock.transfer` describes the errors. */
 export async function transferLock(
-  store: LockStore,
+  store: StoreWith<'transfer'>,
   { clock, random }: Runtime,
   lock: HeldLock,
   { once, rememberForMs }: LockSettings,
@@ -83,7 +84,6 @@ export async function transferLock(
       'a call with `reentrant: true` still holds it. Await that call first.',
     );
   }
-  const transfer = transferOf(store);
   lock.assertHeld();
   let ticket = '';
   let failure: unknown = 'no answer in time';
@@ -96,7 +96,7 @@ export async function transferLock(
     const nextOwner = ticketOwner(holder, id);
     let isOwner = true;
     try {
-      isOwner = await transfer(key, holder, nextOwner, lockedForMs(content));
+      isOwner = await store.transfer(key, holder, nextOwner, lockedForMs(content));
       if (isOwner && isAwaited && !lock.loss) {
         ticket = `${text}.${checksum}`;
         return true;
@@ -123,12 +123,11 @@ export class TransferredLock {
   readonly #content: TicketContent;
   readonly #owner: string;
   #cleanup: Promise<unknown> | undefined;
-  readonly #transfer: NonNullable<LockStore['transfer']>;
 
-  /** @throws LockTicketError for an invalid ticket; LockOptionsError for a store that can't transfer locks. */
+  /** @throws LockTicketError for an invalid ticket */
   constructor(
     ticket: string,
-    private readonly store: LockStore,
+    private readonly store: StoreWith<'transfer'>,
     private readonly clock: Clock,
   ) {
     const [, text = '', checksum] = (isText(ticket, LONGEST_TICKET) && TICKET.exec(ticket)) || [];
@@ -141,7 +140,6 @@ export class TransferredLock {
     }
     this.#content = content;
     this.#owner = ticketOwner(content.holder, expected.id);
-    this.#transfer = transferOf(store);
   }
 
   get key(): string {
@@ -178,7 +176,7 @@ export class TransferredLock {
     await this.#cleanup;
     const remainingMs = lockedForMs(this.#content) - this.#elapsedMs;
     return remainingMs > 0
-      ? this.#transfer(this.key, owner, this.#owner, remainingMs)
+      ? this.store.transfer(this.key, owner, this.#owner, remainingMs)
       : this.store.release(this.key, owner);
   }
 
@@ -186,7 +184,7 @@ export class TransferredLock {
     const { key, fencingToken, withinMs, keepForMs } = this.#content;
     if (keepForMs > withinMs && this.#elapsedMs >= withinMs) return { acquired: false };
     try {
-      const acquired = await this.#transfer(key, this.#owner, owner, ttlMs);
+      const acquired = await this.store.transfer(key, this.#owner, owner, ttlMs);
       // On a node that did not answer, the key can still have the owner of the ticket, or this one after a refusal.
       this.#cleanup = this.store.release(key, acquired ? this.#owner : owner).catch(() => undefined);
       return acquired ? { acquired, fencingToken } : { acquired };
@@ -213,14 +211,6 @@ export class TransferredLock {
     const problem = `${lock} does not wait for this ticket: another call has already resumed it, it was released by force, or this process uses another store or \`namespace\`.`;
     return new LockTicketError('used', `${problem} Drop this work if another call does it. Otherwise take a new lock.`);
   }
-}
-
-/** @throws LockOptionsError for a store that can't transfer locks */
-function transferOf(store: LockStore): NonNullable<LockStore['transfer']> {
-  if (store.transfer) return store.transfer.bind(store);
-  const remedy =
-    "it can't transfer locks. In PostgreSQL, also as a `fallback`, and in ZooKeeper, a lock belongs to the connection of one process. Use Redis without a `fallback`.";
-  throw new LockOptionsError('store', store, remedy);
 }
 
 function storeTime(store: LockStore, clock: Clock): number {

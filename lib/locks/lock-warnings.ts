@@ -8,9 +8,9 @@ import {
 } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { queueMicrotask } from '../common/runtime.js';
+import { readOwner } from '../stores/owner.js';
 import type { HeldLock } from './held-lock.js';
 import type { Lock } from './lock.js';
-import { readOwner } from './owner.js';
 
 /** Gets messages about events that no caller waits for, such as lost locks and failed renewals. */
 export interface LockLog {

@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkWorkName } from '../common/lock-key.js';
+import { checkChoice } from '../common/options.js';
 
 /** Options of a single lock. Set defaults for all locks with `forRoot({ defaults: { … } })`. */
 export interface LockOptions {
@@ -132,36 +133,17 @@ const DEFAULT_SETTINGS: LockSettings = {
   reentrant: false,
   slots: undefined,
   mode: 'exclusive',
-  onLost: 'throw',
   once: undefined,
   rememberForMs: 86_400_000,
   signal: undefined,
+  onLost: 'throw',
   label: undefined,
 };
 export const LONGEST_LABEL = 128;
 const MOST_SLOTS = 100;
 
-export const LOCK_OPTIONS = [
-  'ttl',
-  'autoRenew',
-  'wait',
-  'maxWaiting',
-  'minHold',
-  'maxHold',
-  'reentrant',
-  'slots',
-  'mode',
-  'once',
-  'rememberFor',
-  'signal',
-  'onLost',
-  'label',
-];
-
-/** What to do if the store has no `shared`. */
-export const SHARED_LOCKS_REMEDY =
-  "`mode: 'shared'` needs Redis without a `fallback`, PostgreSQL without `mode: 'transaction'`, memory, or a store of your own with `shared`.";
-
+/** The setting for a duration has the name of its option, with the unit. */
+export const LOCK_OPTIONS = Object.keys(DEFAULT_SETTINGS).map((name) => name.replace(/Ms$/, ''));
 const SINGLE_CALL_OPTIONS = ['signal', 'reentrant', 'slots', 'mode', 'label', 'once'];
 
 /**
@@ -192,24 +174,21 @@ export function toLockSettings(
   const { ttl, wait, maxWaiting, minHold, maxHold, slots, mode, once, rememberFor, signal, label } = options;
   const settings: LockSettings = {
     ttlMs: ttl === undefined ? defaults.ttlMs : toMs('ttl', ttl, SHORTEST_TTL_MS),
-    autoRenew: toBoolean('autoRenew', options.autoRenew, defaults.autoRenew),
+    autoRenew: checkChoice('autoRenew', options.autoRenew, [true, false]) ?? defaults.autoRenew,
     waitMs: wait === undefined ? defaults.waitMs : toMs('wait', wait),
     maxWaiting: maxWaiting ?? defaults.maxWaiting,
     // The default is for exclusive locks. Readers that keep the key would only delay them.
     minHoldMs: minHold !== undefined ? toMs('minHold', minHold) : mode === 'shared' ? 0 : defaults.minHoldMs,
     maxHoldMs: maxHold === undefined ? defaults.maxHoldMs : toMs('maxHold', maxHold, SHORTEST_TTL_MS),
-    reentrant: toBoolean('reentrant', options.reentrant, defaults.reentrant),
+    reentrant: checkChoice('reentrant', options.reentrant, [true, false]) ?? defaults.reentrant,
     slots,
     mode: mode ?? 'exclusive',
-    onLost: options.onLost ?? defaults.onLost,
+    onLost: checkChoice('onLost', options.onLost ?? defaults.onLost, ['throw', 'ignore']),
     once: once === undefined ? undefined : checkWorkName(once),
     rememberForMs: rememberFor === undefined ? defaults.rememberForMs : toMs('rememberFor', rememberFor, 1),
     signal,
     label,
   };
-  if (settings.onLost !== 'throw' && settings.onLost !== 'ignore') {
-    throw new LockOptionsError('onLost', settings.onLost, "give 'throw' or 'ignore'.");
-  }
   if (!Number.isSafeInteger(settings.maxWaiting) || settings.maxWaiting < 1) {
     throw new LockOptionsError('maxWaiting', maxWaiting, 'give a whole number of at least 1.');
   }
@@ -239,16 +218,8 @@ export function toLockSettings(
 
 /** @throws LockOptionsError for an unknown `mode`, and for options that make no sense for parallel readers */
 function checkMode({ mode, minHold, slots, once }: LockOptions): void {
-  if (mode !== 'exclusive' && mode !== 'shared') {
-    throw new LockOptionsError('mode', mode, "give 'exclusive' or 'shared'.");
-  }
+  checkChoice('mode', mode, ['exclusive', 'shared']);
   const conflict = Object.entries({ minHold, slots, once }).find(([, value]) => value !== undefined);
   if (mode === 'exclusive' || !conflict) return;
   throw new LockOptionsError('mode', mode, `it does not work with \`${conflict[0]}\`; remove one of them.`);
-}
-
-function toBoolean(option: string, value: boolean | undefined, defaultValue: boolean): boolean {
-  if (value === undefined) return defaultValue;
-  if (typeof value !== 'boolean') throw new LockOptionsError(option, value, 'give true or false.');
-  return value;
 }

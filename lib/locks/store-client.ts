@@ -62,7 +62,7 @@ export class StoreClient {
       this.#batch = undefined;
       for (const [ttlMs, locks] of batch) {
         if (locks.length === 1) this.#renewSingle(locks[0]!);
-        else this.store.renewMany!(locks, ttlMs);
+        else this.store.renewMany?.(locks, ttlMs);
       }
     }
   }

@@ -1,3 +1,4 @@
+import { Backoff } from '../common/backoff.js';
 import { LockBusyError } from '../common/errors.js';
 import { hasFakeTimers, nextTick, queueMicrotask, realTime, type Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
@@ -6,8 +7,7 @@ import type { HeldLock } from './held-lock.js';
 import type { KeyCollector } from './key-collector.js';
 import type { LockSettings } from './lock.options.js';
 
-const FIRST_BACKOFF_MS = 50;
-const LONGEST_BACKOFF_MS = 1000;
+const BACKOFF = new Backoff(50, 1000, 1);
 const SHORTEST_PAUSE_MS = 5;
 /** Shorter than the time for which a store keeps a key for the first attempt in its queue. */
 const LONGEST_QUEUE_CHECK_MS = 800;
@@ -405,8 +405,7 @@ class Waiter implements WaitingCall {
   }
 
   #backoffMs(): number {
-    const ceiling = Math.min(LONGEST_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** Math.min(this.#failures++, 10));
-    return this.waiters.runtime.random.fraction() * ceiling;
+    return BACKOFF.pauseMs(this.#failures++, this.waiters.runtime.random);
   }
 
   /** The store wakes calls in its queue. They still check from time to time, because notifications can be lost. */

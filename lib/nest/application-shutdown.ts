@@ -4,9 +4,9 @@ import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
 import type { Shutdown } from '../locks/shutdown.js';
-import { moveToEnd } from './internals/hook-order.js';
+import { instancesOf, moveToEnd } from './internals/container.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
-import { hasLockedMethods, instancesOf } from './lock-explorer.js';
+import { hasLockedMethods } from './lock-explorer.js';
 
 /**
  * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:

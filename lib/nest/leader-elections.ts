@@ -2,8 +2,8 @@ import { LockOptionsError } from '../common/errors.js';
 import type { LeaderCallbacks } from '../locks/leader-election.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { LONGEST_LABEL } from '../locks/lock.options.js';
-import { electionOf } from './leader-election.decorator.js';
-import type { InstanceWrapper } from './lock-explorer.js';
+import { electionOf } from './decorators/leader-election.decorator.js';
+import type { InstanceWrapper } from './internals/container.js';
 
 /** The instance that takes part in the election for each key. Two lock modules of a test can share their manager. */
 const participants = new WeakMap<LockManager, Map<string, object>>();

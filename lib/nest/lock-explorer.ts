@@ -1,21 +1,20 @@
-import type { InjectionToken, Type } from '@nestjs/common';
-import type { ModulesContainer } from '@nestjs/core';
+import type { Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
-import { SHARED_LOCKS_REMEDY } from '../locks/lock.options.js';
-import { hasCron, isBackgroundHandler, isScheduled, receivesAllMessageArguments } from './handler-metadata.js';
-import { removeInheritedResponse } from './http-response.js';
-import { importOf, lockManagerToken } from './inject-lock-manager.decorator.js';
-import { electionOf } from './leader-election.decorator.js';
-import { argumentConflict, FENCING_TOKEN, lockParameters } from './lock-parameter.decorators.js';
+import type { Capabilities } from '../stores/capabilities.js';
+import { logger } from './calls/locked-call.js';
+import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
+import { electionOf } from './decorators/leader-election.decorator.js';
+import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
+import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
+import {
+  hasCron,
+  isBackgroundHandler,
+  isScheduled,
+  receivesAllMessageArguments,
+} from './internals/handler-metadata.js';
+import { removeInheritedResponse } from './internals/response-argument.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
-import type { ScheduledJob, SchedulerRegistry } from './scheduler.js';
-
-const REGISTRY_METHODS = ['getCronJobs', 'addCronJob', 'getIntervals', 'getInterval'];
-
-export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
-export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
-type Factory = (...dependencies: unknown[]) => unknown;
 
 /** Makes Nest pass the response to route handlers with `@WithLock`. Must be called before Nest creates the routes. */
 export function addResponseArguments(modules: Iterable<NestModule>): void {
@@ -42,21 +41,10 @@ export function bindLockManagers(modules: Iterable<NestModule>): void {
     for (const collection of [module.controllers, module.providers, module.injectables]) {
       for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
         if (wrapper.isAlias) continue;
-        if (wrapper.isNotMetatype) bindProvidedInstances(wrapper, module);
+        if (wrapper.isNotMetatype) onProvidedInstance(wrapper, (instance) => bindInstance(instance, module));
         else checkClass((wrapper.metatype as Type | null)?.prototype as object | undefined);
       }
     }
-  }
-}
-
-function bindProvidedInstances(wrapper: InstanceWrapper, module: NestModule): void {
-  if (wrapper.isFactory && (wrapper.isTransient || !wrapper.isDependencyTreeStatic())) {
-    // Nest calls the factory again for each request, or for each provider that injects the instance.
-    const factory = wrapper.metatype as Factory;
-    wrapper.metatype = async (...dependencies: unknown[]) => bindInstance(await factory(...dependencies), module);
-    for (const transient of wrapper.getStaticTransientInstances()) bindInstance(transient?.instance, module);
-  } else {
-    bindInstance(wrapper.instance, module);
   }
 }
 
@@ -76,27 +64,6 @@ function bindInstance<T>(instance: T, module: NestModule): T {
     Object.defineProperty(instance, managerProperty, { value, configurable: true, writable: true });
   }
   return instance;
-}
-
-/** Returns what Nest would inject for `token` in `module`: its own provider, or one that an imported module exports. */
-function findProvider(module: NestModule, token: InjectionToken): InstanceWrapper | undefined {
-  return module.providers.get(token) ?? findExportedProvider(module.imports, token, new Set());
-}
-
-function findExportedProvider(
-  modules: Iterable<NestModule>,
-  token: InjectionToken,
-  visited: Set<NestModule>,
-): InstanceWrapper | undefined {
-  for (const module of modules) {
-    if (visited.has(module)) continue;
-    visited.add(module);
-    const own = module.exports.has(token) ? module.providers.get(token) : undefined;
-    const reexported = [...module.imports].filter((imported) => module.exports.has(imported.metatype));
-    const found = own ?? findExportedProvider(reexported, token, visited);
-    if (found) return found;
-  }
-  return undefined;
 }
 
 /** @throws LockOptionsError for a misuse that is visible only when all decorators of a class have run. */
@@ -138,20 +105,8 @@ function checkClass(classPrototype: object | null | undefined): void {
   }
 }
 
-/** Returns the `SchedulerRegistry` of the application, if it imports the `ScheduleModule`. */
-export function findSchedulerRegistry(modules: Iterable<NestModule>): SchedulerRegistry | undefined {
-  for (const { providers } of modules) {
-    for (const { metatype, instance } of providers.values()) {
-      // Recognizes the class by its methods, because a minifier may change its name.
-      const prototype = metatype?.prototype as object | undefined;
-      if (prototype && REGISTRY_METHODS.every((name) => name in prototype)) return instance as SchedulerRegistry;
-    }
-  }
-  return undefined;
-}
-
-/** Returns the keys that several scheduled methods share, or several classes that inherit one method. */
-export function sharedJobKeys(modules: Iterable<NestModule>, manager: string | undefined): [string, Set<string>][] {
+/** Warns of keys that several scheduled methods share, or several classes that inherit one method. */
+export function warnOfSharedKeys(modules: Iterable<NestModule>, manager: string | undefined): void {
   const methodsByKey = new Map<string, Set<string>>();
   for (const { prototype } of classesOf(modules)) {
     for (const { name, constantKeys } of scheduledMethods(prototype as object, manager)) {
@@ -159,7 +114,13 @@ export function sharedJobKeys(modules: Iterable<NestModule>, manager: string | u
       for (const key of constantKeys) methodsByKey.set(key, (methodsByKey.get(key) ?? new Set()).add(method));
     }
   }
-  return [...methodsByKey].filter(([, methods]) => methods.size > 1);
+  for (const [key, methods] of methodsByKey) {
+    if (methods.size === 1) continue;
+    logger.warn(
+      `The scheduled methods ${[...methods].join(' and ')} share the lock key ${JSON.stringify(key)}. While one of them runs, the others ` +
+        "are skipped. An `@Interval` method also keeps the key until its next run. Give each method its own key. Classes that inherit a method can use 'sync:{this.constructor.name}'.",
+    );
+  }
 }
 
 /** Returns the providers of classes with `@LeaderElection` and this manager. */
@@ -177,10 +138,20 @@ export function lockLabels(modules: Iterable<NestModule>, manager: string | unde
   return methodsOf(modules, manager).flatMap(({ options }) => options.label ?? []);
 }
 
-/** @throws LockOptionsError for a method with `mode: 'shared'`. Call it if the store of this manager does not support it. */
-export function refuseSharedLocks(modules: Iterable<NestModule>, manager: string | undefined): void {
-  const locked = methodsOf(modules, manager).find(({ options }) => options.mode === 'shared');
-  if (locked) throw misuse(locked, SHARED_LOCKS_REMEDY);
+/** Refuses options that the store can't honor. Warns instead if the method also works without the option. */
+export function checkStoreSupport(
+  modules: Iterable<NestModule>,
+  manager: string | undefined,
+  store: Capabilities,
+): void {
+  for (const { prototype, name, options, onBusy, retryFor } of methodsOf(modules, manager)) {
+    const method = describeMethod(prototype, name);
+    if (options.mode === 'shared') store.require('shared', 'use of @WithLock on', method);
+    if ((onBusy !== 'rerun' && retryFor === undefined) || store.find('marks')) continue;
+    logger.warn(
+      `\`onBusy: 'rerun'\` and \`retryFor\` have no effect on ${method}, because the lock store does not support \`once\`. Remove the option, or use another store.`,
+    );
+  }
 }
 
 function methodsOf(modules: Iterable<NestModule>, manager: string | undefined): LockedMethod[] {
@@ -190,20 +161,16 @@ function methodsOf(modules: Iterable<NestModule>, manager: string | undefined): 
 }
 
 /** Returns the scheduled methods with a lock of this manager. */
-export function findScheduledJobs(modules: Iterable<NestModule>, manager: string | undefined): ScheduledJob[] {
+export function findScheduledJobs(
+  modules: Iterable<NestModule>,
+  manager: string | undefined,
+): { name: string; handler: object }[] {
   return [...classesOf(modules)].flatMap(({ prototype }) =>
     scheduledMethods(prototype as object, manager).map((locked) => ({
       name: describeMethod(prototype as object, locked.name),
       handler: decoratedMethod(locked.prototype, locked.name),
     })),
   );
-}
-
-/** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
-export function instancesOf(modules: Iterable<NestModule>): object[] {
-  return [...modules]
-    .flatMap(({ providers }) => [...providers.values()])
-    .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
 }
 
 export function hasLockedMethods(instance: object): boolean {

@@ -1,10 +1,11 @@
 import type { WithLockOptions } from '../locks/lock.options.js';
-import type { ResponseArgument } from './http-response.js';
+import type { MethodSettings } from './decorators/with-lock.options.js';
+import type { ResponseArgument } from './internals/response-argument.js';
 
 export type MethodName = string | symbol;
 
 /** A method with `@WithLock`, as the decorator describes it. All instances share this description. */
-export interface LockedMethod {
+export interface LockedMethod extends MethodSettings {
   readonly prototype: object;
   readonly name: MethodName;
   /** The method without its lock. */
@@ -16,13 +17,8 @@ export interface LockedMethod {
   readonly workOf: ((instance: unknown, args: unknown[]) => string) | undefined;
   /** The keys that are the same for all calls and instances. */
   readonly constantKeys: readonly string[];
-  readonly manager: string | undefined;
   readonly managerProperty: symbol;
   readonly options: Omit<WithLockOptions, 'signal'>;
-  readonly onBusy: 'throw' | 'skip' | 'rerun' | undefined;
-  readonly oncePerTick: boolean | undefined;
-  readonly retryForMs: number | undefined;
-  readonly streamTimeoutMs: number;
   readonly responseArgument: ResponseArgument;
 }
 

@@ -13,6 +13,7 @@ import {
   type SharedLocks,
 } from './lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from './shared-logs.js';
+import { KeyedListeners } from './support/keyed-listeners.js';
 
 /** Work that is done under a key, with the time until which the store remembers it. */
 type DoneWork = Map<string, Deadline>;
@@ -37,7 +38,7 @@ export class MemoryStore implements LockStore {
   readonly #waitingWriters = new Map<string, Deadline>();
   readonly #done = new Map<string, DoneWork>();
   readonly #logs = new Map<string, { readonly entries: readonly string[]; readonly lease: Deadline }>();
-  readonly #listeners = new Map<string, Set<() => void>>();
+  readonly #listeners = new KeyedListeners();
   /** One counter for all keys, so free keys need no memory. It follows the clock in µs, to rise across restarts. */
   #lastToken = 0;
   #grants = 0;
@@ -156,7 +157,7 @@ export class MemoryStore implements LockStore {
     const found = [...new Set([...this.#entries.keys(), ...this.#readers.keys()])].filter(
       (key) => key.startsWith(prefix) && isAfterCursor(key) && this.#isTaken(key),
     );
-    const page = found.sort(byCodeUnit).slice(0, limit);
+    const page = found.sort().slice(0, limit);
     const keys = await Promise.all(page.map(async (key) => ({ key, ...(await this.inspect(key)) })));
     return found.length > page.length ? { keys, cursor: page.at(-1)! } : { keys };
   }
@@ -180,12 +181,7 @@ export class MemoryStore implements LockStore {
   }
 
   onRelease(key: string, wake: () => void): () => void {
-    const listeners = this.#listeners.get(key) ?? new Set();
-    this.#listeners.set(key, listeners.add(wake));
-    return () => {
-      listeners.delete(wake);
-      if (listeners.size === 0 && this.#listeners.get(key) === listeners) this.#listeners.delete(key);
-    };
+    return this.#listeners.add(key, wake);
   }
 
   #deleteExpiredLogs(): void {
@@ -195,7 +191,7 @@ export class MemoryStore implements LockStore {
   #free(key: string): void {
     this.#entries.delete(key);
     this.#readers.delete(key);
-    for (const wake of [...(this.#listeners.get(key) ?? [])]) wake();
+    this.#listeners.notify(key);
   }
 
   #lease(ms: number): Deadline {
@@ -254,8 +250,4 @@ function isRunning(lease: Deadline | undefined): boolean {
 
 function longestLease(leases: readonly Deadline[]): number {
   return Math.ceil(Math.max(...leases.map(({ remaining }) => remaining)));
-}
-
-function byCodeUnit(one: string, other: string): number {
-  return one < other ? -1 : one > other ? 1 : 0;
 }

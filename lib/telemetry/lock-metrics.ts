@@ -1,6 +1,6 @@
 import type { LossReason } from '../common/errors.js';
+import type { JobStatus } from '../jobs/job-history.js';
 import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
-import type { JobStatus } from '../locks/job-history.js';
 import type { Attributes, Counter, Meter } from './opentelemetry-api.js';
 
 export interface MetricsSource {

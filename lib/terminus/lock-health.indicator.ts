@@ -3,7 +3,7 @@ import { ModuleRef } from '@nestjs/core';
 import { HealthIndicatorService } from '@nestjs/terminus';
 import type { LockHealth } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
-import { lockManagerToken } from '../nest/inject-lock-manager.decorator.js';
+import { lockManagerToken } from '../nest/decorators/inject-lock-manager.decorator.js';
 
 /**
  * The result of a health check, by the name of the check. The status is `up`, `degraded` or `down`. Terminus 11 refuses a

@@ -1,12 +1,20 @@
 import { Module, type DynamicModule, type InjectionToken } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
 import { systemRuntime } from '../common/runtime.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { LockDefaults } from '../locks/lock.options.js';
-import { DistributedLockModule, type DistributedLockModuleExtras } from '../nest/distributed-lock.module.js';
-import { lockManagerToken } from '../nest/inject-lock-manager.decorator.js';
-import { STORE_OVERRIDE, StoreOverride } from '../nest/store-override.js';
+import { lockManagerToken, testingImportOf } from '../nest/decorators/inject-lock-manager.decorator.js';
+import { DistributedLockModule } from '../nest/distributed-lock.module.js';
+import {
+  lockModules,
+  MANAGER_FACTORY,
+  refuseSecondImport,
+  SETTINGS,
+  type DistributedLockModuleExtras,
+} from '../nest/distributed-lock.providers.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { ManualRuntime } from './manual-runtime.js';
+import { StoreOverride } from './store-override.js';
 import { RevocableStore, TestLocks } from './test-locks.js';
 
 /** Options of `LockingTestingModule.forRoot()`. */
@@ -40,12 +48,25 @@ export class LockingTestingModule {
     const { clock: runtime = systemRuntime, store = new RevocableStore(runtime), ...rest } = options;
     const token = testLocksToken(options.name);
     const lockModule = DistributedLockModule.forRoot({ ...rest, store, shutdownTimeout: '1s' });
-    const override = { provide: STORE_OVERRIDE, useValue: new StoreOverride(options.name, store, runtime) };
+    const override = new StoreOverride(options.name, store, runtime);
+    const checkImports = (modules: ModulesContainer) => ({
+      onModuleInit: () => refuseSecondImport(lockModules(modules, options.name, true), testingImportOf(options.name)),
+    });
+    const providers = [
+      ...(lockModule.providers ?? []),
+      { provide: MANAGER_FACTORY, useValue: override },
+      {
+        provide: lockManagerToken(options.name),
+        useFactory: override.provide.bind(override),
+        inject: [SETTINGS, ModulesContainer],
+      },
+      { provide: checkImports, useFactory: checkImports, inject: [ModulesContainer] },
+    ];
     const createTestLocks = (locks: LockManager) => new TestLocks({ locks, store, runtime });
     return {
       module: LockingTestingModule,
       global: options.isGlobal ?? true,
-      imports: [{ ...lockModule, providers: [...(lockModule.providers ?? []), override] }],
+      imports: [{ ...lockModule, providers }],
       providers: [{ provide: token, useFactory: createTestLocks, inject: [lockManagerToken(options.name)] }],
       exports: [token, DistributedLockModule],
     };

@@ -3,29 +3,24 @@ import type { Duration } from '../common/duration.js';
 import type { Runtime } from '../common/runtime.js';
 import { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
-import { managerProperty } from '../nest/inject-lock-manager.decorator.js';
+import { managerProperty } from '../nest/decorators/inject-lock-manager.decorator.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
+import { KeyedListeners } from '../stores/support/keyed-listeners.js';
 
 /** A memory store that can take a lock from its holder, as PostgreSQL does when its connection breaks. */
 export class RevocableStore extends MemoryStore {
-  readonly #lossListeners = new Map<string, Set<() => void>>();
+  readonly #lossListeners = new KeyedListeners();
 
   onLoss(key: string, owner: string, lost: () => void): () => void {
-    const name = nameOf(key, owner);
-    const listeners = this.#lossListeners.get(name) ?? new Set();
-    this.#lossListeners.set(name, listeners.add(lost));
-    return () => {
-      listeners.delete(lost);
-      if (listeners.size === 0) this.#lossListeners.delete(name);
-    };
+    return this.#lossListeners.add(nameOf(key, owner), lost);
   }
 
   /** Returns false if the key is free. */
   async revoke(key: string): Promise<boolean> {
     const { owner } = await this.inspect(key);
     if (owner === undefined || !(await this.release(key, owner))) return false;
-    for (const lost of [...(this.#lossListeners.get(nameOf(key, owner)) ?? [])]) lost();
+    this.#lossListeners.notify(nameOf(key, owner));
     return true;
   }
 }

@@ -2,9 +2,10 @@ import { Deadline, now } from '../../common/deadline.js';
 import { isPermanent, LockError, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { checkNamespace } from '../../common/lock-key.js';
 import { queueMicrotask, realTime, startPause, type Runtime } from '../../common/runtime.js';
-import { toStoreHealth, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
-import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { KeyedMutex } from '../keyed-mutex.js';
+import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
+import { toStoreHealth, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
+import { KeyedListeners } from '../support/keyed-listeners.js';
 import { ApiClient, ApiError, GONE, isUndecided } from './api-client.js';
 import type { KubernetesSettings } from './kubernetes.options.js';
 import { LeaseClient, SPREAD_MS } from './lease-client.js';
@@ -43,7 +44,7 @@ export class KubernetesStore implements LockStore {
   /** By name of the object. */
   readonly #held = new Map<string, HeldKey>();
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
-  readonly #wakeCallbacks = new Map<string, Set<() => void>>();
+  readonly #wakeCallbacks = new KeyedListeners();
   #cancelCleanup: (() => void) | undefined;
 
   /** @throws LockOptionsError if the process does not run in a pod, or has no service account. */
@@ -149,14 +150,10 @@ export class KubernetesStore implements LockStore {
 
   onRelease(key: string, wake: () => void): () => void {
     const name = this.#leases.nameOf(key);
-    const callbacks = this.#wakeCallbacks.get(name) ?? new Set();
-    this.#wakeCallbacks.set(name, callbacks.add(wake));
+    const unsubscribe = this.#wakeCallbacks.add(name, wake);
     // The key may have been released since the attempt.
     this.#wakeIfFree(name);
-    return () => {
-      callbacks.delete(wake);
-      if (callbacks.size === 0 && this.#wakeCallbacks.get(name) === callbacks) this.#wakeCallbacks.delete(name);
-    };
+    return unsubscribe;
   }
 
   onLoss(key: string, owner: string, lost: (reason: 'taken') => void): () => void {

@@ -1,7 +1,8 @@
+import { RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { Deadline, now, type Timestamp } from '../../common/deadline.js';
 import { formatDuration, LockOptionsError } from '../../common/errors.js';
-import { messageOf } from '../../common/redact.js';
 import { withTimeout } from '../../common/promises.js';
+import { messageOf } from '../../common/redact.js';
 import { setImmediate, type Runtime } from '../../common/runtime.js';
 import { toStoreHealth, type NodeHealth, type StoreHealth } from '../lock-store.js';
 import { Reachability } from '../reachability.js';
@@ -34,8 +35,6 @@ const MAX_SILENT_CHECKS = 2;
 const CERTAIN_PART = 1 / 2;
 /** For a new session. An existing one has to continue within its timeout. */
 const CONNECT_LIMIT_MS = 5000;
-const FIRST_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 1000;
 const CLOSE_LIMIT_MS = 500;
 
 /**
@@ -124,7 +123,7 @@ export class Session {
         if (error instanceof ConnectionError) continue;
         if (error instanceof ServerError || this.remainingMs === 0 || !mustFinish()) throw error;
       }
-      await new Promise<void>((resolve) => this.runtime.timers.start(resolve, FIRST_PAUSE_MS, true));
+      await new Promise<void>((resolve) => this.runtime.timers.start(resolve, RECONNECT_BACKOFF.firstMs, true));
     }
   }
 
@@ -221,8 +220,7 @@ export class Session {
         if (this.#isClosed) return;
         if (this.#failures === 0) this.log(`${this.name}: no connection: ${error.message}`);
         this.reachability.down(error.message);
-        const maxPauseMs = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * 2 ** Math.min(this.#failures++, 10));
-        const pauseMs = maxPauseMs * (0.5 + this.runtime.random.fraction() / 2);
+        const pauseMs = RECONNECT_BACKOFF.pauseMs(this.#failures++, this.runtime.random);
         this.#cancelRetry = this.runtime.timers.start(() => this.#connect(), pauseMs);
       },
     );

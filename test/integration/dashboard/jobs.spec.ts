@@ -1,6 +1,6 @@
 /** @module-tag slow */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { JobEventType } from '../../../lib/locks/job-history.js';
+import type { JobEventType } from '../../../lib/jobs/job-history.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { TestBrowser } from '../../support/browser.js';
@@ -31,7 +31,7 @@ afterAll(async () => {
 describe('The dashboard', () => {
   it('shows the scheduled jobs of other instances, with the overdue one and the reason first', async () => {
     const other = new LockManager(await connectRedis({ nodes: [nodes[0]!.url], ttlMs: 30_000 }));
-    const history = await other.jobHistory;
+    const history = other.scheduledJobs.history;
     const now = Date.now();
     const record = (job: string, type: JobEventType, token: number, at: number, overdueAt: number): void => {
       const run = { token, key: '', pod: 'report', pid: 7, startedAt: at - 3000, durationMs: 3000 };

@@ -29,6 +29,13 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   },
   'lib/stores/failover.ts': { imports: `await import('pg');`, breaks: 'optional-peers-stay-in-their-store' },
   'lib/fencing/fenced-set.ts': { imports: `export * from '../../test/helper.js';`, breaks: 'lib-imports-only-itself' },
+  'lib/jobs/job.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-jobs' },
+  'lib/jobs/tick.ts': { imports: `import 'cron';`, breaks: 'nest-stays-in-its-layer' },
+  'lib/locks/lease.ts': { imports: `export * from '../jobs/job.js';`, breaks: 'only-the-manager-knows-jobs' },
+  'lib/dashboard/routes.ts': {
+    imports: `export * from '../nest/internals/keys.js';`,
+    breaks: 'internals-stay-in-nest',
+  },
   'lib/locks/ring-a.ts': { imports: `export * from './ring-b.js';`, breaks: 'no-circular' },
 };
 
@@ -39,6 +46,7 @@ const ALLOWED: Record<string, string> = {
   'lib/common/clock.ts': 'export {};',
   'lib/nest/lock.module.ts': `import '@nestjs/common';\nexport class Module {}`,
   'lib/stores/redis/client.ts': `export * from '../../common/clock.js';\nexport const load = () => import('ioredis');`,
+  'lib/nest/internals/keys.ts': 'export {};',
   'test/helper.ts': 'export {};',
 };
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { formatRuns, jobs } from '../../../lib/cli/job-commands.js';
 import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
-import type { JobEvent } from '../../../lib/locks/job-history.js';
+import type { JobEvent } from '../../../lib/jobs/job-history.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { eventually } from '../../support/eventually.js';
@@ -13,7 +13,7 @@ const HINT = 'If the application has a namespace, give --namespace.\n';
 
 async function setUp() {
   const locks = new LockManager(new MemoryStore());
-  const history = await locks.jobHistory;
+  const history = locks.scheduledJobs.history;
   const now = Date.now();
   const event = { at: now - 2.5 * HOUR_MS, schedule: '0 * * * *', nextAt: now + 0.5 * HOUR_MS } as const;
   const startedAt = Date.UTC(2020, 0, 1);

@@ -9,7 +9,7 @@ import { fencedSet } from '../../../lib/fencing/fenced-set.js';
 import { fencedTransaction } from '../../../lib/fencing/fenced-transaction.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
-import { KeyTemplate } from '../../../lib/nest/key-template.js';
+import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 import { connectPostgres, postgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { lockLostError } from '../../support/lock-lost-error.js';

@@ -43,7 +43,6 @@ let elsewhere: LockManager;
 beforeEach(async () => {
   [logged, listings, health, listError, checkError] = [[], 0, 'up', undefined, undefined];
   world = manualLocks(watched);
-  await world.locks.jobHistory; // Otherwise the first health check would load its code, which takes real time.
   elsewhere = new LockManager(world.memory, { name: 'elsewhere' }, world.runtime);
   monitor = new LockMonitor(world.locks, { release: true, log: (message) => logged.push(message) }, world.runtime);
 });
@@ -59,7 +58,7 @@ async function watch(): Promise<FakeResponse> {
 const keysOf = (update: { changed: LockRow[] }): string[] => update.changed.map(({ key }) => key);
 
 // The first call of `list()` loads this module, which takes longer than the manual clock waits.
-beforeAll(() => import('../../../lib/locks/key-query.js'));
+beforeAll(() => import('../../../lib/locks/administration.js'));
 
 describe('LockMonitor', () => {
   it('sends all locks at first, and then the changes of each second', async () => {
@@ -195,7 +194,7 @@ describe('LockMonitor', () => {
     const at = world.runtime.clock.wall();
     const run = { token: 1, key: '', pod: 'pod', pid: 7, startedAt: at, scheduledAt: at };
     const event = { at, schedule: '* * * * *', nextAt: at + 60_000, overdueAt: at + 120_000, run };
-    const history = await world.locks.jobHistory;
+    const history = world.locks.scheduledJobs.history;
     history.record('Jobs.report', 'running', event);
     history.record('Jobs.report', 'done', event);
     await world.runtime.advance(100_000);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ForcedReleases } from '../../../lib/locks/forced-releases.js';
 import type { HeldLock } from '../../../lib/locks/held-lock.js';
-import { Owners } from '../../../lib/locks/owner.js';
+import { Owners } from '../../../lib/stores/owner.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { manualLocks, withMethods } from '../../support/manual-locks.js';
 

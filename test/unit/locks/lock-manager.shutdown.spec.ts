@@ -162,7 +162,7 @@ describe('LockManager.shutdown', () => {
 
   it('gives the whole timeout to a call that arrives after the first step', async () => {
     const { runtime, locks } = closable();
-    await locks.shutdownState.begin(10_000);
+    await locks.context.shutdown.begin(10_000);
     await runtime.advance(8000);
     const lock = await locks.acquire('a');
     await runtime.advance(8999);

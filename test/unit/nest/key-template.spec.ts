@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { LockOptionsError } from '../../../lib/common/errors.js';
-import { KeyTemplate } from '../../../lib/nest/key-template.js';
+import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 
 import 'reflect-metadata';
 const fill = (template: string, ...args: unknown[]): string => new KeyTemplate(template).fill(args);

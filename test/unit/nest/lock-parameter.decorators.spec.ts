@@ -9,7 +9,7 @@ import {
   WithLock,
 } from 'nestjs-fenced-lock';
 import { describe, expect, it } from 'vitest';
-import { managerProperty } from '../../../lib/nest/inject-lock-manager.decorator.js';
+import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 
 const manager = new LockManager(new MemoryStore());
 

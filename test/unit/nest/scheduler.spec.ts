@@ -4,7 +4,7 @@ import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nes
 import { Test } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
-import { scheduledTime } from '../../../lib/nest/scheduler.js';
+import { scheduledTime } from '../../../lib/nest/internals/scheduler.js';
 import { withMethods } from '../../support/manual-locks.js';
 
 const START = Date.UTC(2030, 0, 1);

@@ -12,7 +12,7 @@ import {
 import { FaultyStore, withLocks } from 'nestjs-fenced-lock/testing';
 import { defer, EMPTY, firstValueFrom, lastValueFrom, NEVER, Observable, of, Subject, throwError, toArray } from 'rxjs';
 import { describe, expect, it } from 'vitest';
-import { managerProperty } from '../../../lib/nest/inject-lock-manager.decorator.js';
+import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 import { deferred } from '../../integration/nest/deferred.js';
 
 Logger.overrideLogger(false);

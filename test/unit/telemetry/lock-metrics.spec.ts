@@ -185,7 +185,7 @@ describe('LockMetrics', () => {
   });
 
   it('reports when each scheduled job has last succeeded, and whether it is overdue, until stop()', async () => {
-    const history = await locks.jobHistory;
+    const history = locks.scheduledJobs.history;
     const at = runtime.clock.wall();
     const event = { at, schedule: '* * * * *', overdueAt: at + 60_000 };
     history.record('Jobs.done', 'done', event);

@@ -88,7 +88,7 @@ describe('LockHealthIndicator', () => {
 
   it('names overdue jobs, and does not fail the check because of them', async () => {
     const { status, body } = await ask({ status: 'up', nodes: [] }, async (locks) => {
-      (await locks.jobHistory).record('Jobs.report', 'scheduled', { at: 0, schedule: '* * * * *', overdueAt: 1 });
+      locks.scheduledJobs.history.record('Jobs.report', 'scheduled', { at: 0, schedule: '* * * * *', overdueAt: 1 });
       await eventually(async () => expect(await locks.jobs()).toHaveLength(1));
     });
     expect(status).toBe(200);

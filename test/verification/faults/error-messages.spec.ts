@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { podName } from '../../../lib/locks/owner.js';
+import { podName } from '../../../lib/stores/owner.js';
 import { setUpRedisNodes, lockName, on, urls } from '../../support/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import fc from 'fast-check';
-import { KeyTemplate } from '../../../lib/nest/key-template.js';
+import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import {

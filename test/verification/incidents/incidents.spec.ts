@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import type { LockHealth } from 'nestjs-fenced-lock';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { podName } from '../../../lib/locks/owner.js';
+import { podName } from '../../../lib/stores/owner.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';

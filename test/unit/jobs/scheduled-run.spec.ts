@@ -4,7 +4,7 @@ import { Logger, type INestApplicationContext, type Type } from '@nestjs/common'
 import { Cron, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { CronJob } from 'cron';
-import { DistributedLockModule, LockManager, MemoryStore, WithLock, type LockStore } from 'nestjs-fenced-lock';
+import { DistributedLockModule, MemoryStore, WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 
 const START = Date.UTC(2030, 0, 1);
@@ -413,7 +413,7 @@ describe('While the store is unavailable, a @Cron method', () => {
     const closed = instance.close();
     await pass(0);
     await closed;
-    const attempts = vi.spyOn(LockManager.prototype, 'withLock');
+    const attempts = vi.spyOn(store, 'isDone');
     await pass(10 * MINUTE_MS);
     expect(attempts).not.toHaveBeenCalled();
   });

@@ -1,7 +1,8 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isValidUnicode } from '../common/lock-key.js';
+import { isValidUnicode, toKeys } from '../common/lock-key.js';
 import type { KeyQuery } from '../stores/lock-store.js';
-import type { LockQuery } from './lock-info.js';
+import type { LockCallContext } from './lock-call.js';
+import { toLockInfo, type LockPage, type LockQuery } from './lock-info.js';
 
 const KNOWN = ['prefix', 'limit', 'cursor'];
 const DEFAULT_LIMIT = 100;
@@ -9,8 +10,28 @@ const HIGHEST_LIMIT = 1000;
 const LONGEST_PREFIX_BYTES = 512;
 const LONGEST_CURSOR = 4096;
 
+export async function releaseByForce(
+  context: LockCallContext,
+  key: string,
+  owner: string | undefined,
+  requestedBy: string,
+): Promise<boolean> {
+  const store = context.capabilities.require('forceRelease');
+  const [checkedKey] = toKeys(key);
+  const holder = owner ?? (await store.inspect?.(checkedKey))?.owner;
+  if (holder !== undefined) await context.forcedReleases.record(holder, requestedBy);
+  const isReleased = await store.forceRelease(checkedKey, owner);
+  if (isReleased) context.warnings.releasedByForce(key, holder, requestedBy);
+  return isReleased;
+}
+
+export async function listLocks({ capabilities }: LockCallContext, query: LockQuery): Promise<LockPage> {
+  const { keys, cursor } = await capabilities.require('list').list(toKeyQuery(query));
+  return { locks: keys.map(toLockInfo), ...(cursor === undefined ? {} : { cursor }) };
+}
+
 /** @throws LockOptionsError naming the option, its value and what is accepted. */
-export function toKeyQuery(query: LockQuery): KeyQuery {
+function toKeyQuery(query: LockQuery): KeyQuery {
   if (typeof query !== 'object' || query === null) {
     throw new LockOptionsError('query', query, "give an object such as { prefix: 'job:' }.");
   }

@@ -1,9 +1,8 @@
-import { formatTime, isPermanent, LockOptionsError, LockUnavailableError, toNodeFailures } from '../common/errors.js';
-import { setImmediate, type Runtime } from '../common/runtime.js';
-import type { LockStore } from '../stores/lock-store.js';
+import { formatTime, isPermanent, LockUnavailableError, toNodeFailures } from '../common/errors.js';
+import { setImmediate } from '../common/runtime.js';
+import { readOwner } from '../stores/owner.js';
 import type { SharedLogs } from '../stores/shared-logs.js';
-import { readOwner } from './owner.js';
-import type { Shutdown } from './shutdown.js';
+import type { JobContext } from './job.js';
 
 /** One run of a scheduled job. */
 export interface JobRun {
@@ -103,19 +102,14 @@ export class JobHistory {
   #pausedUntil = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
 
-  constructor(
-    private readonly store: LockStore,
-    private readonly runtime: Runtime,
-    private readonly shutdown: Shutdown,
-    private readonly warn: (message: string) => void,
-  ) {}
+  constructor(private readonly context: JobContext) {}
 
   /** Records an event in the background. A shutdown waits for it. */
   record(job: string, type: JobEventType, event: JobEvent): void {
-    if (!this.store.appendToLog || this.#isPaused) return;
+    if (this.#isPaused) return;
     // Later, because the release of the lock is more urgent.
     const written = new Promise((resolve) => setImmediate(resolve)).then(() => this.#append(job, type, event));
-    this.shutdown.waitFor(written.catch((error: unknown) => this.#pauseIfPermanent(error)));
+    this.context.shutdown.waitFor(written.catch((error: unknown) => this.#pauseIfPermanent(error)));
   }
 
   /** @throws LockUnavailableError */
@@ -126,8 +120,8 @@ export class JobHistory {
 
   /** Returns the jobs as they were up to a minute ago, so that frequent calls cost nothing. Never rejects. */
   recent(): Promise<readonly JobStatus[]> {
-    const now = this.runtime.clock.monotonic();
-    if (now >= this.#recentUntil && !this.#isPaused && this.store.readLogs) {
+    const now = this.context.runtime.clock.monotonic();
+    if (now >= this.#recentUntil && !this.#isPaused) {
       this.#recentUntil = now + MAX_AGE_MS;
       const last = this.#recent;
       this.#recent = this.#readLogs().then(
@@ -145,14 +139,16 @@ export class JobHistory {
    */
   async forget(name: string): Promise<boolean> {
     if (!toJobs(await this.#readLogs()).has(name)) return false;
-    await this.#append(name, 'forgotten', { at: this.runtime.clock.wall(), schedule: '' }).catch((error: unknown) => {
-      throw toHistoryError(error);
-    });
+    await this.#append(name, 'forgotten', { at: this.context.runtime.clock.wall(), schedule: '' }).catch(
+      (error: unknown) => {
+        throw toHistoryError(error);
+      },
+    );
     return true;
   }
 
   get #isPaused(): boolean {
-    return this.runtime.clock.monotonic() < this.#pausedUntil;
+    return !this.context.capabilities.find('logs') || this.context.runtime.clock.monotonic() < this.#pausedUntil;
   }
 
   async #append(job: string, type: JobEventType, event: JobEvent): Promise<void> {
@@ -160,26 +156,23 @@ export class JobHistory {
     if (entry.length > LONGEST_ENTRY) entry = JSON.stringify({ ...event, run: { ...event.run, key: '', error: '…' } });
     const untilOverdueMs = Math.max(0, (event.overdueAt ?? event.at) - event.at);
     const keepForMs = type === 'forgotten' ? KEEP_FORGOTTEN_MS : untilOverdueMs + KEEP_OVERDUE_MS;
-    await this.store.appendToLog!(`${job} ${type}`, entry, keepForMs);
+    await this.context.capabilities.require('logs').appendToLog(`${job} ${type}`, entry, keepForMs);
     // Without this, a new or forgotten job is only visible in a minute. Runs are too frequent for it.
     if (type === 'scheduled' || type === 'forgotten') this.#recentUntil = Number.NEGATIVE_INFINITY;
   }
 
   #pauseIfPermanent(error: unknown): void {
     if (!(error instanceof LockUnavailableError) || !isPermanent(error)) return;
-    this.#pausedUntil = this.runtime.clock.monotonic() + PAUSE_AFTER_ERROR_MS;
-    if (!this.#hasWarned) this.warn(`The runs of scheduled jobs are not recorded. ${toHistoryError(error).message}`);
+    this.#pausedUntil = this.context.runtime.clock.monotonic() + PAUSE_AFTER_ERROR_MS;
+    if (!this.#hasWarned)
+      this.context.log.warn(`The runs of scheduled jobs are not recorded. ${toHistoryError(error).message}`);
     this.#hasWarned = true;
   }
 
   async #readLogs(): Promise<SharedLogs> {
-    if (!this.store.readLogs) {
-      const remedy =
-        'it has no `readLogs`, so it records no runs of scheduled jobs. The other stores of this package do.';
-      throw new LockOptionsError('store', this.store, remedy);
-    }
+    const store = this.context.capabilities.require('logs');
     try {
-      return await this.store.readLogs();
+      return await store.readLogs();
     } catch (error) {
       throw toHistoryError(error);
     }
@@ -188,9 +181,9 @@ export class JobHistory {
   /** Marks runs as lost whose key has another holder by now, or none. */
   async #findKilled(events: readonly TypedEvent[]): Promise<readonly TypedEvent[]> {
     const last = events.findLast(({ run }) => run);
-    if (last?.type !== 'running' || !last.run?.key || !this.store.inspect) return events;
+    if (last?.type !== 'running' || !last.run?.key || !this.context.store.inspect) return events;
     const { key, token, pod, pid, startedAt } = last.run;
-    const state = await this.store.inspect(key).catch(() => undefined);
+    const state = await this.context.store.inspect(key).catch(() => undefined);
     if (!state) return events;
     const { locked, fencingToken = token, owner = '' } = state;
     // With several nodes, a failed attempt of another process can have left a higher token.
@@ -203,7 +196,7 @@ export class JobHistory {
     const { schedule, nextAt } = events.at(-1)!;
     const success = events.findLast(({ type }) => type === 'done');
     // Corrected, because a wrong clock would report jobs of other instances.
-    const now = this.runtime.clock.wall() + (this.store.clockCorrection?.() ?? 0);
+    const now = this.context.runtime.clock.wall() + (this.context.store.clockCorrection?.() ?? 0);
     return {
       name,
       schedule,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import type { JobEvent, RecordedRun } from '../../../lib/locks/job-history.js';
-import { podName } from '../../../lib/locks/owner.js';
+import type { JobEvent, RecordedRun } from '../../../lib/jobs/job-history.js';
+import { podName } from '../../../lib/stores/owner.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
 
 const HOUR_MS = 3_600_000;
@@ -17,8 +17,8 @@ function setUp(...args: Parameters<typeof manualLocks>) {
     const started = { token: 1, key: 'key', pod: 'pod', pid: 7, startedAt: at };
     return { ...times, schedule: '0 * * * *', ...(run ? { run: { ...started, ...run } } : {}), ...changes };
   };
-  const record = async (...args: Parameters<Awaited<typeof locks.jobHistory>['record']>): Promise<void> => {
-    (await locks.jobHistory).record(...args);
+  const record = async (...args: Parameters<Awaited<typeof locks.scheduledJobs.history>['record']>): Promise<void> => {
+    locks.scheduledJobs.history.record(...args);
     await runtime.advance(0);
   };
   return { ...setup, event, record };
@@ -235,7 +235,7 @@ describe('The history of scheduled jobs', () => {
     for (const fault of ['late', undefined] as const) {
       const { runtime, locks, store, event } = setUp();
       if (fault) store.fail('appendToLog', fault);
-      const history = await locks.jobHistory;
+      const history = locks.scheduledJobs.history;
       history.record('job', 'done', event({}));
       const shutdown = watch(locks.shutdown(5000));
       await runtime.advance(1000);

@@ -1,6 +1,7 @@
 // The names of these constants are those of Nest's source code. Their packages are optional, so they aren't imported.
 const SCHEDULER_TYPE = 'SCHEDULER_TYPE';
 const SCHEDULE_CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
+const SCHEDULE_INTERVAL_OPTIONS = 'SCHEDULE_INTERVAL_OPTIONS';
 const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
 const PATTERN_HANDLER_METADATA = 'microservices:handler_type';
 const MESSAGE_METADATA = 'message';
@@ -37,6 +38,14 @@ export function isScheduled(handler: object): boolean {
 /** Whether the method has `@Cron`. */
 export function hasCron(handler: object): boolean {
   return Reflect.hasOwnMetadata(SCHEDULE_CRON_OPTIONS, handler);
+}
+
+export function cronOptionsOf(handler: object): Readonly<Record<string, unknown>> | undefined {
+  return Reflect.getOwnMetadata(SCHEDULE_CRON_OPTIONS, handler);
+}
+
+export function intervalOf(handler: object): number | undefined {
+  return Reflect.getOwnMetadata(SCHEDULE_INTERVAL_OPTIONS, handler)?.timeout;
 }
 
 /** Whether the method has `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`. No caller uses its result. */

@@ -1,8 +1,5 @@
-import { Logger } from '@nestjs/common';
 import { formatDuration, type LockUnavailableError, type NodeFailure } from '../common/errors.js';
-import { systemRuntime } from '../common/runtime.js';
-
-const logger = new Logger('WithLock');
+import type { JobContext } from './job.js';
 
 interface Outage {
   readonly startedAt: number;
@@ -16,53 +13,49 @@ interface Outage {
  * scheduler would log a stack trace for every run of every method.
  */
 export class JobOutages {
-  readonly #outages = new WeakMap<object, Outage>();
+  #outage: Outage | undefined;
 
-  skipped(manager: object, method: string, error: LockUnavailableError): void {
-    const { skippedRuns } = this.#report(manager, `Skipped ${method}.`, error);
+  constructor(private readonly context: Pick<JobContext, 'runtime' | 'log'>) {}
+
+  skipped(method: string, error: LockUnavailableError): void {
+    const { skippedRuns } = this.#report(`Skipped ${method}.`, error);
     skippedRuns.set(method, (skippedRuns.get(method) ?? 0) + 1);
   }
 
   /** The run may still happen, if the store responds soon enough. */
-  delayed(manager: object, method: string, error: LockUnavailableError): void {
-    this.#report(manager, `Delayed ${method}.`, error);
+  delayed(method: string, error: LockUnavailableError): void {
+    this.#report(`Delayed ${method}.`, error);
   }
 
-  #report(manager: object, event: string, { causes, message }: LockUnavailableError): Outage {
-    const current = this.#outages.get(manager);
-    const outage = current ?? { startedAt: now(), loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
-    this.#outages.set(manager, outage);
+  #report(event: string, { causes, message }: LockUnavailableError): Outage {
+    const current = this.#outage;
+    const startedAt = this.context.runtime.clock.monotonic();
+    const outage = current ?? { startedAt, loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
+    this.#outage = outage;
 
     const newReasons = causes.map(reasonOf).filter((reason) => !outage.loggedReasons.has(reason));
     if (current && newReasons.length === 0) {
-      logger.debug(`${event} ${message}`);
+      this.context.log.debug(`${event} ${message}`);
       return outage;
     }
     for (const reason of newReasons) outage.loggedReasons.add(reason);
     const line = `${event} ${message} Scheduled jobs can't run until the store responds again. Further delayed and skipped runs are logged at debug level.`;
     // A quarantine ends without any action, so it is not an error.
-    if (causes.every(({ untilMs }) => untilMs !== undefined)) logger.warn(line);
-    else logger.error(line);
+    if (causes.every(({ untilMs }) => untilMs !== undefined)) this.context.log.warn(line);
+    else this.context.log.error(line);
     return outage;
   }
 
   /** Ends the outage. Must be called when the manager has acquired a lock, or has found it taken. */
-  responded(manager: object): void {
-    const outage = this.#outages.get(manager);
+  responded(): void {
+    const outage = this.#outage;
     if (!outage) return;
-    this.#outages.delete(manager);
+    this.#outage = undefined;
     const methods = [...outage.skippedRuns].map(([method, runs]) => `${method} (${runs})`);
-    logger.warn(
-      `Scheduled jobs can run again. Runs that this instance skipped in ${formatDuration(now() - outage.startedAt)}: ${methods.join(', ') || 'none'}.`,
+    this.context.log.warn(
+      `Scheduled jobs can run again. Runs that this instance skipped in ${formatDuration(this.context.runtime.clock.monotonic() - outage.startedAt)}: ${methods.join(', ') || 'none'}.`,
     );
   }
-}
-
-/** The outages of all applications in this process. */
-export const jobOutages = new JobOutages();
-
-function now(): number {
-  return systemRuntime.clock.monotonic();
 }
 
 /** Returns the error code of the server, such as `LOADING`. All connection errors count as one reason. */

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { Logger } from '@nestjs/common';
 import { LockUnavailableError, type NodeFailure } from '../../../lib/common/errors.js';
-import { JobOutages } from '../../../lib/nest/job-outages.js';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import { JobOutages } from '../../../lib/jobs/job-outages.js';
 
-const manager = {};
 let outages: JobOutages;
 let levels: string[];
 let lines: string[];
@@ -13,11 +13,11 @@ function leaveOut(...reasons: (string | Omit<NodeFailure, 'node'>)[]): void {
     node: `node ${index}`,
     ...(typeof reason === 'string' ? { reason } : reason),
   }));
-  outages.skipped(manager, 'Billing.bill', new LockUnavailableError('job', causes));
+  outages.skipped('Billing.bill', new LockUnavailableError('job', causes));
 }
 
 beforeEach(() => {
-  outages = new JobOutages();
+  outages = new JobOutages({ runtime: systemRuntime, log: new Logger() });
   levels = [];
   lines = [];
   for (const level of ['error', 'warn', 'debug'] as const) {
@@ -33,20 +33,16 @@ describe('JobOutages', () => {
   it('logs one error and one recovery for each outage', () => {
     for (const _ of [1, 2]) {
       for (const _ of [1, 2, 3]) leaveOut('no answer within 50 ms');
-      for (const _ of [1, 2]) outages.responded(manager);
+      for (const _ of [1, 2]) outages.responded();
     }
     expect(levels).toEqual(['error', 'debug', 'debug', 'warn', 'error', 'debug', 'debug', 'warn']);
   });
 
   it('logs one outage for all methods, with the number of skipped runs of each method', () => {
     leaveOut('connection lost');
-    outages.skipped(
-      manager,
-      'Report.send',
-      new LockUnavailableError('report', [{ node: 'a', reason: 'connection lost' }]),
-    );
+    outages.skipped('Report.send', new LockUnavailableError('report', [{ node: 'a', reason: 'connection lost' }]));
     leaveOut('connection lost');
-    outages.responded(manager);
+    outages.responded();
     expect(levels).toEqual(['error', 'debug', 'debug', 'warn']);
     expect(lines.at(-1)).toMatch(
       /^Scheduled jobs can run again\. Runs that this instance skipped in \d+ ms: Billing\.bill \(2\), Report\.send \(1\)\.$/,

@@ -1,6 +1,6 @@
-import { type InjectionToken, Inject } from '@nestjs/common';
-import { LockOptionsError } from '../common/errors.js';
-import { LockManager } from '../locks/lock-manager.js';
+import { Inject, type InjectionToken } from '@nestjs/common';
+import { LockOptionsError } from '../../common/errors.js';
+import { LockManager } from '../../locks/lock-manager.js';
 
 /**
  * Returns the injection token of a lock manager, for `inject` and `app.get()`. Without a name, it is `LockManager`.

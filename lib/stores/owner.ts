@@ -3,7 +3,6 @@ import { hostname } from 'node:os';
 import type { Timestamp } from '../common/deadline.js';
 import type { LockHolder } from '../common/errors.js';
 import type { Random } from '../common/runtime.js';
-import type { LockSettings } from './lock.options.js';
 
 /** Longer host names keep their end, because that is where the names of pods differ. */
 const LONGEST_HOST = 48;
@@ -16,7 +15,7 @@ export function podName(host = hostname()): string {
   return host.replace(/[^\w.-]/g, '-').slice(-LONGEST_HOST) || 'unnamed';
 }
 
-type OwnerSettings = Partial<Pick<LockSettings, 'isElection' | 'slots'>>;
+type OwnerSettings = { readonly isElection?: true; readonly slots?: number | undefined };
 
 /** What the holder uses the key for, unless it is an ordinary lock. */
 export interface LockUse {

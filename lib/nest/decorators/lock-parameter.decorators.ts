@@ -1,6 +1,6 @@
-import { LockOptionsError } from '../common/errors.js';
-import type { Lock } from '../locks/lock.js';
-import { describeMethod, type MethodName } from './locked-method.js';
+import { LockOptionsError } from '../../common/errors.js';
+import type { Lock } from '../../locks/lock.js';
+import { describeMethod, type MethodName } from '../locked-method.js';
 
 export const FENCING_TOKEN = '@FencingToken()';
 

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { describe, expect, it, vi } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { Owners, readOwner, ticketOwner } from '../../../lib/locks/owner.js';
+import { Owners, readOwner, ticketOwner } from '../../../lib/stores/owner.js';
 
 const AT = { monotonic: 5, wall: Date.UTC(2031, 4, 6, 7, 8, 9, 10) };
 

@@ -1,6 +1,6 @@
-import { LockOptionsError } from '../common/errors.js';
-import type { LeaderElectionOptions, OnLeadershipAcquired } from '../locks/leader-election.js';
-import { toLockSettings } from '../locks/lock.options.js';
+import { LockOptionsError } from '../../common/errors.js';
+import type { LeaderElectionOptions, OnLeadershipAcquired } from '../../locks/leader-election.js';
+import { toLockSettings } from '../../locks/lock.options.js';
 import { managerProperty } from './inject-lock-manager.decorator.js';
 import { KeyTemplate } from './key-template.js';
 import { injectManager } from './with-lock.decorator.js';

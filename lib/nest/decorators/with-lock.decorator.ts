@@ -1,68 +1,25 @@
 import { Inject } from '@nestjs/common';
 import { Observable } from 'rxjs';
-import { toMs, type Duration } from '../common/duration.js';
-import { LockFieldError, LockOptionsError, type LockError } from '../common/errors.js';
-import { refuseSeveralKeys } from '../common/lock-key.js';
-import { LOCK_OPTIONS, LONGEST_LABEL, toLockSettings, type WithLockOptions } from '../locks/lock.options.js';
-import { requestField } from './handler-metadata.js';
-import { ResponseArgument } from './http-response.js';
-import { checkManagerName, lockManagerToken, managerProperty } from './inject-lock-manager.decorator.js';
-import { KeyValueError, KeyTemplate } from './key-template.js';
+import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
+import { refuseSeveralKeys } from '../../common/lock-key.js';
+import { LONGEST_LABEL } from '../../locks/lock.options.js';
+import { callForRequest } from '../calls/http-call.js';
+import { LockedCall } from '../calls/locked-call.js';
+import { callAsObservable } from '../calls/observable-call.js';
+import { callAsPromise } from '../calls/promise-call.js';
+import { requestField } from '../internals/handler-metadata.js';
+import { ResponseArgument } from '../internals/response-argument.js';
+import {
+  addLockedMethod,
+  decoratedMethod,
+  describeMethod,
+  lockedMethods,
+  type LockedMethod,
+} from '../locked-method.js';
+import { lockManagerToken, managerProperty } from './inject-lock-manager.decorator.js';
+import { KeyTemplate, KeyValueError } from './key-template.js';
 import { lockParameters } from './lock-parameter.decorators.js';
-import { LockedCall } from './locked-call.js';
-import { addLockedMethod, decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
-
-const DECORATOR_OPTIONS = [
-  ...LOCK_OPTIONS.filter((name) => name !== 'signal'),
-  'onBusy',
-  'oncePerTick',
-  'retryFor',
-  'streamTimeout',
-  'manager',
-];
-
-/** Options of `@WithLock`. Without them, the lock uses the `defaults` of the module. */
-export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'once'> {
-  /**
-   * The name of the work under this key: a template such as `'{0.id}'`, or a function that gets the arguments of the
-   * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
-   * with undefined. Work that threw, or whose lock was lost, is not done. Default: the work always runs.
-   */
-  readonly once?: string | ((this: any, ...args: any[]) => string);
-  /**
-   * What happens to a call while the key is busy:
-   * - `'throw'`: the call rejects with `LockBusyError`. This is the default for most methods.
-   * - `'skip'`: the method doesn't run, and the call resolves with undefined. This is the default for methods with
-   *   `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`, which also skip calls during a shutdown.
-   * - `'rerun'`: like `'skip'`, but if the previous run of a `@Cron` method has taken longer than until the next scheduled
-   *   time, the method runs once more after it, however many times it has missed.
-   *
-   * If the lock store is unavailable, calls reject with `LockUnavailableError`. Only methods with `@Cron`, `@Interval`
-   * or `@Timeout` skip these calls too, unless this option is `'throw'`, and log the outage once. For `@OnEvent`
-   * methods with `suppressErrors: false`, `emitAsync` rejects, and `emit` causes an unhandled rejection.
-   */
-  readonly onBusy?: 'throw' | 'skip' | 'rerun';
-  /**
-   * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
-   * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
-   * with `@Cron`. Set it to true for a method without `@Cron` that is called by a job of `SchedulerRegistry.addCronJob()`.
-   * With false, each instance runs the method whenever the key is free at the scheduled time.
-   */
-  readonly oncePerTick?: boolean;
-  /**
-   * How long a run is tried again if the lock store is unavailable at its scheduled time, but never longer than until the
-   * next one. Default: 12 hours. It has no effect with `oncePerTick: false`.
-   */
-  readonly retryFor?: Duration;
-  /**
-   * How long a client may take to receive a response that the route handler streams or sends to `@Res()`. The lock is
-   * held until then. After this time, the connection is closed and the lock is released. Default: 5 minutes. It doesn't
-   * apply to `@Sse()` methods, which `maxHold` can limit.
-   */
-  readonly streamTimeout?: Duration;
-  /** The `name` of the lock manager in `DistributedLockModule.forRoot()`. Default: the manager without a name. */
-  readonly manager?: string;
-}
+import { splitOptions, type WithLockDecoratorOptions } from './with-lock.options.js';
 
 /**
  * The key of a `@WithLock` method: a template such as `'order:{0}'`, several templates, or a function.
@@ -111,19 +68,10 @@ export function WithLock<A extends any[], I extends object = object>(
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<A, I> {
   const readKeys = keysReader(key);
-  const {
-    onBusy,
-    oncePerTick,
-    retryFor,
-    manager,
-    streamTimeout = '5m',
-    once,
-    ...lockOptions
-  } = checkedOptions(options);
+  const [settings, lockOptions] = splitOptions(options);
+  const { once } = options;
   if (Array.isArray(key)) refuseSeveralKeys(key, lockOptions);
-  const retryForMs = retryFor === undefined ? undefined : toMs('retryFor', retryFor);
   const readWork = once === undefined ? undefined : reader(once);
-  const streamTimeoutMs = toMs('streamTimeout', streamTimeout, 1);
 
   return (prototype, name, descriptor) => {
     const returnsObservable = checkMethod(prototype, name, descriptor);
@@ -147,18 +95,15 @@ export function WithLock<A extends any[], I extends object = object>(
       keysOf: valueOfCall(readKeys),
       workOf: readWork && valueOfCall(readWork),
       constantKeys: typeof key === 'function' ? [] : [key].flat().filter((template) => !template.includes('{')),
-      manager,
-      managerProperty: managerProperty(manager),
+      managerProperty: managerProperty(settings.manager),
       options: { label: labelOf(key, describeMethod(prototype, name)), ...lockOptions },
-      onBusy,
-      oncePerTick,
-      retryForMs,
-      streamTimeoutMs,
+      ...settings,
       responseArgument: new ResponseArgument(),
     };
     const wrapper = function (this: unknown, ...args: unknown[]) {
       const call = new LockedCall(method, this, args);
-      return returnsObservable ? call.observe() : call.run();
+      if (returnsObservable) return callAsObservable(call);
+      return call.response ? callForRequest(call, call.response) : callAsPromise(call);
     };
     copyPropertiesAndMetadata(method.original, wrapper);
     addLockedMethod(method);
@@ -200,29 +145,6 @@ function toFieldError(error: KeyValueError, prototype: object, name: string | sy
   if (field === undefined) return error;
   const event = `The lock key needs a field of the request: ${field} ${problem}.`;
   return new LockFieldError(field, problem, `${event} If all requests have this error, check the key. ${message}`);
-}
-
-function checkedOptions(options: WithLockDecoratorOptions): WithLockDecoratorOptions {
-  if (typeof options !== 'object' || options === null) {
-    throw new LockOptionsError('options of @WithLock', options, 'give an object such as { ttl: 30 }.');
-  }
-  const { onBusy, oncePerTick, once, ...others } = options;
-  const { retryFor: _, streamTimeout: __, manager, ...lockOptions } = others;
-  if (onBusy !== undefined && !['throw', 'skip', 'rerun'].includes(onBusy)) {
-    throw new LockOptionsError('onBusy', onBusy, "give 'throw', 'skip' or 'rerun'.");
-  }
-  if (oncePerTick !== undefined && typeof oncePerTick !== 'boolean') {
-    throw new LockOptionsError('oncePerTick', oncePerTick, 'give true or false.');
-  }
-  if ('signal' in options) {
-    const remedy = 'all calls would share the signal. Use LockManager instead.';
-    throw new LockOptionsError('option of @WithLock', 'signal', remedy);
-  }
-  if (manager !== undefined) checkManagerName(manager);
-  // Each call checks the name that a function returns. Here, any valid name stands for it.
-  const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
-  toLockSettings({ ...lockOptions, ...work }, undefined, DECORATOR_OPTIONS);
-  return options;
 }
 
 /**

@@ -1,10 +1,9 @@
 import type { ModulesContainer } from '@nestjs/core';
 import type { Runtime } from '../common/runtime.js';
 import type { LockManager } from '../locks/lock-manager.js';
+import type { LockModuleSettings } from '../nest/distributed-lock.options.js';
+import { lockModules, MANAGER_FACTORY, openManager, type ManagerFactory } from '../nest/distributed-lock.providers.js';
 import type { LockStore } from '../stores/lock-store.js';
-
-/** The injection token of a `StoreOverride`. Only the lock module of a `LockingTestingModule` provides it. */
-export const STORE_OVERRIDE = Symbol.for('nestjs-fenced-lock: store override');
 
 interface SharedManager {
   readonly promise: Promise<LockManager>;
@@ -15,7 +14,7 @@ interface SharedManager {
  * Replaces the store of an application in a test. If the test imports the `AppModule` and a `LockingTestingModule`, the
  * lock module of the application creates the lock manager, with the store of the test. Both modules provide it.
  */
-export class StoreOverride {
+export class StoreOverride implements ManagerFactory {
   /** One manager for each application, because a test can import the same dynamic module into several. */
   private readonly managers = new WeakMap<ModulesContainer, SharedManager>();
 
@@ -26,7 +25,20 @@ export class StoreOverride {
     readonly runtime: Runtime,
   ) {}
 
-  sharedManager(application: ModulesContainer): SharedManager {
+  async create(settings: LockModuleSettings, modules: ModulesContainer): Promise<LockManager> {
+    const manager = await openManager({ ...settings, source: { store: this.store } }, this.name, modules, this.runtime);
+    this.sharedManager(modules).resolve(manager);
+    return manager;
+  }
+
+  /** Returns the manager for the lock module of the test. */
+  provide(settings: LockModuleSettings, modules: ModulesContainer): Promise<LockManager> {
+    if (lockModules(modules, this.name, false).length === 0) return this.create(settings, modules);
+    const first = lockModules(modules, this.name, true)[0]!.providers.get(MANAGER_FACTORY)!.instance as StoreOverride;
+    return first.sharedManager(modules).promise;
+  }
+
+  private sharedManager(application: ModulesContainer): SharedManager {
     const existing = this.managers.get(application);
     if (existing) return existing;
     let resolve!: SharedManager['resolve'];
@@ -34,11 +46,4 @@ export class StoreOverride {
     this.managers.set(application, { promise, resolve });
     return { promise, resolve };
   }
-}
-
-/** Returns the overrides for lock modules with this name. A valid test has at most one. */
-export function findStoreOverrides(modules: ModulesContainer, name: string | undefined): StoreOverride[] {
-  return [...modules.values()]
-    .flatMap(({ providers }) => (providers.get(STORE_OVERRIDE)?.instance as StoreOverride | undefined) ?? [])
-    .filter((override) => override.name === name);
 }

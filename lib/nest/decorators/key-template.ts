@@ -1,5 +1,5 @@
-import { LockOptionsError } from '../common/errors.js';
-import { isTooLong, isValidUnicode, LONGEST_KEY_BYTES, toKeys } from '../common/lock-key.js';
+import { LockOptionsError } from '../../common/errors.js';
+import { isTooLong, isValidUnicode, LONGEST_KEY_BYTES, toKeys } from '../../common/lock-key.js';
 
 /** A placeholder of a template: `{0}`, `{1.customer.id}` or `{this.name}`. */
 export interface Placeholder {

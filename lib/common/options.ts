@@ -1,0 +1,24 @@
+import { LockOptionsError } from './errors.js';
+
+/** One function for each option, which checks it and adds its default. */
+export type OptionParsers<Options> = { readonly [Name in keyof Required<Options>]: (value: Options[Name]) => unknown };
+export type Parsed<Parsers> = {
+  readonly [Name in keyof Parsers]: Parsers[Name] extends (value: never) => infer T ? T : never;
+};
+
+/** Returns the checked options that have a parser, and the other ones. */
+export function parseOptions<Parsers extends Record<string, (value: never) => unknown>>(
+  parsers: Parsers,
+  options: object,
+): [Parsed<Parsers>, object] {
+  const parsed = Object.entries(parsers).map(([name, parse]) => [name, parse(Reflect.get(options, name) as never)]);
+  const others = Object.entries(options).filter(([name]) => !Object.hasOwn(parsers, name));
+  return [Object.fromEntries(parsed) as Parsed<Parsers>, Object.fromEntries(others)];
+}
+
+/** @throws LockOptionsError for a value that is neither undefined nor one of `choices` */
+export function checkChoice<T>(option: string, value: T, choices: readonly T[]): T {
+  if (value === undefined || choices.includes(value)) return value;
+  const shown = choices.map((choice) => (typeof choice === 'string' ? `'${choice}'` : String(choice)));
+  throw new LockOptionsError(option, value, `give ${shown.slice(0, -1).join(', ')} or ${shown.at(-1)}.`);
+}

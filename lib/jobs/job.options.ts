@@ -1,0 +1,40 @@
+import { toMs, type Duration } from '../common/duration.js';
+import { checkChoice, type OptionParsers, type Parsed } from '../common/options.js';
+
+/** The options of `@WithLock` for scheduled methods. */
+export interface JobOptions {
+  /**
+   * What happens to a call while the key is busy:
+   * - `'throw'`: the call rejects with `LockBusyError`. This is the default for most methods.
+   * - `'skip'`: the method doesn't run, and the call resolves with undefined. This is the default for methods with
+   *   `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`, which also skip calls during a shutdown.
+   * - `'rerun'`: like `'skip'`, but if the previous run of a `@Cron` method has taken longer than until the next scheduled
+   *   time, the method runs once more after it, however many times it has missed.
+   *
+   * If the lock store is unavailable, calls reject with `LockUnavailableError`. Only methods with `@Cron`, `@Interval`
+   * or `@Timeout` skip these calls too, unless this option is `'throw'`, and log the outage once. For `@OnEvent`
+   * methods with `suppressErrors: false`, `emitAsync` rejects, and `emit` causes an unhandled rejection.
+   */
+  readonly onBusy?: 'throw' | 'skip' | 'rerun';
+  /**
+   * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
+   * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
+   * with `@Cron`. Set it to true for a method without `@Cron` that is called by a job of `SchedulerRegistry.addCronJob()`.
+   * With false, each instance runs the method whenever the key is free at the scheduled time.
+   */
+  readonly oncePerTick?: boolean;
+  /**
+   * How long a run is tried again if the lock store is unavailable at its scheduled time, but never longer than until the
+   * next one. Default: 12 hours. It has no effect with `oncePerTick: false`.
+   */
+  readonly retryFor?: Duration;
+}
+
+export const JOB_OPTIONS = {
+  onBusy: (value) => checkChoice('onBusy', value, ['throw', 'skip', 'rerun']),
+  oncePerTick: (value) => checkChoice('oncePerTick', value, [true, false]),
+  retryFor: (value) => (value === undefined ? undefined : toMs('retryFor', value)),
+} satisfies OptionParsers<JobOptions>;
+
+/** Checked options, with durations in ms. */
+export type JobSettings = Parsed<typeof JOB_OPTIONS>;

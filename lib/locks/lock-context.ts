@@ -1,0 +1,53 @@
+import { Acquirer } from './acquirer.js';
+import { CompletedWork } from './completed-work.js';
+import { ForcedReleases } from './forced-releases.js';
+import { type LockCallContext } from './lock-call.js';
+import { transferLock } from './lock-transfer.js';
+import { LockWarnings } from './lock-warnings.js';
+import { Shutdown } from './shutdown.js';
+import { StoreClient } from './store-client.js';
+import { Waiters } from './waiters.js';
+import { Watchdog } from './watchdog.js';
+
+import { Capabilities } from '../stores/capabilities.js';
+
+/** Creates the parts of a lock manager, and connects them. */
+export function createLockContext(
+  given: Pick<LockCallContext, 'store' | 'runtime' | 'defaults' | 'log' | 'reporter'>,
+): LockCallContext {
+  const { store, runtime, log, reporter } = given;
+  const capabilities = new Capabilities(store);
+  const warnings = new LockWarnings(log.warn);
+  const forcedReleases = new ForcedReleases(store, runtime, log.warn);
+  const waiters = new Waiters(runtime, store);
+  // These calls queue only in this process. The first one then waits for the keys of the slots.
+  const slotWaiters = new Waiters(runtime, { leaveQueue: () => undefined });
+  const shutdown = new Shutdown(runtime, store, log);
+  const client = new StoreClient(store);
+  const completedWork = new CompletedWork(capabilities, runtime);
+  const acquirer = new Acquirer(store, runtime, {
+    ...{ client, capabilities, completedWork, clock: runtime.clock },
+    watchdog: new Watchdog(runtime, (send) => client.batch(send)),
+    transfer: async (...args) => transferLock(capabilities.require('transfer'), runtime, ...args),
+    listener: {
+      onGranted: (lock) => void shutdown.heldLocks.add(lock),
+      onRenewed: (lock, isLate) => {
+        warnings.clear(lock);
+        reporter.renewed(lock, isLate);
+      },
+      onEarlyRelease: (lock) => warnings.releasedEarly(lock),
+      onOutlived: (lock) => warnings.outlived(lock),
+      onRequestFailed: (lock, request, error) =>
+        request === 'renew' ? warnings.notRenewed(lock, error) : warnings.notReleased(lock, error),
+      onEnded: (lock, loss) => {
+        shutdown.heldLocks.delete(lock);
+        for (const key of lock.keys) waiters.onLocalRelease(key);
+        reporter.ended(lock, loss);
+        warnings.clear(lock);
+        if (loss) warnings.lost(loss);
+        if (loss?.reason === 'taken') forcedReleases.explainLoss(lock);
+      },
+    },
+  });
+  return { ...given, capabilities, acquirer, completedWork, waiters, slotWaiters, shutdown, warnings, forcedReleases };
+}

@@ -1,0 +1,83 @@
+import { AsyncResource } from 'node:async_hooks';
+import { isObservable, Observable } from 'rxjs';
+import { formatDuration } from '../../common/errors.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { leaveUndone } from '../../locks/held-lock.js';
+import type { Lock } from '../../locks/lock.js';
+import { isServerSentEvents } from '../internals/handler-metadata.js';
+import { type HttpResponse } from './http-response.js';
+
+import { logger, type LockedCall } from './locked-call.js';
+
+/** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
+export function callForRequest(call: LockedCall, response: HttpResponse): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const handle = async (lock: Lock): Promise<unknown> => {
+      // A handler that sends the response itself may wait until the client has received it.
+      let removeLimits = response.isSentByHandler ? limitResponse(call, response, lock) : undefined;
+      try {
+        const result = await call.invokeAsync(lock);
+        if (response.hasFailed(result)) leaveUndone(lock);
+        if (!response.isStreamed(result)) return result;
+        removeLimits ??= limitResponse(call, response, lock);
+        // Nest sends the response only when it has the result.
+        resolve(bindToContext(result));
+        return await waitUntilSent(response, result, lock);
+      } finally {
+        removeLimits?.();
+      }
+    };
+    const onSkip = (): void => {
+      if (!isServerSentEvents(call.handler)) response.endSkipped();
+    };
+    call.withLock(handle, undefined, onSkip).then(resolve, reject);
+  });
+}
+
+/** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */
+export function limitResponse(call: LockedCall, response: HttpResponse, lock: Lock): () => void {
+  const { streamTimeout: streamTimeoutMs } = call.method;
+  const removeLossListener = call.onLoss(lock, () => response.destroy());
+  // `streamTimeout` doesn't apply to event streams, which may stay open.
+  if (isServerSentEvents(call.handler)) return removeLossListener;
+  const startTimer = (): (() => void) => systemRuntime.timers.start(onTimeout, streamTimeoutMs);
+  const onTimeout = (): void => {
+    // The client isn't slow if the handler is still working.
+    if (!response.hasStarted) {
+      stopTimer = startTimer();
+      return;
+    }
+    logger.warn(
+      `The response of ${call.name} was not sent within ${formatDuration(streamTimeoutMs)}, so its connection was closed and its lock released. ` +
+        'If clients need more time, raise `streamTimeout` of @WithLock.',
+    );
+    response.destroy();
+  };
+  let stopTimer = startTimer();
+  return () => {
+    removeLossListener();
+    stopTimer();
+  };
+}
+
+/**
+ * Makes the code of an Observable or a generator run in the async context of the method, where `LockManager.current()`
+ * returns its lock. Nest runs this code after the method has returned.
+ */
+function bindToContext(result: unknown): unknown {
+  const context = new AsyncResource('LockedResponse');
+  if (isObservable(result)) {
+    return new Observable((subscriber) => context.runInAsyncScope(() => result.subscribe(subscriber)));
+  }
+  if (Object.prototype.toString.call(result) !== '[object AsyncGenerator]') return result;
+  const generator = result as AsyncGenerator;
+  const next = generator.next.bind(generator);
+  generator.next = (...args) => context.runInAsyncScope(next, undefined, ...args);
+  return generator;
+}
+
+/** Work whose response reports an error or breaks off is not done, because the client sends its request again. */
+export async function waitUntilSent(response: HttpResponse, result: unknown, lock: Lock): Promise<void> {
+  await response.waitForEnd();
+  if (response.hasFailed(result) || !response.isComplete) leaveUndone(lock);
+}

@@ -1,0 +1,214 @@
+import { Logger } from '@nestjs/common';
+import { isObservable } from 'rxjs';
+import { toMs } from '../../common/duration.js';
+import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { toKeys } from '../../common/lock-key.js';
+import { queueMicrotask } from '../../common/runtime.js';
+import type { JobCall, Tick } from '../../jobs/job.js';
+import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
+import { LockManager } from '../../locks/lock-manager.js';
+import type { Lock } from '../../locks/lock.js';
+import type { WithLockOptions } from '../../locks/lock.options.js';
+import { toLockSettings } from '../../locks/lock.options.js';
+import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
+import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
+import { isBackgroundHandler, isRouteHandler, isScheduled } from '../internals/handler-metadata.js';
+import { takeTick } from '../internals/scheduler.js';
+import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
+import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
+
+export const logger = new Logger('WithLock');
+
+/** One call of a `@WithLock` method: acquires the lock, calls the method, and releases the lock at its end. */
+export class LockedCall {
+  /** The response to the HTTP request, if Nest calls the method to handle one. */
+  readonly response: HttpResponse | undefined;
+
+  constructor(
+    readonly method: LockedMethod,
+    private readonly instance: unknown,
+    private readonly args: unknown[],
+  ) {
+    this.response = method.responseArgument.takeFrom(args);
+  }
+
+  /**
+   * Runs `work` while it holds the lock. If the call is skipped, calls `onSkip` and resolves with undefined.
+   * @param controller aborts the wait for the lock
+   */
+  async withLock(
+    work: (lock: Lock) => Promise<unknown>,
+    controller?: AbortController,
+    onSkip?: () => void,
+  ): Promise<unknown> {
+    const manager = this.#manager;
+    // A request that waits for the lock stops waiting when its client disconnects.
+    const wait = this.method.options.wait ?? manager.defaults?.wait ?? 0;
+    const waitingRequest = this.response && toMs('wait', wait) > 0 ? this.response : undefined;
+    const abort = controller ?? (waitingRequest && new AbortController());
+    const stopWatchingClient = abort && waitingRequest?.abortOnDisconnect(abort);
+    const jobs = this.#jobs;
+    const tick = jobs && takeTick(jobs, this.handler, this.method.oncePerTick === true);
+    let isAcquired = false;
+    const run = (lock: Lock): Promise<unknown> => {
+      isAcquired = true;
+      stopWatchingClient?.();
+      jobs?.outages.responded();
+      return work(lock);
+    };
+    try {
+      const { keysOf, workOf } = this.method;
+      const options = workOf ? { ...this.method.options, once: workOf(this.instance, this.args) } : this.method.options;
+      const keys = keysOf(this.instance, this.args);
+      const result = await (tick
+        ? jobs.run(this.#toJobCall(toKeys(keys), options, run), tick)
+        : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
+      if (isAcquired) return result;
+      jobs?.outages.responded();
+      const reason = tick ? 'another instance has already run it' : 'its work is done';
+      logger.debug(`Skipped ${this.#instanceName}, because ${reason}.`);
+      onSkip?.();
+      return result;
+    } catch (error) {
+      // Errors of the method itself are never skipped.
+      if (isAcquired) throw error;
+      this.#skipOrThrow(error, tick);
+      return void onSkip?.();
+    } finally {
+      stopWatchingClient?.();
+    }
+  }
+
+  #toJobCall(keys: JobCall['keys'], options: WithLockOptions, work: (lock: Lock) => Promise<unknown>): JobCall {
+    const manager = this.#manager;
+    const settings = toLockSettings(options, manager.context.defaults);
+    const { once, waitMs, minHoldMs, rememberForMs } = settings;
+    const minHold = (options.minHold ?? manager.defaults.minHold) !== undefined && { minHoldMs };
+    const rememberFor = options.rememberFor !== undefined && { rememberForMs };
+    return {
+      name: this.#instanceName,
+      keys,
+      settings: { ...this.method, once, waitMs, ...minHold, ...rememberFor },
+      withLock: (changes, run) =>
+        manager.withSettings(keys, { ...settings, ...changes }, (lock) => run(lock, () => work(lock))),
+    };
+  }
+
+  /** Logs that this call is skipped, or throws `error` if the caller must know about it. */
+  #skipOrThrow(error: unknown, tick: Tick | undefined): void {
+    const isJob = tick !== undefined || isScheduled(this.handler);
+    const isBackground = isJob || isBackgroundHandler(this.handler);
+    const { onBusy = isBackground ? 'skip' : 'throw' } = this.method;
+    if (onBusy === 'throw') throw isJob ? removeAdvice(error) : error;
+    const [name, jobs] = [this.#instanceName, this.#jobs];
+    if (error instanceof LockBusyError) {
+      jobs?.outages.responded();
+      if (tick && jobs?.unfinishedRuns.warnOf(name, tick, error)) return;
+      logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
+    } else if (isBackground && error instanceof LockShutdownError) {
+      // Other instances continue to run the scheduled methods, but an event is lost.
+      logger[isJob ? 'debug' : 'warn'](`Skipped ${name}, because this application is shutting down.`);
+    } else if (isJob && error instanceof LockUnavailableError) {
+      if (jobs?.context.log === logger) jobs.outages.skipped(name, error);
+      else logger.error(`Skipped ${name}. ${error.message}`);
+    } else {
+      throw error;
+    }
+  }
+
+  invoke(lock: Lock): unknown {
+    const { prototype, name, original } = this.method;
+    const parameters = lockParameters(prototype).get(name);
+    const args = parameters ? fillLockParameters(this.name, this.args, parameters, lock) : this.args;
+    return original.apply(this.instance, args);
+  }
+
+  /** Calls the method and waits for its promise. */
+  async invokeAsync(lock: Lock): Promise<unknown> {
+    const result = this.invoke(lock);
+    if (!isObservable(result) && typeof (result as PromiseLike<unknown> | undefined)?.then !== 'function') {
+      throw new TypeError(
+        `${this.name} returned neither a promise nor an Observable. A method with @WithLock must be async.`,
+      );
+    }
+    return await result;
+  }
+
+  /** @throws TypeError for a stream or an Observable, which the caller would read after the release of the lock. */
+  refuseStream(result: unknown): unknown {
+    if (!isObservable(result) && !isStream(result)) return result;
+    const name = this.name;
+    if (isRouteHandler(this.handler)) {
+      // A unit test may call a route handler. Then no response is sent.
+      if (!hasHttpServer(this.#manager)) return result;
+      throw new TypeError(
+        `${name} returned a stream, but its lock would be released before the stream is sent, because Nest did not call the method itself. ` +
+          'Put @WithLock on the route handler that sends the stream, above all decorators that wrap the method.',
+      );
+    }
+    if (isObservable(result)) {
+      throw new TypeError(
+        `${name} returned an Observable, but its lock would be released before the Observable is subscribed to. Declare the return type ` +
+          'Observable<…> on the method, without a promise around it, and import Observable as a value (not with `import type`).',
+      );
+    }
+    throw new TypeError(
+      `${name} returned a stream, but its lock would be released before the stream is read. Read it to its end inside of the method, ` +
+        'or put @WithLock on the route handler that sends it: there, the lock is held until the response has been sent.',
+    );
+  }
+
+  /** Calls `listener` when the lock is lost, unless `onLost` is 'ignore'. Returns a function that removes it. */
+  onLoss({ signal }: Lock, listener: () => void): () => void {
+    if ((this.method.options.onLost ?? this.#manager.defaults?.onLost) === 'ignore') return () => undefined;
+    if (signal.aborted) queueMicrotask(listener);
+    signal.addEventListener('abort', listener);
+    return () => signal.removeEventListener('abort', listener);
+  }
+
+  /** The method with all its decorators, which has their metadata. */
+  get handler(): object {
+    return decoratedMethod(this.method.prototype, this.method.name);
+  }
+
+  /** Names the class of the instance, which may have inherited the method. */
+  get #instanceName(): string {
+    return describeMethod(this.instance as object, this.method.name);
+  }
+
+  get name(): string {
+    return describeMethod(this.method.prototype, this.method.name);
+  }
+
+  /** Undefined if a test has replaced the manager. */
+  get #jobs(): ScheduledJobs | undefined {
+    return this.#manager instanceof LockManager ? this.#manager.scheduledJobs : undefined;
+  }
+
+  /** @throws LockOptionsError if the instance has no lock manager. */
+  get #manager(): LockManager {
+    const { manager } = this.method;
+    const { [this.method.managerProperty]: found } = (this.instance ?? {}) as Record<symbol, LockManager | undefined>;
+    if (found) return found;
+    const withLocksCall = `withLocks(instance${manager === undefined ? '' : `, undefined, ${JSON.stringify(manager)}`})`;
+    throw new LockOptionsError(
+      'call of',
+      this.name,
+      this.instance === undefined
+        ? 'it was called without its instance; call it on the instance, or bind it.'
+        : 'its instance has no lock manager. ' +
+            `In a test, call ${withLocksCall}, or import ${testingImportOf(manager)} and get the instance from the module; both are in ` +
+            `nestjs-fenced-lock/testing. In the application, import ${importOf(manager)} in the root module, let Nest create the instance, and ` +
+            'call the method after the start.',
+    );
+  }
+}
+
+/** Removes the advice to wait for the key: the next instances would run the job again. */
+function removeAdvice(error: unknown): unknown {
+  if (!(error instanceof LockBusyError)) return error;
+  error.message = error.situation;
+  // Loggers print the stack, which contains the message.
+  Error.captureStackTrace(error);
+  return error;
+}

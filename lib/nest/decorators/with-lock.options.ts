@@ -1,0 +1,51 @@
+import { toMs, type Duration } from '../../common/duration.js';
+import { LockOptionsError } from '../../common/errors.js';
+import { parseOptions, type OptionParsers, type Parsed } from '../../common/options.js';
+import { JOB_OPTIONS, type JobOptions } from '../../jobs/job.options.js';
+import { LOCK_OPTIONS, toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
+import { checkManagerName } from './inject-lock-manager.decorator.js';
+
+/** Options of `@WithLock`. Without them, the lock uses the `defaults` of the module. */
+export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'once'>, JobOptions {
+  /**
+   * The name of the work under this key: a template such as `'{0.id}'`, or a function that gets the arguments of the
+   * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
+   * with undefined. Work that threw, or whose lock was lost, is not done. Default: the work always runs.
+   */
+  readonly once?: string | ((this: any, ...args: any[]) => string);
+  /**
+   * How long a client may take to receive a response that the route handler streams or sends to `@Res()`. The lock is
+   * held until then. After this time, the connection is closed and the lock is released. Default: 5 minutes. It doesn't
+   * apply to `@Sse()` methods, which `maxHold` can limit.
+   */
+  readonly streamTimeout?: Duration;
+  /** The `name` of the lock manager in `DistributedLockModule.forRoot()`. Default: the manager without a name. */
+  readonly manager?: string;
+}
+
+const METHOD_OPTIONS = {
+  ...JOB_OPTIONS,
+  streamTimeout: (value = '5m') => toMs('streamTimeout', value, 1),
+  manager: (value) => (value === undefined ? undefined : checkManagerName(value)),
+} satisfies OptionParsers<Omit<WithLockDecoratorOptions, keyof WithLockOptions>>;
+const KNOWN = [...LOCK_OPTIONS.filter((name) => name !== 'signal'), ...Object.keys(METHOD_OPTIONS)];
+
+/** The checked options that only the decorator has, with durations in ms. */
+export type MethodSettings = Parsed<typeof METHOD_OPTIONS>;
+
+/** Returns the settings of the method, and the options of its lock without `once`. */
+export function splitOptions(options: WithLockDecoratorOptions): [MethodSettings, WithLockOptions] {
+  if (typeof options !== 'object' || options === null) {
+    throw new LockOptionsError('options of @WithLock', options, 'give an object such as { ttl: 30 }.');
+  }
+  if ('signal' in options) {
+    const remedy = 'all calls would share the signal. Use LockManager instead.';
+    throw new LockOptionsError('option of @WithLock', 'signal', remedy);
+  }
+  const { once, ...others } = options;
+  const [settings, lockOptions] = parseOptions(METHOD_OPTIONS, others);
+  // Each call checks the name that a function returns. Here, any valid name stands for it.
+  const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
+  toLockSettings({ ...lockOptions, ...work }, undefined, KNOWN);
+  return [settings, lockOptions];
+}

@@ -1,0 +1,156 @@
+import { Logger, type DynamicModule, type FactoryProvider, type Provider } from '@nestjs/common';
+import { APP_FILTER, ModulesContainer } from '@nestjs/core';
+import { LockOptionsError } from '../common/errors.js';
+import { systemRuntime, type Runtime } from '../common/runtime.js';
+import { LockManager } from '../locks/lock-manager.js';
+import { isStoreSource, type LockStore } from '../stores/lock-store.js';
+import { connectRedis } from '../stores/redis/connect-redis.js';
+import { describeStore } from '../stores/support/describe-store.js';
+import { createTelemetry } from '../telemetry/telemetry.js';
+import { LockLastHooksModule } from './application-shutdown.js';
+import { bindMethods } from './bind-methods.js';
+import { checkManagerName, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
+import { toSettings, type DistributedLockModuleOptions, type LockModuleSettings } from './distributed-lock.options.js';
+import { type NestModule } from './internals/container.js';
+import { LockExceptionFilter } from './lock-exception.filter.js';
+import { lockLabels } from './lock-explorer.js';
+
+/** Options of `forRoot()` and `forRootAsync()`. With `forRootAsync()`, put them next to `useFactory`. */
+export interface DistributedLockModuleExtras {
+  /** Whether all modules can inject the lock manager without importing this module. Default: true. */
+  isGlobal?: boolean | undefined;
+  /**
+   * Names the lock manager of this module, for `@WithLock(key, { manager: name })` and `@InjectLockManager(name)`.
+   * Default: the manager has no name, and can be injected as `LockManager`.
+   */
+  name?: string | undefined;
+}
+
+export const SETTINGS = Symbol('nestjs-fenced-lock: settings');
+export const MANAGER = Symbol('nestjs-fenced-lock: manager of this module');
+export const NAME = Symbol('nestjs-fenced-lock: name of this module');
+export const MODULE_OPTIONS_TOKEN = Symbol('nestjs-fenced-lock: options');
+/** A lock module can provide a `ManagerFactory` under this token. */
+export const MANAGER_FACTORY = Symbol.for('nestjs-fenced-lock: manager factory');
+
+/** Creates the manager for the other lock modules with its name, instead of `openManager`. */
+export interface ManagerFactory {
+  create(settings: LockModuleSettings, modules: ModulesContainer): Promise<LockManager>;
+}
+
+export const logger = new Logger('DistributedLockModule');
+
+/** The `name` of a lock module, in an object because Nest can't provide undefined. */
+export interface ManagerName {
+  readonly value: string | undefined;
+}
+
+export function addProviders(definition: DynamicModule, extras: DistributedLockModuleExtras): DynamicModule {
+  const { isGlobal = true, name } = extras;
+  if (name !== undefined) checkManagerName(name);
+  if (typeof isGlobal !== 'boolean') throw new LockOptionsError('isGlobal', isGlobal, 'give true or false.');
+  const token = lockManagerToken(name);
+  return {
+    ...definition,
+    global: isGlobal,
+    imports: [...(definition.imports ?? []), LockLastHooksModule],
+    providers: [
+      ...(definition.providers ?? []).map(toSettingsProvider),
+      { provide: NAME, useValue: { value: name } satisfies ManagerName },
+      { provide: token, useFactory: createManager, inject: [SETTINGS, NAME, ModulesContainer] },
+      { provide: MANAGER, useExisting: token },
+      { provide: APP_FILTER, useClass: LockExceptionFilter },
+    ],
+    exports: [token],
+  };
+}
+
+/**
+ * Checks the module options before Nest provides them, because an `instrument` of the application may add properties to
+ * all provided objects.
+ */
+function toSettingsProvider(provider: Provider): Provider {
+  if (!('provide' in provider) || provider.provide !== MODULE_OPTIONS_TOKEN) return provider;
+  if ('useValue' in provider) {
+    return { provide: SETTINGS, useValue: toSettings(provider.useValue as DistributedLockModuleOptions) };
+  }
+  const { useFactory, inject = [] } = provider as FactoryProvider<DistributedLockModuleOptions>;
+  return {
+    provide: SETTINGS,
+    useFactory: async (...dependencies: unknown[]) => toSettings(await useFactory(...dependencies)),
+    inject,
+  };
+}
+
+/** @throws LockOptionsError if two global modules have the same name, because Nest could inject either manager. */
+export function refuseSecondImport(modules: readonly NestModule[], statement: string): void {
+  if (modules.filter(({ isGlobal }) => isGlobal).length < 2) return;
+  throw new LockOptionsError(
+    'second import of',
+    statement,
+    'import it once, in the root module, and every module can use it. ' +
+      "If you want a second, separate lock manager, give it a name: forRoot({ name: 'billing' }).",
+  );
+}
+
+/** Returns the lock modules with this name that provide a `ManagerFactory`, or those that don't. */
+export function lockModules(modules: ModulesContainer, name: string | undefined, withFactory: boolean): NestModule[] {
+  return [...modules.values()]
+    .filter(({ providers }) => providers.has(NAME) && providers.has(MANAGER_FACTORY) === withFactory)
+    .filter(({ providers }) => (providers.get(NAME)!.instance as ManagerName).value === name);
+}
+
+function createManager(
+  settings: LockModuleSettings,
+  { value: name }: ManagerName,
+  modules: ModulesContainer,
+): Promise<LockManager> {
+  const factory = lockModules(modules, name, true)[0]?.providers.get(MANAGER_FACTORY)?.instance as
+    ManagerFactory | undefined;
+  return factory ? factory.create(settings, modules) : openManager(settings, name, modules);
+}
+
+export async function openManager(
+  settings: LockModuleSettings,
+  name: string | undefined,
+  modules: ModulesContainer,
+  runtime = systemRuntime,
+): Promise<LockManager> {
+  const log = { warn: (message: string) => logger.warn(message), info: (message: string) => logger.log(message) };
+  const telemetry = settings.telemetry ? await createTelemetry(runtime.clock) : undefined;
+  if (settings.telemetry && !telemetry) {
+    logger.warn('`telemetry` is true, but @opentelemetry/api is not installed. Install it, or remove the option.');
+  }
+  const options = {
+    ...{ defaults: settings.defaults, log },
+    ...(name === undefined ? {} : { name }),
+    ...(telemetry ? { tracer: telemetry.tracer } : {}),
+  };
+  const store = await openStore(settings, runtime);
+  void describeStore(store, settings.namespace).then(log.info);
+  const locks = new LockManager(store, options, runtime);
+  telemetry?.recordMetrics(locks, store, lockLabels(modules.values(), name));
+  return bindMethods(locks);
+}
+
+async function openStore(settings: LockModuleSettings, runtime: Runtime): Promise<LockStore> {
+  const { source, namespace, ttlMs, nodeTimeout, quarantine } = settings;
+  const context = { ttlMs, namespace, log: (message: string) => logger.warn(message) };
+  if ('store' in source) return isStoreSource(source.store) ? source.store.open(context, runtime) : source.store;
+  const { nodes, fallback } = source;
+  const options = {
+    ...{ nodes, ...context },
+    ...(nodeTimeout === undefined ? {} : { nodeTimeout }),
+    ...(quarantine === undefined ? {} : { quarantine }),
+  };
+  const redis = await connectRedis(options, runtime);
+  if (!fallback) return redis;
+  try {
+    const fallbackStore = await fallback.source.open(context, runtime);
+    const { connectFailover } = await import('../stores/failover/connect-failover.js');
+    return await connectFailover(redis, fallbackStore, fallback.settings, context, runtime);
+  } catch (error) {
+    await redis.close?.();
+    throw error;
+  }
+}

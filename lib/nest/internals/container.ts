@@ -1,0 +1,62 @@
+import type { InjectionToken, Type } from '@nestjs/common';
+import type { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
+
+export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
+export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
+type Factory = (...dependencies: unknown[]) => unknown;
+
+/** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
+export function instancesOf(modules: Iterable<NestModule>): object[] {
+  return [...modules]
+    .flatMap(({ providers }) => [...providers.values()])
+    .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
+}
+
+/** Returns what Nest would inject for `token` in `module`: its own provider, or one that an imported module exports. */
+export function findProvider(module: NestModule, token: InjectionToken): InstanceWrapper | undefined {
+  return module.providers.get(token) ?? findExportedProvider(module.imports, token, new Set());
+}
+
+function findExportedProvider(
+  modules: Iterable<NestModule>,
+  token: InjectionToken,
+  visited: Set<NestModule>,
+): InstanceWrapper | undefined {
+  for (const module of modules) {
+    if (visited.has(module)) continue;
+    visited.add(module);
+    const own = module.exports.has(token) ? module.providers.get(token) : undefined;
+    const reexported = [...module.imports].filter((imported) => module.exports.has(imported.metatype));
+    const found = own ?? findExportedProvider(reexported, token, visited);
+    if (found) return found;
+  }
+  return undefined;
+}
+
+/** Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later. */
+export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: unknown) => unknown): void {
+  if (!wrapper.isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
+    return void bind(wrapper.instance);
+  // Nest calls the factory again for each request, or for each provider that injects the instance.
+  const factory = wrapper.metatype as Factory;
+  wrapper.metatype = async (...dependencies: unknown[]) => bind(await factory(...dependencies));
+  for (const transient of wrapper.getStaticTransientInstances()) bind(transient?.instance);
+}
+
+/** Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. */
+export function afterLazyLoad(loader: LazyModuleLoader, hook: () => Promise<void>): void {
+  const load = loader.load.bind(loader);
+  loader.load = (...args) => load(...args).then((loaded) => hook().then(() => loaded));
+}
+
+/**
+ * Puts a module at one end of the order of lifecycle hooks. Call it before the first hook.
+ *
+ * Nest has no API for that. It sorts the modules by their `distance`, and calls shutdown hooks in this order in version
+ * 10, and in reverse since version 11.
+ */
+export function moveToEnd(modules: ModulesContainer, type: Type, end: 'startsFirst' | 'startsLast'): void {
+  for (const module of modules.values()) {
+    if (module.metatype === type) module.distance = end === 'startsFirst' ? Infinity : -Infinity;
+  }
+}
