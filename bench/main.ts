@@ -14,6 +14,7 @@ import { startRedisNodes, stopAll } from '../test/support/redis-server.js';
 import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.js';
 import { openEtcdWriter } from './contenders/plain-writers.js';
 import { installPeers } from './contenders/peers.js';
+import { describeImportTime } from './import-time.js';
 import { checkTargets, describeMachine, readResults, shortText, writePages, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
@@ -58,7 +59,7 @@ const today = new Date().toISOString().slice(0, 10);
 const scale = smoke ? SMOKE_SCALE : fullScale(Number(values.rounds));
 const tables: Record<string, Table> = {};
 const failed: string[] = [];
-log(`${machine}\n`);
+log(`${machine}\n${describeImportTime()}\n`);
 const queue = selected.filter(({ skipInSmoke = false }) => !(smoke && skipInSmoke && only.length === 0));
 const runQueue = async (): Promise<void> => {
   for (let scenario = queue.shift(); scenario; scenario = queue.shift()) await run(scenario);
