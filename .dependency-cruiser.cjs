@@ -1,7 +1,7 @@
 /**
  * The layers of lib/, and what each may import: only layers below it. A new file falls under the rules of its folder.
  */
-const LOCKS_AND_BELOW = ['locks', 'stores', 'deprecated', 'common'];
+const LOCKS_AND_BELOW = ['locks', 'jobs', 'stores', 'deprecated', 'common'];
 const MAY_IMPORT = {
   'index.ts': ['nest', ...LOCKS_AND_BELOW, 'fencing'],
   cli: ['nest', ...LOCKS_AND_BELOW],

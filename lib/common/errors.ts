@@ -179,8 +179,8 @@ const LOSSES: Record<LossReason, readonly [event: string, remedy: string]> = {
     'Stop the work when `lock.signal`, the parameter `@LockSignal()`, aborts, and raise `maxHold` if the work needs more time.',
   ],
   shutdown: [
-    'the application shut down, and the work did not end within `shutdownTimeout`',
-    'Stop the work when `lock.signal`, the parameter `@LockSignal()`, aborts, or raise `shutdownTimeout`.',
+    'the application shut down, and the work still ran near the end of `shutdownTimeout`',
+    'Raise `shutdownTimeout` to let it finish. Work that stops when `lock.signal` or `@LockSignal()` aborts frees its key at once.',
   ],
   released: [
     'the code went on after the lock was released',
@@ -236,8 +236,8 @@ export class LockReentryError extends LockError {
   constructor(readonly key: string) {
     super(
       `Lock ${quote(key)} is already held by the code that asks for it. ` +
-        'Pass `reentrant: true` to share the lock already held, or take all keys in the outer call. ' +
-        'If the holder does not await this call, as with an event handler, give it a `wait` that is longer than the work of the holder.',
+        'If the holder does not await this call, as after `emit()`, give the call a `wait` that is longer than the work of the holder. ' +
+        "If the holder awaits it, waiting can't help. Pass `reentrant: true` to share the lock already held, or take all keys in the outer call.",
     );
   }
 }

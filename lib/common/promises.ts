@@ -27,15 +27,16 @@ export function withTimeout<T>(promise: Promise<T>, limitMs: number, timers: Tim
   return Promise.race([promise, late]).finally(cancel);
 }
 
-/** Resolves after `ms`, or when the signal aborts. */
-export function pause(runtime: Runtime, ms: number, signal?: AbortSignal): Promise<void> {
+/** Resolves after `ms`, or when the signal aborts. In the background, it keeps no process alive and follows fake timers. */
+export function pause(runtime: Runtime, ms: number, signal?: AbortSignal, inBackground = false): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       cancel();
       signal?.removeEventListener('abort', end);
       resolve();
     };
-    const cancel = startPause(runtime, end, signal?.aborted ? 0 : ms);
+    if (signal?.aborted) return resolve();
+    const cancel = inBackground ? runtime.timers.start(end, ms) : startPause(runtime, end, ms);
     signal?.addEventListener('abort', end);
   });
 }

@@ -73,7 +73,7 @@ export class ScheduledRun {
           error instanceof LockBusyError
             ? this.#onBusy(error, leftOf(LONGEST_WAIT_MS))
             : this.#onFailure(error, leftOf(retryFor));
-        await pause(runtime, pauseMs, this.jobs.stopped);
+        await pause(runtime, pauseMs, this.jobs.stopped, true);
       }
     }
   }

@@ -97,6 +97,6 @@ export class CompletedWork {
 }
 
 /** Stays below the limit for names, and begins like the name of the work, because `inspect` can show it. */
-function markOf(work: string, keys: Keys | 'several'): string {
+export function markOf(work: string, keys: Keys | 'several'): string {
   return `${[...work].slice(0, 64).join('')} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
 }

@@ -81,6 +81,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** When the release began or the loss was noticed, on the monotonic clock. */
   #endNoticedAt: number | undefined = undefined;
   #abortController: AbortController | undefined = undefined;
+  /** Whether the work has looked at the state of its lock. Otherwise an abort can't make it stop. */
+  #isWatched = false;
   #innerHolders = 0;
   /** The number of renewals when the outer call released the lock, if re-entered calls still held it. */
   #leftAtRenewal: number | undefined = undefined;
@@ -121,10 +123,12 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   get held(): boolean {
+    this.#isWatched = true;
     return !this.hasEnded && this.#endReason(now(this.context.clock)) === undefined;
   }
 
   get remaining(): number {
+    this.#isWatched = true;
     const at = now(this.context.clock);
     if (this.hasEnded || this.#endReason(at)) return 0;
     return Math.min(this.#lease.expiresAt(at) - at.monotonic, this.context.client.sessionRemainingMs);
@@ -203,6 +207,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   assertHeld(): void {
+    this.#isWatched = true;
     if (!this.#endIfExpired(now(this.context.clock))) return;
     throw this.#loss ?? this.toLostError('released');
   }
@@ -256,6 +261,14 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Returns the error for a caller that relies on this lock after it has ended. */
   toLostError(reason: LossReason): LockLostError {
     return new LockLostError({ key: this.key, fencingToken: this.token }, reason);
+  }
+
+  /**
+   * Asks the work to stop for a shutdown. Work that can't notice keeps its lock: if it returns in time, it is complete,
+   * and a loss would make it run twice.
+   */
+  interrupt(): void {
+    if (this.#isWatched || this.#abortController) this.abort('shutdown');
   }
 
   /** Ends the lock now, whatever the store says. */

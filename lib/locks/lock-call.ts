@@ -81,7 +81,11 @@ export class LockCall implements Work {
     const holder = outer && this.#findHolder();
     if (holder && this.#canShare(holder.lock)) return this.#reenter(holder);
     if (holder && settings.waitMs === 0) throw this.#reentryError(holder);
-    if (!shutdown.admits(outer?.group)) throw new LockShutdownError(keys[0]);
+    if (!shutdown.admits(outer?.group)) {
+      // The outer work is incomplete, even if it catches the error.
+      outer?.lock.abort('shutdown');
+      throw new LockShutdownError(keys[0]);
+    }
     this.isNested = outer !== undefined;
     this.#group = shutdown.add(this, outer?.group, shutdown.isStartingUp && !settings.isElection);
     this.#openParts++;
@@ -100,7 +104,7 @@ export class LockCall implements Work {
       reporter.granted(lock, runtime.clock.monotonic() - startedAt);
       return lock;
     } catch (error) {
-      if (error instanceof LockBusyError && holder?.isRunning && holder.handle.held) throw this.#reentryError(holder);
+      if (error instanceof LockBusyError && holder && this.#findHolder()) throw this.#reentryError(holder);
       reporter.refused({ keys, label: settings.label }, error, runtime.clock.monotonic() - startedAt);
       throw error;
     } finally {
@@ -142,10 +146,7 @@ export class LockCall implements Work {
   /** Runs `work` with `handle` as its current lock. The call must have its lock. */
   runInScope<T>(handle: Lock, work: () => Promise<T> | T): Promise<T> {
     const { lock, context: manager } = this;
-    return runInLockScope(
-      { handle, lock: lock!, manager, group: this.#group!, isRunning: true, outer: undefined },
-      work,
-    );
+    return runInLockScope({ handle, lock: lock!, manager, group: this.#group! }, work);
   }
 
   refuse(): void {
@@ -212,7 +213,7 @@ export class LockCall implements Work {
       if (this.transferred) return lock;
       try {
         await refuseDone();
-        if (lock.held) return lock;
+        if (!lock.loss) return lock;
         throw toUnavailableError(lock.key, 'it answered whether the work is done after the lease had expired');
       } catch (error) {
         await lock.release();

@@ -12,31 +12,34 @@ export interface LockScope {
   /** Identifies the lock manager. */
   readonly manager: object;
   readonly group: WorkGroup;
-  /** Timers and listeners that the work has started keep its scope after it has ended. */
-  isRunning: boolean;
-  outer: LockScope | undefined;
 }
 
-const scopes = new AsyncLocalStorage<LockScope>();
+/** Timers and promises that the work has created keep its link. So the link drops the scope when the work ends. */
+interface Link {
+  scope: LockScope | undefined;
+  outer: Link | undefined;
+}
 
-/** Runs `work` in the scope. This includes everything that `work` calls or starts. */
+const links = new AsyncLocalStorage<Link>();
+
+/** Runs `work` in the scope. This includes everything that `work` calls or starts, until it ends. */
 export async function runInLockScope<T>(scope: LockScope, work: () => Promise<T> | T): Promise<T> {
-  scope.outer = scopes.getStore();
-  // Otherwise work that plans its own next round would keep the scopes of all earlier rounds.
-  for (let each: LockScope | undefined = scope; each; each = each.outer) {
-    while (each.outer && !each.outer.isRunning) each.outer = each.outer.outer;
+  const link: Link = { scope, outer: links.getStore() };
+  // Otherwise work that plans its own next round would keep the links of all earlier rounds.
+  for (let each: Link | undefined = link; each; each = each.outer) {
+    while (each.outer && !each.outer.scope) each.outer = each.outer.outer;
   }
   try {
-    return await scopes.run(scope, work);
+    return await links.run(link, work);
   } finally {
-    scope.isRunning = false;
+    link.scope = undefined;
   }
 }
 
 /** Returns the innermost scope of the running code that `matches`. */
 export function findScope(matches: (scope: LockScope) => boolean): LockScope | undefined {
-  for (let scope = scopes.getStore(); scope; scope = scope.outer) {
-    if (scope.isRunning && matches(scope)) return scope;
+  for (let link = links.getStore(); link; link = link.outer) {
+    if (link.scope && matches(link.scope)) return link.scope;
   }
   return undefined;
 }

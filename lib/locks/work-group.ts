@@ -63,7 +63,11 @@ export class WorkGroup {
     this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
     this.#ended = new Promise((resolve) => {
       const cancelAbort = startPause(runtime, () => this.#abort(), workingMs(timeoutMs));
-      const cancelEnd = startPause(runtime, resolve, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
+      const end = (): void => {
+        for (const lock of this.locks) lock.abort('shutdown');
+        resolve();
+      };
+      const cancelEnd = startPause(runtime, end, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
       void this.#emptied.then(() => {
         cancelAbort();
         cancelEnd();
@@ -75,6 +79,6 @@ export class WorkGroup {
   #abort(): void {
     this.#isAborted = true;
     for (const work of [...this.members]) work.refuse?.();
-    for (const lock of this.locks) lock.abort('shutdown');
+    for (const lock of this.locks) lock.interrupt();
   }
 }

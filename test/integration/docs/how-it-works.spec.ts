@@ -14,6 +14,7 @@ import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { NodeReply, NodeRequest } from '../../../lib/stores/redis/node/lock-node.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
 import { promisedNode } from '../../unit/stores/redis/promised.js';
+import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { root } from './compiler.js';
 import { codeBlocks } from './markdown.js';
 
@@ -87,7 +88,11 @@ describe('The diagrams of docs/how-it-works.md', () => {
       return new LockManager(store);
     };
     const run = (name: string, job: () => Promise<unknown>): Promise<unknown> =>
-      instance(name).withLock('job:billing', { once: 'the run of 12:00' }, job);
+      instance(name).withSettings(
+        ['job:billing'],
+        { ...toLockSettings({ once: 'the run of 12:00' }), usesFirstKeyOnly: true },
+        job,
+      );
     await run('A', () => expect(run('B', () => Promise.resolve())).rejects.toThrow('job:billing'));
     await run('C', () => Promise.reject(new Error('ran twice')));
     // Each instance also asks right before it acquires the key. The diagram leaves that out.

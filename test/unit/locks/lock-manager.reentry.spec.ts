@@ -1,6 +1,7 @@
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
 import { LockReentryError } from '../../../lib/common/errors.js';
-import { findScope } from '../../../lib/locks/lock-scope.js';
 import { manualLocks, watch } from '../../support/manual-locks.js';
 
 const SHARE = { reentrant: true } as const;
@@ -201,11 +202,17 @@ describe('A call for the same key that the holder does not await', () => {
 
   it('does not keep the earlier rounds of a poller in memory', async () => {
     const { locks } = manualLocks();
-    const chain = await new Promise((resolve) => {
-      const poll = (left: number): unknown =>
-        locks.withLock('outbox', () => (left > 0 ? setImmediate(poll, left - 1) : resolve(findScope(() => true))));
-      poll(5);
+    setFlagsFromString('--expose-gc');
+    const rounds: WeakRef<object>[] = [];
+    const kept = await new Promise((resolve) => {
+      const count = () => {
+        runInNewContext('gc()');
+        resolve(rounds.filter((round) => round.deref()).length);
+      };
+      const poll = (): void =>
+        void locks.withLock('outbox', (lock) => void setImmediate(rounds.push(new WeakRef(lock)) < 100 ? poll : count));
+      poll();
     });
-    expect(chain).toHaveProperty('outer', undefined);
+    expect(kept).toBeLessThan(10);
   });
 });

@@ -160,6 +160,17 @@ describe('LockManager.shutdown', () => {
     expect(batch.outcome).toMatchObject(SHUTDOWN);
   });
 
+  it('counts work as done that ends in time without checking its lock, but not the batch that it belongs to', async () => {
+    const { runtime, memory, locks } = closable();
+    const row = (key: string) =>
+      locks.withLock(key, { once: 'x' }, () => new Promise<void>((resolve) => runtime.timers.start(resolve, 9500)));
+    watch(locks.withLock('batch', { once: 'x' }, () => row('1').then(() => row('2').catch(() => undefined))));
+    await runtime.advance(0);
+    void locks.shutdown(10_000);
+    await runtime.advance(10_000);
+    expect(await Promise.all(['1', '2', 'batch'].map((key) => memory.isDone(key, 'x')))).toEqual([true, false, false]);
+  });
+
   it('gives the whole timeout to a call that arrives after the first step', async () => {
     const { runtime, locks } = closable();
     await locks.context.shutdown.begin(10_000);

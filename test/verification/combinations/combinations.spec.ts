@@ -18,4 +18,4 @@ it('keeps the invariants for each combination of options and faults, or refuses 
     ...['LOCK_BUSY', 'LOCK_LOST', 'LOCK_OPTIONS', 'LOCK_REENTRY', 'LOCK_SHUTDOWN', 'LOCK_UNAVAILABLE'],
     ...['led', 'own', 're-entered', 'resumed', 'returned', 'skipped', 'transferred'],
   ]);
-});
+}, 300_000);

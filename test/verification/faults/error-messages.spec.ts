@@ -69,12 +69,15 @@ it('The error message for a renewal after the release advises to await all work 
   expect(message).not.toContain('`ttl`');
 });
 
-it('A shutdown with 250 locks logs one line with the first keys', async () => {
+it('A shutdown with 250 locks logs each warning once, with the first keys', async () => {
   const lines: string[] = [];
   const manager = await lab.createManager({ nodes: urls(servers.slice(0, 1)), log: (line) => lines.push(line) });
   const key = lab.key();
   await Promise.all(Array.from({ length: 250 }, (_, index) => manager.acquire(`${key}:${index}`)));
   await manager.shutdown(100);
-  expect(lines).toEqual([expect.stringContaining(`250 locks ("${key}:0", "${key}:1", "${key}:2" and 247 more)`)]);
+  expect(lines).toEqual([
+    expect.stringContaining(`250 locks ("${key}:0", "${key}:1", "${key}:2" and 247 more)`),
+    expect.stringMatching(/^The work under 250 locks .* has not stopped/),
+  ]);
   expect(lines[0]).toContain('`shutdownTimeout`');
 });

@@ -160,7 +160,8 @@ export class Instance {
       ? this.#locks.acquire(request.keys, options)
       : this.#locks.tryAcquire(request.keys, options).then((lock) => lock ?? undefined);
     acquired.catch((error: unknown) => {
-      if (error instanceof LockDoneError) this.environment.completions.refused(error.key, error.work);
+      if (error instanceof LockDoneError)
+        this.environment.completions.refused([...new Set([request.keys].flat())].sort().join('+'), error.work);
     });
     const lock = await this.#within(this.#limitMs(request), `acquire ${String(request.keys)}`, acquired);
     if (cancellation && getEventListeners(cancellation.signal, 'abort').length > 0) {
@@ -183,7 +184,7 @@ export class Instance {
       const hold = holds.add(used.lock, this.process, prng.chance(0.5));
       if (once !== undefined) completions.started(hold, once);
       await this.#work(used.lock, request.ttlMs);
-      if (once !== undefined) completions.completed(lock.key, once);
+      if (once !== undefined) completions.completed(lock.keys.join('+'), once);
       holds.release(hold);
       this.#usedLocks.delete(used);
       finished.resolve();
@@ -272,9 +273,9 @@ export class Instance {
     const fails = prng.chance(0.3);
     trace(`${this.process.name} ${fails ? 'fails to do' : 'has done'} ${work} under ${lock.key}`);
     if (fails) return void (marksWork === 'after a failure' && (await complete()));
-    completions.completed(lock.key, work);
+    completions.completed(lock.keys.join('+'), work);
     // Without a valid lock, another process may already do the work.
-    if (await complete()) completions.confirmed(lock.key, work);
+    if (await complete()) completions.confirmed(lock.keys.join('+'), work);
   }
 
   #checkGrant(lock: Lock, startedAt: number): void {

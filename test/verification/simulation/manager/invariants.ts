@@ -173,7 +173,7 @@ export class LeaderChecker {
   }
 }
 
-/** Checks that named work does not run again once it is confirmed as done, and that only completed work counts as done. */
+/** Checks that named work does not run again once it is confirmed as done, and that only completed work counts as done. Several keys are joined by `+`. */
 export class CompletionChecker {
   readonly #completed = new Set<string>();
   readonly #confirmed = new Map<string, { readonly key: string; readonly work: string }>();
@@ -186,7 +186,7 @@ export class CompletionChecker {
   ) {}
 
   started(hold: Hold, work: string): void {
-    const name = `${hold.lock.key} ${work}`;
+    const name = `${hold.lock.keys.join('+')} ${work}`;
     // A paused process can start the work when its lock is lost. Only fencing tokens help against that.
     if (this.#confirmed.has(name) && hold.isValidAt(this.nowMs())) {
       this.report(`completed work was granted again: ${name}, to ${String(hold)}`);

@@ -1,3 +1,4 @@
+import { markOf } from '../../../../lib/locks/completed-work.js';
 import { setImmediate } from 'node:timers';
 import { slotKeys } from '../../../../lib/common/lock-key.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
@@ -132,8 +133,11 @@ class Simulation {
     }
   }
 
-  #majorityHasMark(key: string, work: string): boolean {
-    return this.#nodes.filter(({ node }) => node.isDone(key, work)).length > this.#nodes.length / 2;
+  #majorityHasMark(joinedKeys: string, work: string): boolean {
+    const keys = joinedKeys.split('+') as [string];
+    const isOnMajority = (mark: string) =>
+      this.#nodes.filter(({ node }) => node.isDone(keys[0], mark)).length > this.#nodes.length / 2;
+    return [work, markOf(work, keys)].every(isOnMajority);
   }
 
   #startInstance(): Instance {
