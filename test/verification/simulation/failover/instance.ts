@@ -92,7 +92,7 @@ export class Instance {
       for (const key of lock.keys) {
         grants.addGrant({ key, token: lock.fencingToken, startedAt, grantedAt: timeline.nowMs });
       }
-      const work = options.once === undefined ? undefined : `${options.once} under ${lock.key}`;
+      const work = options.once === undefined ? undefined : `${options.once} under ${lock.keys.join()}`;
       const confirmedAt = confirmedWork.get(work ?? '') ?? Number.POSITIVE_INFINITY;
       if (confirmedAt < startedAt) grants.violations.push(`completed work was granted again: ${work}`);
       await this.#hold(lock, ttlMs, work);

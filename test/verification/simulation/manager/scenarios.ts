@@ -240,7 +240,7 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'manager with once, mark written at the grant', runs: 100, once: true, marksWork: 'at the grant' },
   { name: 'manager with once, mark left by failed work', runs: 100, once: true, marksWork: 'after a failure' },
   {
-    ...{ name: 'manager with once, mark confirmed by a minority', nodes: 3, runs: 400, once: true },
+    ...{ name: 'manager with once, mark confirmed by a minority', nodes: 3, runs: 1000, once: true, dataLoss: false },
     connection: withUnconfirmedMarks,
   },
   { name: 'manager with slots, release without owner check', runs: 100, slots: true, Node: UncheckedReleaseNode },
