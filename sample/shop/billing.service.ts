@@ -1,6 +1,6 @@
 import { Injectable, Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
-import { LockSignal, WithLock } from 'nestjs-fenced-lock';
+import { fencedTransaction, FencingToken, LockSignal, WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
@@ -17,9 +17,12 @@ export class BillingService {
 
   /** The schedule starts this job on every instance, and the lock lets one of them run it. */
   @Cron('0 6 1 * *', { name: 'billing' })
-  @WithLock('job:billing')
-  async bill(@LockSignal() signal?: AbortSignal): Promise<void> {
-    const { rows } = await this.pool.query<{ id: string }>('SELECT id FROM accounts');
+  @WithLock('job:billing', { ttl: 30, autoRenew: true })
+  async bill(@FencingToken() token?: number, @LockSignal() signal?: AbortSignal): Promise<void> {
+    // With the token, the database refuses this run if a later one has already begun.
+    const { rows } = await fencedTransaction(this.pool, { resource: 'job:billing', token: token! }, (tx) =>
+      tx.query<{ id: string }>('SELECT id FROM accounts'),
+    );
     for (const { id } of rows) {
       // Stops if the lock is lost, because another instance can run the job then.
       signal?.throwIfAborted();
