@@ -1,7 +1,11 @@
-/** Builds dist/esm and dist/cjs. Fails on type errors, and if the published types need an optional package. */
+/**
+ * Builds dist/esm and dist/cjs. Fails on type errors, and if the published types need an optional package.
+ * With `--if-changed`, it keeps a build whose sources and output have not changed.
+ */
 import { build, transform } from 'esbuild';
 import { spawn } from 'node:child_process';
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { createHash } from 'node:crypto';
+import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,6 +17,16 @@ const tsc = createRequire(import.meta.url).resolve('typescript/bin/tsc');
 
 /** The packages that every user has installed. The published types may import only these. */
 const ALWAYS_INSTALLED = /^(node:.+|@nestjs\/(common|core)|rxjs|reflect-metadata)$/;
+
+const SOURCES = [
+  'lib',
+  'scripts',
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'tsconfig.build.json',
+  'tsconfig.cjs.json',
+];
 
 /** @param {string} project */
 function compile(project) {
@@ -122,7 +136,30 @@ async function bundleModules() {
   }
 }
 
+/**
+ * Returns a hash of these files and folders, which need not exist.
+ * @param {readonly string[]} paths
+ */
+async function hashFiles(paths) {
+  const hash = createHash('sha256');
+  for (const path of paths) {
+    const found = await stat(resolve(root, path)).catch(() => undefined);
+    if (found?.isFile()) hash.update(path).update(await readFile(resolve(root, path)));
+    if (!found?.isDirectory()) continue;
+    const names = await readdir(resolve(root, path));
+    hash.update(await hashFiles(names.sort().map((name) => join(path, name))));
+  }
+  return hash.digest('hex');
+}
+
 const outputs = ['dist/esm', 'dist/cjs'].map((output) => join(root, output));
+const stampFile = join(root, 'dist/.stamp');
+const sourceHash = await hashFiles(SOURCES);
+const stamp = async () => `${sourceHash} ${await hashFiles(outputs)}`;
+if (process.argv.includes('--if-changed') && (await readFile(stampFile, 'utf8').catch(() => '')) === (await stamp())) {
+  process.exit(0);
+}
+
 await Promise.all(outputs.map((output) => rm(output, { recursive: true, force: true })));
 
 const results = await Promise.allSettled([compile('tsconfig.build.json'), compile('tsconfig.cjs.json')]);
@@ -138,5 +175,6 @@ if (failures.length === 0) {
   failures.push(...foreign.map((line) => `published types import a package that users may not have: ${line}`));
 }
 
+if (failures.length === 0) await writeFile(stampFile, await stamp());
 for (const failure of failures) console.error(failure);
 process.exitCode = failures.length === 0 ? 0 : 1;

@@ -25,7 +25,6 @@ jobs:
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
         with: { node-version: 22, cache: npm }
       - run: npm ci --no-audit --no-fund
-      - run: npm run build
       - run: npm run lint
       - run: npm run typecheck
       - run: npm run audit
@@ -70,7 +69,6 @@ jobs:
       - name: Install ZooKeeper, which needs Java
         run: sudo apt-get install -y --no-install-recommends libzookeeper-java default-jre-headless
       - run: npm ci --no-audit --no-fund
-      - run: npm run build
       - run: npm run test:all
 
   sample:

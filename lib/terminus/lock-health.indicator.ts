@@ -1,6 +1,6 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { HealthIndicatorService } from '@nestjs/terminus';
+import * as terminus from '@nestjs/terminus';
 import type { LockHealth } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { lockManagerToken } from '../nest/decorators/inject-lock-manager.decorator.js';
@@ -24,6 +24,22 @@ interface HealthSession {
   degraded?(details: object): LockHealthResult;
 }
 
+/** A version of terminus may lack one of these. Bundlers refuse a missing export, but not a missing property of a copy. */
+const { HealthIndicatorService, HealthCheckError } = { ...terminus } as unknown as {
+  HealthIndicatorService?: new () => object;
+  HealthCheckError: new (message: string, causes: object) => Error;
+};
+
+/** Terminus 10 has no `HealthIndicatorService`, and a check fails only if it throws. */
+function terminus10Session(key: string): HealthSession {
+  return {
+    up: (details) => ({ [key]: { status: 'up', ...details } }),
+    down: (details) => {
+      throw new HealthCheckError('The lock store is unavailable.', { [key]: { status: 'down', ...details } });
+    },
+  };
+}
+
 /**
  * Checks the lock store in a `/health` endpoint of `@nestjs/terminus`:
  *
@@ -42,18 +58,21 @@ interface HealthSession {
 @Injectable()
 export class LockHealthIndicator {
   constructor(
-    @Inject(HealthIndicatorService) private readonly indicators: { check(key: string): object },
+    // With terminus 10, this only ensures that `TerminusModule` is imported.
+    @Inject(HealthIndicatorService ?? terminus.HealthCheckService)
+    private readonly indicators: { check(key: string): object },
     @Inject(ModuleRef) private readonly modules: ModuleRef,
   ) {}
 
   /**
-   * Returns the health of the lock store. Waits for the slowest node. Doesn't reject if the store is unavailable.
+   * Returns the health of the lock store. Waits for the slowest node. Doesn't reject if the store is unavailable,
+   * except with the `HealthCheckError` that terminus 10 expects.
    * @param key the name of the check in the result. Default: `'locks'`.
    */
   async isHealthy(key = 'locks', { manager }: LockHealthOptions = {}): Promise<LockHealthResult> {
     const locks = this.modules.get<LockManager>(lockManagerToken(manager), { strict: false });
     const { status, ...details }: LockHealth = await locks.health();
-    const session = this.indicators.check(key) as HealthSession;
+    const session = HealthIndicatorService ? (this.indicators.check(key) as HealthSession) : terminus10Session(key);
     if (status === 'down') return session.down(details);
     if (status === 'up') return session.up(details);
     return session.degraded ? session.degraded(details) : session.up({ ...details, degraded: true });

@@ -23,7 +23,7 @@ const rowsOf = (head: string): string[][] =>
     .rows.map((row) => row.map((cell) => cell.replace(/`/g, '')));
 
 const packedPackage = 'test/integration/packed-package';
-const applications = ['nest12-esm', 'nest11-cjs', 'oldest-cjs'].map((name) =>
+const applications = ['nest12-esm', 'nest11-cjs', 'nest10-cjs', 'oldest-cjs'].map((name) =>
   manifest(`${packedPackage}/applications/${name}`),
 );
 const ours = manifest('.');
@@ -99,19 +99,20 @@ describe('The page on compatibility', () => {
   });
 
   it('lists the installed versions of other packages, each of which is tested with @WithLock', () => {
-    const [nest12, nest11] = applications as [Manifest, Manifest, Manifest];
+    const [nest12, nest11, nest10] = applications as [Manifest, Manifest, Manifest];
     const rows = rowsOf('package');
     expect(rows.length).toBeGreaterThan(8);
     const tests = ['test/integration/nest', 'test/unit/fencing'].flatMap((folder) =>
       readdirSync(join(root, folder)).map((file) => read(join(folder, file))),
     );
-    for (const [name = '', with12, with11] of rows) {
+    for (const [name = '', with12, with11, with10] of rows) {
       const at = ({ dependencies }: Manifest): string => dependencies?.[name] ?? '–';
       const root12 = ours.devDependencies?.[name];
-      expect({ name, with12, with11 }).toEqual({
+      expect({ name, with12, with11, with10 }).toEqual({
         name,
         with12: nest12.dependencies?.[name] ?? root12,
         with11: at(nest11),
+        with10: at(nest10),
       });
       expect({ name, root: root12 }).toEqual({ name, root: with12 });
       const tested = tests.some((text) => text.includes(`from '${name}'`) && text.includes('@WithLock('));
@@ -121,7 +122,7 @@ describe('The page on compatibility', () => {
 
   it('describes test applications that each have a spec', () => {
     const templates = readdirSync(join(root, packedPackage, 'applications')).filter((name) => name !== 'shared');
-    expect(templates.sort()).toEqual(['bare-esm', 'nest11-cjs', 'nest12-esm', 'oldest-cjs']);
+    expect(templates.sort()).toEqual(['bare-esm', 'nest10-cjs', 'nest11-cjs', 'nest12-esm', 'oldest-cjs']);
     for (const template of templates) {
       expect(read(`${packedPackage}/${template}.spec.ts`)).toContain(`installApplication('${template}')`);
     }

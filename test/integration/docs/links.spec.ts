@@ -68,6 +68,8 @@ describe('The README', () => {
       peerDependenciesMeta: object;
     };
     const [install] = codeBlocks(text, 'sh');
-    expect(install!.code.trim()).toBe(`npm install ${name} ${Object.keys(peerDependenciesMeta)[0]} @nestjs/schedule`);
+    expect(install!.code.trim()).toBe(
+      `npm install git+file:///path/to/${name} ${Object.keys(peerDependenciesMeta)[0]} @nestjs/schedule`,
+    );
   });
 });

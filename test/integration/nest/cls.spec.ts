@@ -47,7 +47,7 @@ describe('nestjs-cls', () => {
       imports: [
         ClsModule.forRoot({
           global: true,
-          middleware: { mount: true, setup: (context, request) => context.set('user', request.url) },
+          middleware: { mount: true, setup: (context, request) => context.set('user', request.originalUrl) },
         }),
         DistributedLockModule.forRoot({ store: new MemoryStore() }),
       ],

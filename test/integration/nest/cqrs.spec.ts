@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { INestApplicationContext } from '@nestjs/common';
 import {
-  Command,
   CommandBus,
   CommandHandler,
   CqrsModule,
@@ -16,10 +15,8 @@ import { firstValueFrom } from 'rxjs';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { deferred } from './deferred.js';
 
-class PayOrder extends Command<unknown[]> {
-  constructor(readonly id: string) {
-    super();
-  }
+class PayOrder {
+  constructor(readonly id: string) {}
 }
 
 class OrderPaid {

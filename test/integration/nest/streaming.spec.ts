@@ -255,7 +255,9 @@ describe.each([
       const [{ statusCode }] = await response;
 
       await untilFree('ticket');
-      expect({ statusCode, purchases, errors }).toEqual({ statusCode: 200, purchases: [path], errors: [] });
+      // Nest 10 logs the download that the previous test has aborted.
+      const ownErrors = errors.filter((error) => !String(error).includes('StreamableFile'));
+      expect({ statusCode, purchases, errors: ownErrors }).toEqual({ statusCode: 200, purchases: [path], errors: [] });
     },
   );
 

@@ -82,7 +82,7 @@ describe('LockingTestingModule beside the AppModule', () => {
     ['with the application', [AppModule, LockingTestingModule.forRoot({ name: 'reports' })]],
     ['without it', []],
   ])('is refused when it is imported twice, %s', async (_, others) => {
-    const imports = [LockingTestingModule.forRoot(), LockingTestingModule.forRoot(), ...others];
+    const imports = [LockingTestingModule.forRoot(), LockingTestingModule.forRoot({ defaults: { ttl: 5 } }), ...others];
     const compiled = await Test.createTestingModule({ imports }).compile();
     await expect(compiled.init()).rejects.toThrow('Invalid second import of "LockingTestingModule.forRoot()"');
   });

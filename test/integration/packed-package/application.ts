@@ -26,11 +26,10 @@ export class Application {
 
   constructor(private readonly name: string) {}
 
-  async install(): Promise<void> {
-    const tarball = packedTarball();
+  async install(addPackage = (folder: string): Promise<unknown> => npmInstall(folder, packedTarball())): Promise<void> {
     this.folder = await mkdtemp(join(inject('applicationsFolder'), `${this.name}-`));
     for (const template of ['shared', this.name]) await cp(join(templates, template), this.folder, { recursive: true });
-    await npmInstall(this.folder, tarball);
+    await addPackage(this.folder);
     this.redis = await RedisServer.start();
   }
 

@@ -1,10 +1,33 @@
 /** @module-tag slow */
-import { describe } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import manifest from '../../../package.json' with { type: 'json' };
+import { startEtcd } from '../../support/etcd-server.js';
+import { PostgresServer } from '../../support/postgres-server.js';
+import oldest from './applications/oldest-cjs/package.json' with { type: 'json' };
 import { installApplication } from './application.js';
 import { testNestApplication } from './shared-tests.js';
 
 describe('a CommonJS application with the oldest supported versions', () => {
   const app = installApplication('oldest-cjs');
 
-  testNestApplication(app, { node10: 'commonjs', node16: 'node16' });
+  testNestApplication(app, { node10: 'commonjs' });
+
+  it('has the lowest version of each peer dependency', () => {
+    const lowest = Object.entries(manifest.peerDependencies).map(([name, range]) => [name, /[\d.]+/.exec(range)![0]]);
+    expect(oldest.dependencies).toMatchObject(Object.fromEntries(lowest));
+  });
+
+  it('locks with iovalkey', () => app.node('peers.cjs', 'iovalkey', app.redisUrl));
+
+  it('locks on PostgreSQL', async () => {
+    const server = await PostgresServer.start();
+    onTestFinished(() => server.stop());
+    await app.node('peers.cjs', 'session', server.url);
+  });
+
+  it('locks on etcd', async () => {
+    const [server] = await startEtcd(1);
+    onTestFinished(() => server!.stop());
+    await app.node('peers.cjs', 'etcd', server!.url);
+  });
 });

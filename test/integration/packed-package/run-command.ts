@@ -15,12 +15,13 @@ export async function runCommand(
   args: readonly string[],
   folder: string,
   env: Readonly<Record<string, string>> = {},
+  timeoutMs = TIMEOUT_MS,
 ): Promise<string> {
   const inherited = Object.entries(process.env).filter(([name]) => !SET_BY_VITEST.test(name));
   const { child, exited } = await ManagedProcess.start(command, [...args], {
     cwd: folder,
     env: { ...Object.fromEntries(inherited), ...env },
-    timeout: TIMEOUT_MS,
+    timeout: timeoutMs,
     killSignal: 'SIGKILL',
   });
   let output = '';

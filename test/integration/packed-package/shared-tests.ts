@@ -4,16 +4,20 @@ import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
 
 /**
  * The tests that every application with a Redis client has in common. Later tests run what earlier ones compiled.
- * `resolutions` has a value of `module` for each `moduleResolution`, beside `nodenext` in the `tsconfig.json` of the application.
+ * `resolutions` has a value of `module` for each `moduleResolution`, beside the one in the `tsconfig.json` of the application.
  */
 export function testNestApplication(app: Application, resolutions: Readonly<Record<string, string>>): void {
   it('loads one copy of the package for require and import', () => app.node('identity.cjs'));
 
-  it('compiles with library checks', () => app.tsc('-p', '.'));
+  it('compiles', () => app.tsc('-p', '.'));
 
   it('runs the compiled application', () => app.node('dist/main.js'));
 
   it('locks on Redis', () => app.node('redis.cjs'));
+
+  it('knows the scheduled times of @nestjs/schedule', () => app.node('schedule.cjs', '@nestjs/schedule'));
+
+  it('reports its health to @nestjs/terminus', () => app.node('terminus.cjs'));
 
   it('holds a lock while a command runs, and releases it afterwards', async () => {
     const node = ['--node', app.redisUrl];

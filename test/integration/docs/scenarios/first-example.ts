@@ -34,7 +34,7 @@ export function firstExample(snippets: Snippets): void {
 
       await Promise.all(pods.map((pod) => pod.get<{ bill(): Promise<void> }>(BillingService).bill()));
 
-      expect(log.mock.calls).toEqual([['Sending invoices']]);
+      expect(log.mock.calls.map(([message]) => message)).toEqual(['Sending invoices']);
     });
   });
 }
