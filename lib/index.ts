@@ -90,10 +90,7 @@ export { connectRedis } from './deprecated/redis.js';
 export type { RedisStoreOptions } from './stores/redis/open-redlock.js';
 
 // Guarded writes
-export type { Fence } from './fencing/fence.js';
-export { claimFence, fencingSchemaSql, type SqlClient } from './fencing/claim-fence.js';
-export { fencedTransaction, type PooledClient, type SqlPool } from './fencing/fenced-transaction.js';
-export { fencedGet, fencedSet, type FencedValue, type ScriptingClient } from './fencing/fenced-set.js';
+export * from './fencing/index.js';
 
 // Names of earlier releases
 export type { AuthorityChange, AuthorityState, Lease, Place, Turn } from './deprecated/names.js';
