@@ -6,9 +6,9 @@ import { ForceReleaseListener, LISTEN_FOR_FORCE_RELEASES } from './force-release
 import { KeyedMutex, settled } from '../keyed-mutex.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { ReleaseNotifications } from './release-notifications.js';
-import type { ClientFactory, Row } from './session/pg-client.js';
+import { NotSentError, type ClientFactory, type Row } from './session/pg-client.js';
 import { ReconnectingSession, type SessionListener } from './session/reconnecting-session.js';
-import { NotSentError, type Session, type Statement } from './session/session.js';
+import type { Session, Statement } from './session/session.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
 import { RELEASE, RELEASE_KEEPING, UNDO_ACQUIRE, UNMARK_POSTGRES_ONLY } from './sql/statements.js';
 

@@ -62,7 +62,11 @@ export class FenceCleanup {
   #cleaner: Session | undefined;
   #cancelTimer: (() => void) | undefined;
 
-  constructor(private readonly runtime: Runtime) {}
+  constructor(
+    private readonly runtime: Runtime,
+    /** Behind a transaction pool, every process cleans, because the lock of the cleaner would stay on a shared backend. */
+    private readonly isPooled = false,
+  ) {}
 
   start(session: Session): void {
     this.#schedule(session, INTERVAL_MS * this.runtime.random.fraction());
@@ -74,7 +78,7 @@ export class FenceCleanup {
   }
 
   async run(session: Session): Promise<void> {
-    if (this.#cleaner !== session) {
+    if (!this.isPooled && this.#cleaner !== session) {
       const [row] = await session.query(BECOME_CLEANER);
       if (row?.['locked'] !== 't') return;
       this.#cleaner = session;

@@ -96,7 +96,7 @@ export function toPostgresSettings(value: string | PostgresOptions): PostgresSet
     throw new LockOptionsError('mode', mode, "give 'session' or 'transaction'.");
   }
   if (options.connections !== undefined && mode === 'session') {
-    const remedy = "use it only with `mode: 'transaction'`. A session can hold any number of locks.";
+    const remedy = "use it only with `mode: 'transaction'`. A session holds all locks on one connection.";
     throw new LockOptionsError('connections', connections, remedy);
   }
   if (!Number.isSafeInteger(connections) || connections < 1) {

@@ -14,7 +14,7 @@ import type { ClientFactory, Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
 import { readableKey } from './sql/schema.js';
 import { ACQUIRE, ACQUIRE_IN_STATE, APPEND_TO_LOG, IS_DONE, MARK_DONE } from './sql/statements.js';
-import { MARK_POSTGRES_ONLY, MIGRATE, RAISE_FENCE, READ_LOGS, REMEMBER_DONE } from './sql/statements.js';
+import { MARK_POSTGRES_ONLY, MIGRATE, MIGRATE_HELD, RAISE_FENCE, READ_LOGS, REMEMBER_DONE } from './sql/statements.js';
 
 const ATTEMPT: Attempt = { statement: ACQUIRE };
 const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
@@ -33,7 +33,7 @@ export class PostgresStore implements FallbackStore {
     const readers = (this.#readers = new ReaderLocks(this.#locks, runtime));
     // Without the fields of the object, because loggers print the public fields of a store.
     this.shared = {
-      acquire: (key, owner, ttlMs) => readers.acquire(key, owner, ttlMs),
+      acquire: (key, owner, ttlMs) => this.#locks.connection.acrossReconnect(() => readers.acquire(key, owner, ttlMs)),
       renew: (...args) => readers.renew(...args),
       release: (...args) => readers.release(...args),
       onLoss: (...args) => readers.onLoss(...args),
@@ -51,7 +51,9 @@ export class PostgresStore implements FallbackStore {
   }
 
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
-    const result = toResult(await this.#locks.acquire(key, owner, ttlMs, ATTEMPT));
+    const result = toResult(
+      await this.#locks.connection.acrossReconnect(() => this.#locks.acquire(key, owner, ttlMs, ATTEMPT)),
+    );
     if (entry) this.#readers.writerAttempted(key, result.acquired).catch(() => undefined); // the next attempt repeats it
     return result;
   }
@@ -86,7 +88,8 @@ export class PostgresStore implements FallbackStore {
   /** @inheritDoc */
   async isDone(key: string, work: string): Promise<boolean> {
     const { lock } = this.#locks.connection.idOf(key);
-    return (await this.#locks.query(key, IS_DONE, [lock, Buffer.from(work)])).length > 0;
+    const read = (): Promise<readonly Row[]> => this.#locks.query(key, IS_DONE, [lock, Buffer.from(work)]);
+    return (await this.#locks.connection.acrossReconnect(read)).length > 0;
   }
 
   async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
@@ -168,7 +171,7 @@ export class PostgresStore implements FallbackStore {
     if (heldHere.owner !== owner) return false;
     return this.#locks.renewMarked(heldHere, ttlMs, async (session, isMarked) => {
       const values = [heldHere.id.lock, readableKey(key), owner, epoch, fencingToken, true, isMarked];
-      const [row = {}] = await session.query(MIGRATE, values);
+      const [row = {}] = await session.query(MIGRATE_HELD, values);
       return row['token'] != null;
     });
   }

@@ -4,7 +4,8 @@ import { WAITING_WRITER_MS, type AcquireResult, type SharedLocks } from '../lock
 import type { AdvisoryLocks, AttemptOutcome, Readers } from './advisory-locks.js';
 import { FIND_END } from './force-release.js';
 import { toResult } from './query-results.js';
-import { NotSentError, type Session } from './session/session.js';
+import { NotSentError } from './session/pg-client.js';
+import type { Session } from './session/session.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
 import {
   ACQUIRE_SHARED,

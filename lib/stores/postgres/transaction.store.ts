@@ -9,13 +9,14 @@ import { idleLimitMs, type PostgresSettings } from './postgres.options.js';
 import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState, toLogs } from './query-results.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
+import type { Statement } from './session/session.js';
 import { TransactionPool, type LockTransaction } from './session/transaction-pool.js';
 import { readableKey, type LockId } from './sql/schema.js';
 import { APPEND_TO_LOG, IS_DONE, KEEP, MARK_DONE, RAISE_FENCE, READ_LOGS, WRITE_TOKEN } from './sql/statements.js';
 
 /**
  * Locks keys behind a transaction-pooling proxy. Each lock is an open transaction on a connection of its own. One more
- * connection writes what other sessions must see while the lock is held.
+ * connection serves the requests that belong to no held lock.
  */
 export class TransactionStore implements LockStore {
   readonly #connection: ReconnectingSession;
@@ -49,11 +50,13 @@ export class TransactionStore implements LockStore {
       const held = this.#held.find(id.lock);
       return held && !this.#held.removeIfExpired(held) ? refusedByOwnLock(held) : undefined;
     };
-    return this.#attempts.run(id.lock, WRITE_TOKEN, answerLocally, () => this.#attempt(key, id, owner, ttlMs));
+    return this.#connection.acrossReconnect(() =>
+      this.#attempts.run(id.lock, WRITE_TOKEN, answerLocally, () => this.#attempt(key, id, owner, ttlMs)),
+    );
   }
 
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number): Promise<AcquireResult> {
-    this.#connection.sessionFor(key); // throws while there is none: the token could not be written
+    this.#connection.sessionFor(key); // throws while there is none: the server has not been checked
     const transaction = await this.#connection.runFor(key, () =>
       this.#pool.begin(id.lock, idleLimitMs(this.#connection.settings, ttlMs)),
     );
@@ -66,10 +69,8 @@ export class TransactionStore implements LockStore {
   async #writeToken(transaction: LockTransaction, key: string, id: LockId, owner: string): Promise<Row> {
     const { session } = transaction;
     try {
-      const [row = {}] = await this.#connection.session.query(WRITE_TOKEN, [id.lock, readableKey(key), owner]);
-      // The token is only in order if the lock was held the whole time, so check that it still is.
-      if (row['token']) await session.ping();
-      else await transaction.end();
+      const [row = {}] = await transaction.run(WRITE_TOKEN, [id.lock, readableKey(key), owner]);
+      if (!row['token']) await transaction.end();
       if (session.lostReason) throw session.lostReason;
       return row;
     } catch (error) {
@@ -113,18 +114,17 @@ export class TransactionStore implements LockStore {
     const { key, id, owner } = held;
     const transaction = this.#transactions.get(held);
     this.#held.remove(held);
+    this.#transactions.delete(held);
     if (!transaction) return;
     const released = this.#connection.runFor(key, async () => {
       try {
         if (keepForMs > 0) {
-          await this.#connection.session.query(KEEP, [id.lock, readableKey(key), owner, keepForMs]);
+          await transaction.run(KEEP, [id.lock, readableKey(key), owner, keepForMs]);
         }
         await transaction.end();
       } catch (error) {
         transaction.session.abort(error as Error); // this releases the lock, too
         throw error;
-      } finally {
-        this.#transactions.delete(held);
       }
     });
     await this.#attempts.block(id.lock, released);
@@ -133,27 +133,36 @@ export class TransactionStore implements LockStore {
   async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
     const { lock } = this.#connection.idOf(key);
     if (!this.#held.findOwned(lock, owner)) return false;
-    return (await this.#connection.query(key, RAISE_FENCE, [lock, owner, fencingToken])).length > 0;
+    return (await this.#query(key, RAISE_FENCE, [lock, owner, fencingToken])).length > 0;
   }
 
   async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
     const { lock } = this.#connection.idOf(key);
     if (!this.#held.findOwned(lock, owner)) return false;
     const values = [lock, Buffer.from(work), rememberForMs, owner];
-    return (await this.#connection.query(key, MARK_DONE, values)).length > 0;
+    return (await this.#query(key, MARK_DONE, values)).length > 0;
   }
 
   async isDone(key: string, work: string): Promise<boolean> {
     const { lock } = this.#connection.idOf(key);
-    return (await this.#connection.query(key, IS_DONE, [lock, Buffer.from(work)])).length > 0;
+    const read = (): Promise<readonly Row[]> => this.#query(key, IS_DONE, [lock, Buffer.from(work)]);
+    return (await this.#connection.acrossReconnect(read)).length > 0;
   }
 
   async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    await this.#connection.query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
+    await this.#query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
   }
 
   async readLogs(): Promise<SharedLogs> {
-    return toLogs(await this.#connection.query('', READ_LOGS, []));
+    return toLogs(await this.#query('', READ_LOGS, []));
+  }
+
+  /** Prefers a backend that a lock occupies already, if possible that of the key, because the pool may have no other. */
+  #query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+    const held = this.#held.find(this.#connection.idOf(key).lock);
+    const [transaction] = held ? [this.#transactions.get(held)] : this.#transactions.values();
+    if (!transaction) return this.#connection.query(key, statement, values);
+    return this.#connection.runFor(key, () => transaction.run(statement, values));
   }
 
   async inspect(key: string): Promise<LockState> {

@@ -31,6 +31,9 @@ export interface PgClient {
   readonly connection?: { readonly stream?: { destroy(): void } };
 }
 
+/** The statement was not sent, so it had no effect. */
+export class NotSentError extends Error {}
+
 export type ClientFactory = () => PgClient;
 
 const TEXT_ONLY = { getTypeParser: () => (text: string) => text };

@@ -1,5 +1,6 @@
 import { messageOf, quote } from '../../../common/redact.js';
 import { LockOptionsError, LockUnavailableError } from '../../../common/errors.js';
+import { withTimeout } from '../../../common/promises.js';
 import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
 import { Reachability } from '../../reachability.js';
@@ -7,9 +8,11 @@ import { ServerClock } from '../../server-clock.js';
 import { FenceCleanup } from '../fence-cleanup.js';
 import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
 import { lockId, sqlNames, type LockId, type SqlNames } from '../sql/schema.js';
-import type { ClientFactory, Row } from './pg-client.js';
+import { findAccessProblems, findObstacle } from './access-checks.js';
+import { LockTableFullError } from './lock-budget.js';
+import { NotSentError, type ClientFactory, type Row } from './pg-client.js';
 import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
-import { NotSentError, Session, type SessionSettings, type Statement } from './session.js';
+import { Session, type SessionSettings, type Statement } from './session.js';
 
 export interface SessionListener {
   /** The session is ready for queries. */
@@ -46,6 +49,10 @@ export class ReconnectingSession {
   /** The last reason that was logged since the connection was lost. */
   #loggedReason: string | undefined;
   #cancelRetry: (() => void) | undefined;
+  #hasCheckedAccess = false;
+  /** Set from the loss of a session until the first attempt to replace it has ended. */
+  #reconnect: Promise<void> | undefined;
+  #resolveReconnect: (() => void) | undefined;
 
   constructor(
     private readonly createClient: ClientFactory,
@@ -63,7 +70,7 @@ export class ReconnectingSession {
     const { names, clock } = this;
     this.#sessionSettings = { ...settings, names, clock, prepare: settings.mode === 'session' };
     this.runtime = realTime(runtime);
-    this.#cleanup = new FenceCleanup(this.runtime);
+    this.#cleanup = new FenceCleanup(this.runtime, settings.mode === 'transaction');
     this.#idleLimitMs = idleLimitMs(settings, context.ttlMs);
   }
 
@@ -96,6 +103,24 @@ export class ReconnectingSession {
     }
   }
 
+  /**
+   * Runs `work` once more if it fails with its session, and the next one opens within `timeout`. A process that was
+   * frozen notices only with its next request that the server has ended the session.
+   */
+  async acrossReconnect<T>(work: () => Promise<T>): Promise<T> {
+    const { clock, timers } = this.runtime;
+    const giveUpAt = clock.monotonic() + this.settings.timeoutMs;
+    try {
+      return await work();
+    } catch (error) {
+      const leftMs = giveUpAt - clock.monotonic();
+      if (!this.#reconnect || leftMs <= 0) throw error;
+      await withTimeout(this.#reconnect, leftMs, timers).catch(() => undefined);
+      if (!this.isOpen) throw error;
+      return work();
+    }
+  }
+
   /** Sends a statement about this key. Rejects with a `LockUnavailableError` if it fails. */
   query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
     return this.runFor(key, async () => this.session.query(statement, values));
@@ -110,7 +135,10 @@ export class ReconnectingSession {
     }
     const causes = [{ node: this.name, reason }];
     if (!(error instanceof NotSentError)) return new LockUnavailableError(key, causes);
-    const remedy = 'Try again later. If this happens often, take fewer locks at once, or start more instances.';
+    const remedy =
+      error instanceof LockTableFullError
+        ? 'Hold fewer locks at once, raise max_locks_per_transaction, or use Redis.'
+        : 'Try again later. If this happens often, take fewer locks at once, or start more instances.';
     const message = `Lock ${quote(key)} is unavailable: ${this.name}: ${reason}. ${remedy}`;
     return new LockUnavailableError(key, causes, message);
   }
@@ -128,13 +156,15 @@ export class ReconnectingSession {
     session.query(setIdleLimit(limitMs)).catch((error: Error) => session.abort(error));
   }
 
-  /** Sends a ping to the server. Never rejects. */
+  /** Checks that the server answers, and would grant a lock. Never rejects. */
   async checkHealth(): Promise<NodeHealth> {
     const { clock } = this.runtime;
     const sentAt = clock.monotonic();
     try {
       await this.session.ping();
       const latencyMs = clock.monotonic() - sentAt;
+      const obstacle = await findObstacle(this.session);
+      if (obstacle !== undefined) return { node: this.name, state: 'down', reason: obstacle };
       const { offsetMs } = this.clock;
       return {
         node: this.name,
@@ -152,6 +182,7 @@ export class ReconnectingSession {
     const session = (this.#opening = this.newSession());
     try {
       await this.#setUp(session);
+      await this.#warnAboutAccess(session);
       if (session.lostReason) throw session.lostReason;
     } catch (error) {
       this.#opening = undefined;
@@ -159,6 +190,8 @@ export class ReconnectingSession {
       this.#scheduleRetry(error as Error);
       if (error instanceof LockOptionsError) throw error;
       return;
+    } finally {
+      this.#endReconnect();
     }
     this.#opening = undefined;
     this.#failedAttempts = 0;
@@ -174,6 +207,7 @@ export class ReconnectingSession {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#cancelRetry?.();
+    this.#endReconnect();
     const reason = (this.#downReason = new Error('the store is closed'));
     this.#opening?.abort(reason);
     await this.#session?.close(reason, CLOSE_LIMIT_MS);
@@ -188,7 +222,21 @@ export class ReconnectingSession {
     return setUpSession(session, { ...setup, holdsLocks });
   }
 
+  async #warnAboutAccess(session: Session): Promise<void> {
+    if (this.#hasCheckedAccess) return;
+    // Locks don't need the catalogs that this reads.
+    const problems = await findAccessProblems(session).catch(() => []);
+    this.#hasCheckedAccess = !session.lostReason;
+    for (const problem of problems) this.context.log(`${this.name} ${problem}`);
+  }
+
+  #endReconnect(): void {
+    this.#resolveReconnect?.();
+    this.#reconnect = undefined;
+  }
+
   #onLost(reason: Error): void {
+    if (!this.#isClosed) this.#reconnect = new Promise((resolve) => (this.#resolveReconnect = resolve));
     this.#session = undefined;
     this.#scheduleRetry(reason);
     this.#cleanup.stop();

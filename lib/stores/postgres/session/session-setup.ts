@@ -3,6 +3,7 @@ import type { Timers } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
+import { refuseTransactionPooling } from './pooler-check.js';
 import type { Session, Statement } from './session.js';
 
 /** The first version with `idle_session_timeout`. */
@@ -41,8 +42,9 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
   const { name, createTables, namespace, holdsLocks } = setup;
   try {
     await session.connect();
+    await refuseCockroach(name, session);
     // Before any setting is changed: behind a proxy, the next client would get it.
-    if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks);
+    if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks.newSession, holdsLocks.timers);
     const [info = {}] = await session.query(SERVER_INFO);
     checkServer(name, info);
     const protocol = Number(info['protocol']);
@@ -85,6 +87,15 @@ export function checkServer(name: string, { version, release, standby }: Row): v
     throw new LockOptionsError('store', name, remedy);
   }
   if (standby === 't') throw new Error('the server is a standby, which grants no locks until it is promoted');
+}
+
+/** This comes first, because later queries would fail there with errors that don't name the cause. */
+async function refuseCockroach(name: string, session: Session): Promise<void> {
+  const [row] = await session.query({ text: 'select version() as product' });
+  if (!row?.['product']?.includes('CockroachDB')) return;
+  const remedy =
+    'it is CockroachDB, which grants the advisory lock of a session to every caller. Keep the locks in PostgreSQL or Redis.';
+  throw new LockOptionsError('store', name, remedy);
 }
 
 async function createMissingTables(session: Session, name: string, namespace: string | undefined): Promise<void> {
@@ -133,48 +144,4 @@ function toSetupError(name: string, error: Error): Error {
 function codeOf(error: unknown): string {
   const { code } = error as { readonly code?: unknown };
   return typeof code === 'string' ? code : '';
-}
-
-/** A proxy usually gives the same backend out again at once, so a few rounds are enough. */
-const PROBE_ROUNDS = 5;
-/** If a second client waits for a backend while the first one is idle, the first one has a backend of its own. */
-const PROBE_LIMIT_MS = 1000;
-
-/**
- * Checks that the session has a backend process of its own. Behind a transaction-pooling proxy, one backend answers two
- * clients, or two backends answer one client.
- * @throws LockOptionsError if there is such a proxy.
- */
-async function refuseTransactionPooling(
-  name: string,
-  session: Session,
-  { newSession, timers }: NonNullable<SessionSetup['holdsLocks']>,
-): Promise<void> {
-  const pid = (await session.readBackendPid()) ?? '';
-  session.expectBackend(pid);
-  // A server sends its own process id when a client connects. A proxy invents one.
-  if (String(session.client.processID) === pid) return;
-  const probe = newSession();
-  try {
-    await probe.connect();
-    for (let round = 0; round < PROBE_ROUNDS; round++) {
-      const probePid = await answerOrTimeout(probe.readBackendPid(), timers);
-      if (probePid === 'timeout') return;
-      if (probePid !== pid && (await session.readBackendPid()) === pid) continue;
-      const remedy =
-        'there is a transaction-pooling proxy in front of the server, such as PgBouncer, ' +
-        'so other clients would share the locks. ' +
-        "Connect to the server itself or to a session pool, or set `mode: 'transaction'`.";
-      throw new LockOptionsError('store', name, remedy);
-    }
-  } finally {
-    await probe.close(new Error('the check for a proxy has ended'), PROBE_LIMIT_MS);
-  }
-}
-
-function answerOrTimeout<T>(answer: Promise<T>, timers: Timers): Promise<T | 'timeout'> {
-  return new Promise((resolve, reject) => {
-    const cancel = timers.start(() => resolve('timeout'), PROBE_LIMIT_MS, true);
-    answer.then(resolve, reject).finally(cancel);
-  });
 }

@@ -1,7 +1,8 @@
 import { systemRuntime, type Runtime } from '../../../common/runtime.js';
 import type { ServerClock } from '../../server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
-import { closeClient, destroyClient, rowsOf, type PgClient, type Row } from './pg-client.js';
+import { LockBudget } from './lock-budget.js';
+import { closeClient, destroyClient, NotSentError, rowsOf, type PgClient, type Row } from './pg-client.js';
 
 /** A SQL statement. One with a name is prepared once per connection. */
 export interface Statement {
@@ -10,10 +11,9 @@ export interface Statement {
   readonly text: string | ((names: SqlNames) => string);
   /** For statements that no held lock depends on. They are sent last, or rejected if that takes over `timeoutMs`. */
   readonly lowPriority?: true;
+  /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */
+  readonly lockTable?: 'takes' | 'frees';
 }
-
-/** The statement was not sent, so it had no effect. */
-export class NotSentError extends Error {}
 
 export interface QueryOptions {
   /** How long the answer may take once the statement is sent. Default: `timeoutMs` of the session. */
@@ -66,6 +66,7 @@ export class Session {
   /** How long each query of low priority has recently taken, including all queries that were sent before it. */
   #lowPriorityPaceMs = 0;
   readonly #names: SqlNames;
+  readonly #budget: LockBudget;
   /** Caches the text of each statement: `pg` compares it with the prepared one, which is faster for the same string. */
   readonly #texts = new WeakMap<Statement, string>();
   #current: PendingQuery | undefined;
@@ -87,6 +88,7 @@ export class Session {
     private readonly runtime: Runtime = systemRuntime,
   ) {
     this.#names = settings.names ?? sqlNames();
+    this.#budget = new LockBudget(client, runtime.clock);
     client.on('error', this.#onError);
     client.on('end', this.#onEnd);
     client.on('notification', this.#onNotification);
@@ -112,7 +114,9 @@ export class Session {
     const { limitMs = this.settings.timeoutMs, neededMs = Number.POSITIVE_INFINITY } = options;
     const text = this.#textOf(statement);
     const query = { text, values, name: this.settings.prepare === false ? undefined : statement.name };
-    const send = (): Promise<readonly Row[]> => this.client.query(query).then(rowsOf);
+    const run = (): Promise<readonly Row[]> => this.client.query(query).then(rowsOf);
+    const send = statement.lockTable === 'takes' ? () => this.#budget.take(run) : run;
+    if (statement.lockTable === 'frees') this.#budget.released();
     if (!statement.lowPriority) return this.#enqueue(this.#queue, send, limitMs);
     const now = this.runtime.clock.monotonic();
     // Any number of queries can be queued at the same moment, because the pace is only known after an answer.

@@ -1,4 +1,5 @@
 import type { AdvisoryId } from '../sql/schema.js';
+import type { Row } from './pg-client.js';
 import type { Session, Statement } from './session.js';
 
 /** Begins a transaction that holds a lock, in one query: before that, a proxy may send each to another backend. */
@@ -6,6 +7,18 @@ function beginWithLock(lock: AdvisoryId, idleLimitMs: number): Statement {
   return {
     text: `begin isolation level read committed; ${setIdleLimit(idleLimitMs).text};
 select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid`,
+  };
+}
+
+/**
+ * Commits, and continues with a new transaction that holds the same lock. A lock of the session covers the moment in
+ * between. It is one query that ends inside a transaction, so a proxy can't give the backend to another client.
+ */
+function commitWithLock(lock: AdvisoryId, idleLimitMs: number): Statement {
+  return {
+    text: `select pg_try_advisory_lock(${lock}); commit and chain; ${setIdleLimit(idleLimitMs).text};
+select pg_try_advisory_xact_lock(${lock}); select pg_advisory_unlock(${lock}); savepoint held;
+select pg_backend_pid() as pid`,
   };
 }
 
@@ -19,6 +32,7 @@ const COMMIT: Statement = { text: 'commit' };
 export class TransactionPool {
   readonly #sessions = new Set<Session>();
   readonly #idle: Session[] = [];
+  #closeReason: Error | undefined;
   readonly #transactions = new Map<Session, LockTransaction>();
 
   constructor(
@@ -28,12 +42,23 @@ export class TransactionPool {
 
   /** Returns undefined if another session holds the lock. Throws an Error if all connections hold one. */
   async begin(lock: AdvisoryId, idleLimitMs: number): Promise<LockTransaction | undefined> {
-    const session = this.#idle.pop() ?? (await this.#connect());
+    const idle = this.#idle.pop();
+    try {
+      if (idle) return await this.#beginOn(idle, lock, idleLimitMs);
+    } catch {
+      // The connection may have been dropped while this process was frozen. Any other error occurs again.
+    }
+    return this.#beginOn(await this.#connect(), lock, idleLimitMs);
+  }
+
+  async #beginOn(session: Session, lock: AdvisoryId, idleLimitMs: number): Promise<LockTransaction | undefined> {
     try {
       const [row] = await session.query(beginWithLock(lock, idleLimitMs));
       if (row?.['locked'] === 't') {
         session.expectBackend(row['pid'] ?? '');
-        const transaction = new LockTransaction(session, idleLimitMs, () => this.#return(session));
+        const transaction = new LockTransaction(session, lock, row['pid'] ?? '', idleLimitMs, () =>
+          this.#return(session),
+        );
         this.#transactions.set(session, transaction);
         return transaction;
       }
@@ -47,10 +72,12 @@ export class TransactionPool {
   }
 
   async close(reason: Error, limitMs: number): Promise<void> {
+    this.#closeReason = reason;
     await Promise.all([...this.#sessions].map((session) => session.close(reason, limitMs)));
   }
 
   async #connect(): Promise<Session> {
+    if (this.#closeReason) throw this.#closeReason;
     if (this.#sessions.size >= this.maxSessions) {
       throw new Error(`each of its ${this.maxSessions} connections holds a lock; raise \`connections\``);
     }
@@ -84,9 +111,12 @@ export class TransactionPool {
 export class LockTransaction {
   /** Called once if the connection is lost, and the lock with it. */
   onLost: (() => void) | undefined;
+  #lastStep: Promise<unknown> = Promise.resolve();
 
   constructor(
     readonly session: Session,
+    private readonly lock: AdvisoryId,
+    private readonly pid: string,
     private idleLimitMs: number,
     private readonly returnToPool: () => void,
   ) {}
@@ -98,10 +128,51 @@ export class LockTransaction {
     this.session.query(setIdleLimit(idleLimitMs)).catch((error: Error) => this.session.abort(error));
   }
 
+  /**
+   * Runs a statement and commits it, while the lock stays held. On another connection, it would need a second backend,
+   * and holders that occupy a whole pool would wait for each other.
+   */
+  run(statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+    return this.#inOrder(async () => {
+      const { session } = this;
+      const rows = await session.query(statement, values).catch(async (error: Error) => {
+        // The first statement has no savepoint, so its error ends the attempt.
+        const text = `rollback to savepoint held; ${setIdleLimit(this.idleLimitMs).text}`;
+        await session.query({ text }).catch(() => session.abort(error));
+        throw error;
+      });
+      await this.#commitWithLock();
+      return rows;
+    });
+  }
+
   /** Commits, which releases the lock, and returns the connection to the pool. */
-  async end(): Promise<void> {
-    await this.session.query(COMMIT);
-    this.session.expectBackend(undefined);
-    this.returnToPool();
+  end(): Promise<void> {
+    return this.#inOrder(async () => {
+      await this.session.query(COMMIT);
+      this.session.expectBackend(undefined);
+      this.returnToPool();
+    });
+  }
+
+  async #commitWithLock(): Promise<void> {
+    const { session, lock } = this;
+    try {
+      const [row] = await session.query(commitWithLock(lock, this.idleLimitMs));
+      if (row?.['pid'] !== this.pid) throw new Error('the proxy has changed the backend within a transaction');
+    } catch (error) {
+      // The lock has ended, so the holder must know at once. That of the session must not stay on a pooled backend.
+      this.onLost?.();
+      this.onLost = undefined;
+      await session.query({ text: `rollback; select pg_advisory_unlock(${lock})` }).catch(() => undefined);
+      session.abort(error as Error);
+      throw error;
+    }
+  }
+
+  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastStep.then(step);
+    this.#lastStep = result.catch(() => undefined);
+    return result;
   }
 }

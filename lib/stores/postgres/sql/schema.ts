@@ -89,6 +89,13 @@ export function sqlNames(namespace?: string): SqlNames {
 export const readProtocol = ({ fences }: SqlNames): string =>
   `coalesce(substring(obj_description(to_regclass('${fences}'), 'pg_class') from '^protocol (\\d+)')::int, 0)`;
 
+/** A list of expressions for the ids of all tables. Those of missing tables are null. */
+export const tablesOf = ({ fences, done, logs, failover, instances }: SqlNames): string =>
+  [fences, done, logs, failover, instances].map((table) => `to_regclass('${table}')`).join(', ');
+
+/** A condition on `pg_roles` for the roles with which Supabase runs requests from browsers. */
+export const API_ROLES = "rolname in ('anon', 'authenticated') and not rolcanlogin";
+
 /**
  * Returns the SQL that creates the tables, for a migration of your own. Without one, the store creates them when it
  * first connects, in the first schema of the search path. Each namespace of `forRoot` has its own tables.
@@ -142,6 +149,17 @@ create table if not exists ${names.instances} (
   seen_at timestamptz not null,
   counts_until timestamptz not null
 );
+
+-- Supabase grants new tables to the roles of its HTTP API, which must not see or change locks.
+do $$ declare target record; begin
+  for target in
+    select class.oid::regclass as name, rolname from pg_class as class, pg_roles as role
+    where class.oid in (${tablesOf(names)})
+      and ${API_ROLES} and role.oid <> relowner and pg_has_role(relowner, 'usage')
+  loop
+    execute format('revoke all on %s from %I', target.name, target.rolname);
+  end loop;
+end $$;
 
 -- The highest protocol version of the instances that use these tables. Only their owner can change it.
 do $$ begin

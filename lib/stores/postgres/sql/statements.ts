@@ -36,6 +36,7 @@ const keptMs = (names: SqlNames): string => `
  */
 export const ACQUIRE: Statement = {
   name: 'lock_acquire',
+  lockTable: 'takes',
   lowPriority: true,
   text: (names) => `
 with attempt as materialized (select pg_try_advisory_lock($1::bigint) as locked),
@@ -59,6 +60,7 @@ const WAITING_WRITER = '($1::bigint # 1)';
  */
 export const ACQUIRE_SHARED: Statement = {
   name: 'lock_acquire_shared',
+  lockTable: 'takes',
   lowPriority: true,
   text: (names) => `
 with permitted as materialized (select pg_try_advisory_xact_lock_shared(${WAITING_WRITER}) as permitted),
@@ -89,6 +91,7 @@ export const UNDO_ACQUIRE_SHARED: Statement = {
 /** Like `RELEASE`, for a reader. $3: whether it was the last one of this session. */
 export const RELEASE_SHARED: Statement = {
   name: 'lock_release_shared',
+  lockTable: 'frees',
   text: (names) => `
 with release as materialized (select pg_advisory_unlock_shared($1::bigint) as released)
 select released,
@@ -105,6 +108,7 @@ from release`,
  */
 export const RELEASE: Statement = {
   name: 'lock_release',
+  lockTable: 'frees',
   text: (names) => `
 with release as materialized (select pg_advisory_unlock($1::bigint) as released)
 select released,
@@ -121,6 +125,7 @@ from release`,
  */
 export const RELEASE_KEEPING: Statement = {
   name: 'lock_release_keeping',
+  lockTable: 'frees',
   text: (names) => `
 with kept as (
   insert into ${names.fences} as fence (id, key, owner, token, kept_until)
@@ -189,7 +194,7 @@ export const READ_LOGS: Statement = {
   text: (names) => `select name, to_json(entries) as entries from ${names.logs} where expires_at > clock_timestamp()`,
 };
 
-/** Like `ACQUIRE`, for a lock that is a transaction. Runs on another connection, so that others can read the token. */
+/** Like `ACQUIRE`, for a lock that is a transaction. */
 export const WRITE_TOKEN: Statement = {
   text: (names) => `with ${grant(names, CLOCK_US)} select (select token from granted) as token, ${keptMs(names)}`,
 };
@@ -207,11 +212,13 @@ export const LISTEN_FOR_RELEASES: Statement = { text: (names) => `listen ${names
 /** Shows other sessions that this one waits. It only tries, as another application may hold a lock with this number. */
 export const START_WAITING: Statement = {
   name: 'lock_start_waiting',
+  lockTable: 'takes',
   lowPriority: true,
   text: 'select pg_try_advisory_lock_shared($1::bigint) as locked',
 };
 export const STOP_WAITING: Statement = {
   name: 'lock_stop_waiting',
+  lockTable: 'frees',
   text: 'select pg_advisory_unlock_shared($1::bigint)',
 };
 
@@ -238,6 +245,7 @@ select exists (select from permitted) as permitted,
 /** Like `ACQUIRE`, if the failover state is $4. In POSTGRES, also marks the lock as held by Postgres only. */
 export const ACQUIRE_IN_STATE: Statement = {
   name: 'lock_acquire_in_state',
+  lockTable: 'takes',
   lowPriority: true,
   text: (names) => `
 with ${ifFailoverState(names, 'state = $4::text')},
@@ -258,6 +266,7 @@ ${resultInState(names, 'false')}`,
  */
 export const MIGRATE: Statement = {
   name: 'lock_migrate',
+  lockTable: 'takes',
   text: (names) => `
 with ${ifFailoverState(names, "state = 'DRAINING' and epoch = $4::bigint")},
 attempt as materialized (
@@ -277,6 +286,9 @@ mark as materialized (
 )
 ${resultInState(names, '$6::boolean')}`,
 };
+
+/** `MIGRATE` for a lock that this session holds already, and that needs no more space. */
+export const MIGRATE_HELD: Statement = { name: 'lock_migrate', text: MIGRATE.text };
 
 /**
  * Marks a held lock as held by Postgres only, unless it already is ($1). It returns no row in any state but POSTGRES,

@@ -1,7 +1,8 @@
 import { EventEmitter } from 'node:events';
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { PgClient, PgResult } from '../../../../../lib/stores/postgres/session/pg-client.js';
-import { NotSentError, Session } from '../../../../../lib/stores/postgres/session/session.js';
+import { NotSentError } from '../../../../../lib/stores/postgres/session/pg-client.js';
+import { Session } from '../../../../../lib/stores/postgres/session/session.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
 const HEARTBEAT_MS = 100;

@@ -1,0 +1,60 @@
+import { API_ROLES, tablesOf } from '../sql/schema.js';
+import type { Session, Statement } from './session.js';
+
+/** An expression for the rights on a table that the role lacks. Null if it has them all, or if there is no such table. */
+const missingRights = (table: string): string => `(
+  select string_agg(privilege, ', ') || ' on ${table}' from unnest(array['select', 'insert', 'update']) as privilege
+  where not has_table_privilege(to_regclass('${table}'), privilege))`;
+
+const FIND_OBSTACLE: Statement = {
+  // It takes no lock, but must fail like an attempt while the lock table is full.
+  lockTable: 'takes',
+  text: ({ fences }) => `
+select case
+  when current_setting('transaction_read_only')::boolean then 'the database is read-only for this role'
+  when to_regclass('${fences}') is null then 'the table ${fences} is missing'
+  when not has_function_privilege('pg_try_advisory_lock(bigint)', 'execute')
+    or not has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'execute')
+    then 'its role needs the right to execute pg_try_advisory_lock(bigint) and pg_try_advisory_xact_lock(bigint)'
+  when row_security_active(to_regclass('${fences}')::oid)
+    and not exists (select from pg_policy where polrelid = to_regclass('${fences}'))
+    then 'row level security on ${fences} has no policy for its role'
+  else 'its role needs the rights ' || ${missingRights(fences)}
+end as obstacle`,
+};
+
+const FIND_RISKS: Statement = {
+  text: (names) => `
+with exposed as (
+  select class.oid::regclass::text as name, coalesce(rolname, 'public') as role
+  from pg_class as class cross join aclexplode(relacl) as acl left join pg_roles on pg_roles.oid = acl.grantee
+  where class.oid in (${tablesOf(names)}) and not relrowsecurity and acl.grantee <> relowner
+    and privilege_type in ('INSERT', 'UPDATE', 'DELETE') and (acl.grantee = 0 or ${API_ROLES})
+)
+select string_agg(distinct name, ', ') as tables, string_agg(distinct role, ', ') as roles,
+  ${missingRights(names.done)} as done, ${missingRights(names.logs)} as logs
+from exposed`,
+};
+
+/** Returns why a server that answers would refuse every lock, if it would. */
+export async function findObstacle(session: Session): Promise<string | undefined> {
+  const [row] = await session.query(FIND_OBSTACLE);
+  return row?.['obstacle'] ?? undefined;
+}
+
+/** Returns warnings about rights that the role of the locks lacks, or that other roles should not have. */
+export async function findAccessProblems(session: Session): Promise<string[]> {
+  const obstacle = await findObstacle(session);
+  if (obstacle !== undefined) return [`grants no locks: ${obstacle}.`];
+  const [{ tables, roles, done, logs } = {}] = await session.query(FIND_RISKS);
+  const problems: string[] = [];
+  if (done) problems.push(`does not support the option \`once\`: its role needs the rights ${done}.`);
+  if (logs) problems.push(`keeps no history of scheduled jobs: its role needs the rights ${logs}.`);
+  if (tables) {
+    problems.push(
+      `lets ${roles} change the tables of the locks, and so end locks and mark work as done. Make sure that the role ` +
+        `of the locks owns them or has its own grants, and run \`revoke all on ${tables} from ${roles}\`.`,
+    );
+  }
+  return problems;
+}
