@@ -3,6 +3,7 @@ import { toMs } from '../common/duration.js';
 import { messageOf } from '../common/redact.js';
 import { LockBusyError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import { LockManager } from '../locks/lock-manager.js';
+import { detectStore } from './detect-store.js';
 import { jobs } from './job-commands.js';
 import { toPrintable, inspect, list, release } from './lock-commands.js';
 import { openStore, readStoreAddress } from './open-store.js';
@@ -32,11 +33,11 @@ async function main(args: readonly string[]): Promise<number> {
 }
 
 async function execute(args: CliArguments): Promise<number> {
-  const address = readStoreAddress(args, process.env);
+  const address = readStoreAddress({ ...args, store: await detectStore(args, process.env) }, process.env);
   if (address.isDefault)
     printError(`Using ${address.nodes.join()}, because no --node, REDIS_NODES, DATABASE_URL or REDIS_URL is given.`);
   // `run` prints no hint, because cron sends a mail for each output.
-  if (address.nodes.length === 0 && args.command !== 'run') {
+  if (address.nodes.length === 0 && args.command !== 'run' && !args.store) {
     printError('Using the PostgreSQL of DATABASE_URL, because no --node or REDIS_NODES is given.');
   }
   const ttlMs = toMs('ttl', args.ttl ?? DEFAULT_TTL);

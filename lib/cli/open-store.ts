@@ -10,7 +10,12 @@ import { connectPostgres, PostgresStore } from '../stores/postgres/index.js';
 import { toPostgresSettings, type PostgresOptions } from '../stores/postgres/postgres.options.js';
 import { clientFactory } from '../stores/postgres/session/pg-client.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
+import { parseRedisUrl } from '../stores/redis/node-address.js';
+import { isRedisClient } from '../stores/redis/redis-client.js';
+import type { RedlockStore } from '../stores/redis/redlock.store.js';
+import { splitUrls } from '../stores/support/server-url.js';
 import type { ZooKeeperOptions } from '../stores/zookeeper/index.js';
+import { toRedisNodes } from './redis-nodes.js';
 import { type CliArguments, UsageError } from './usage.js';
 
 /** The `--node` for locks in the Kubernetes cluster in which this process runs. */
@@ -28,6 +33,7 @@ export interface StoreAddress {
   readonly etcd?: EtcdOptions;
   /** Given if the nodes are ZooKeeper servers. */
   readonly zookeeper?: ZooKeeperOptions;
+  readonly sentinelPassword?: string;
   /** No address was given, so `nodes` contains the default of the module. */
   readonly isDefault: boolean;
   /** The environment variables that contain the address or its password. */
@@ -36,9 +42,13 @@ export interface StoreAddress {
 
 /**
  * Returns the address from the first of these: `--node`, REDIS_NODES, DATABASE_URL, REDIS_URL, the default of the module.
+ * `store` skips the variables of the other store.
  * @throws UsageError without the address in the message, because it can contain a password.
  */
-export function readStoreAddress({ nodes, fallback }: CliArguments, env: NodeJS.ProcessEnv): StoreAddress {
+export function readStoreAddress(
+  { nodes, fallback, store, sentinel }: CliArguments,
+  env: NodeJS.ProcessEnv,
+): StoreAddress {
   if (nodes.includes(KUBERNETES)) {
     if (nodes.length > 1 || fallback) throw new UsageError('--node kubernetes allows no other node and no --fallback');
     return { nodes, database: undefined, isDefault: false, variables: [] };
@@ -48,14 +58,16 @@ export function readStoreAddress({ nodes, fallback }: CliArguments, env: NodeJS.
     if (fallback) throw new UsageError('--fallback requires Redis nodes');
     return isZooKeeper ? readZooKeeperAddress(nodes, env) : readEtcdAddress(nodes, env);
   }
-  const database = env['DATABASE_URL'] || undefined;
+  const database = store === 'redis' && !fallback ? undefined : env['DATABASE_URL'] || undefined;
+  if (store === 'postgres' && !database) throw new UsageError('--store postgres requires DATABASE_URL');
   const variable = env['REDIS_NODES'] || (database && !fallback) ? 'REDIS_NODES' : 'REDIS_URL';
-  const fromEnvironment = (env[variable] ?? '').split(',').map((node) => node.trim());
-  const urls = nodes.length > 0 ? nodes : fromEnvironment.filter((node) => node !== '');
-  for (const [index, node] of urls.entries()) {
-    if (/^rediss?:\/\//.test(node) && URL.canParse(node)) continue;
-    throw new UsageError(`node ${index + 1} is not a URL such as redis://host:6379`);
-  }
+  const lists = nodes.length > 0 || store === 'postgres' ? nodes : [env[variable] ?? ''];
+  if (nodes.some((node) => splitUrls(node).length === 0))
+    throw new UsageError('--node is empty; give a URL such as redis://host:6379');
+  const urls = lists.flatMap(splitUrls).map(toRedisUrl);
+  if (store === 'redis' && urls.length === 0)
+    throw new UsageError('give the Redis with --node, REDIS_NODES or REDIS_URL');
+  const sentinelPassword = sentinel && env['REDIS_SENTINEL_PASSWORD'];
   if (fallback && (urls.length === 0 || !database)) {
     throw new UsageError('--fallback requires both Redis nodes and DATABASE_URL');
   }
@@ -66,10 +78,27 @@ export function readStoreAddress({ nodes, fallback }: CliArguments, env: NodeJS.
   const variables = [
     ...(urls.length > 0 && nodes.length === 0 ? [variable] : []),
     ...(usesDatabase ? ['DATABASE_URL'] : []),
+    ...(sentinelPassword ? ['REDIS_SENTINEL_PASSWORD'] : []),
     // `pg` reads this if the URL has no password.
     ...(usesDatabase && env['PGPASSWORD'] ? ['PGPASSWORD'] : []),
   ];
-  return { nodes: urls, database: usesDatabase ? database : undefined, isDefault: false, variables };
+  return {
+    nodes: urls,
+    database: usesDatabase ? database : undefined,
+    isDefault: false,
+    variables,
+    ...(sentinelPassword ? { sentinelPassword } : {}),
+  };
+}
+
+function toRedisUrl(node: string, index: number): string {
+  const problem = `node ${index + 1} is not a URL such as redis://host:6379`;
+  if (!/^(?:redis|valkey)s?:\/\//i.test(node)) throw new UsageError(problem);
+  try {
+    return parseRedisUrl(node);
+  } catch (error) {
+    throw new UsageError(`${problem}. ${messageOf(error)}`);
+  }
 }
 
 /** Reads the credentials from the variables of `etcdctl`, the command line of etcd. */
@@ -134,17 +163,36 @@ export async function openStore(args: CliArguments, address: StoreAddress, conte
     return args.command === 'status' ? openInAnyCase(options, context) : connectPostgres(options, context);
   };
   if (nodes.length === 0) return openPostgres(database!);
-  const redis = await connectRedis({
-    ...{ nodes, ...context, readOnly: isReadOnly },
-    ...(args.nodeTimeout === undefined ? {} : { nodeTimeout: args.nodeTimeout }),
-    ...(args.quarantine === undefined ? {} : { quarantine: args.quarantine }),
-  });
+  const redis = await openRedis(args, address, { ...context, readOnly: isReadOnly });
   if (!database) return redis;
   try {
     const fallback = await openPostgres(database);
     return await connectFailover(redis, fallback, toFailoverSettings(undefined), context, systemRuntime);
   } catch (error) {
     await redis.close();
+    throw error;
+  }
+}
+
+async function openRedis(
+  args: CliArguments,
+  address: StoreAddress,
+  context: StoreContext & { readonly readOnly: boolean },
+): Promise<RedlockStore> {
+  const nodes = await toRedisNodes(address.nodes, args, address.sentinelPassword);
+  // A store never closes a client that it was given, such as that of a Cluster.
+  const disconnect = (): void => nodes.filter(isRedisClient).forEach((client) => client.disconnect());
+  try {
+    const store = await connectRedis({
+      ...{ nodes, ...context },
+      ...(args.nodeTimeout === undefined ? {} : { nodeTimeout: args.nodeTimeout }),
+      ...(args.quarantine === undefined ? {} : { quarantine: args.quarantine }),
+    });
+    const close = store.close.bind(store);
+    store.close = () => close().finally(disconnect);
+    return store;
+  } catch (error) {
+    disconnect();
     throw error;
   }
 }

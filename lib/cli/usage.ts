@@ -40,7 +40,11 @@ Lock store, as in forRoot():
   --node kubernetes      in a pod: the Kubernetes cluster in which it runs.
   REDIS_NODES            without --node: the URLs, separated by commas.
   DATABASE_URL           without these: URL of a PostgreSQL database.
-  REDIS_URL              without these: URL of a Redis. Default redis://localhost:6379.
+  REDIS_URL              or URL of a Redis. Default redis://localhost:6379.
+  --store <name>         redis or postgres, if both of these variables are set.
+                         Default: the one that has been used for locks.
+  --cluster              the Redis URLs are servers of one Cluster.
+  --sentinel <name>      the Redis URLs are Sentinels of the primary with this name.
   --fallback             use the Redis nodes, and DATABASE_URL as their fallback.
   --namespace <name>     the namespace of the application, if it has one.
   --node-timeout <time>  timeout for each node. Default 50ms, 1s with one node.
@@ -86,6 +90,9 @@ export interface CliArguments {
   /** The name of the job for `jobs`, if there is one. Empty for `ls` and `status`. */
   readonly key: string;
   readonly nodes: readonly string[];
+  readonly store: 'redis' | 'postgres' | undefined;
+  readonly cluster: boolean;
+  readonly sentinel: string | undefined;
   readonly fallback: boolean;
   readonly namespace: string | undefined;
   readonly json: boolean;
@@ -112,6 +119,9 @@ const COMMANDS: readonly string[] = ['ls', 'status', 'inspect', 'release', 'jobs
 /** All options, with the commands that accept them. */
 export const OPTIONS = {
   node: { ...STRING, multiple: true, commands: COMMANDS },
+  store: { ...STRING, commands: COMMANDS },
+  cluster: { ...FLAG, commands: COMMANDS },
+  sentinel: { ...STRING, commands: COMMANDS },
   fallback: { ...FLAG, commands: COMMANDS },
   namespace: { ...STRING, commands: COMMANDS },
   'node-timeout': { ...STRING, commands: COMMANDS },
@@ -162,6 +172,9 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     command: command as CommandName,
     key,
     nodes: values.node ?? [],
+    store: storeOf(values),
+    cluster: values.cluster ?? false,
+    sentinel: values.sentinel,
     fallback: values.fallback ?? false,
     namespace: values.namespace,
     json: values.json ?? false,
@@ -188,6 +201,25 @@ function parse(args: readonly string[]) {
     // Only the first sentence of the message describes the error.
     throw new UsageError((error as Error).message.split(/\.\s/)[0]!);
   }
+}
+
+function storeOf({
+  store,
+  cluster,
+  sentinel,
+  fallback,
+  node,
+}: ReturnType<typeof parse>['values']): CliArguments['store'] {
+  if (store !== undefined && store !== 'redis' && store !== 'postgres')
+    throw new UsageError('--store is redis or postgres');
+  if (sentinel === '') throw new UsageError('--sentinel takes the name of the primary');
+  if (cluster && sentinel) throw new UsageError('give either --cluster or --sentinel');
+  if (store === 'postgres' && (cluster || sentinel || fallback || node)) {
+    throw new UsageError(
+      '--store postgres uses DATABASE_URL, and allows no --node, --cluster, --sentinel or --fallback',
+    );
+  }
+  return cluster || sentinel ? 'redis' : store;
 }
 
 function duration(text: string | undefined): Duration | undefined {

@@ -35,8 +35,22 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
   if (exact < leastMs || exact > LONGEST_MS) {
     throw new LockOptionsError(option, value, `it must be from ${leastMs} ms to ${LONGEST_MS / DAY_MS} days; ${HOW}.`);
   }
+  if (typeof value === 'string') warnOfCapitalM(option, value.trim());
   // 1.1 s is 1100.0000000000002 ms in floating point.
   return Math.ceil(Number(exact.toFixed(6)));
+}
+
+/** The options that have caused a warning. Durations are read for each lock, and before a logger exists. */
+const optionsWithWarning = new Set<string>();
+
+function warnOfCapitalM(option: string, text: string): void {
+  if (!text.endsWith('M') || optionsWithWarning.has(option)) return;
+  optionsWithWarning.add(option);
+  const amount = Number.parseFloat(text);
+  process.emitWarning(
+    `The ${option} '${text}' is in minutes. Write '${amount}m' for minutes, or '${amount * 30}d' for months.`,
+    'LockOptionsWarning',
+  );
 }
 
 function parse(value: unknown): number {

@@ -38,14 +38,3 @@ function withoutCredentials(address: string): string {
   if (!url?.host || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
   return `${url.protocol}//${url.host}`;
 }
-
-/**
- * Whether the password of a URL contains a character that ends the host. Clients then read the user as the host. An `@`
- * in a parameter, such as `?user=a@b`, does not count.
- */
-export function hasUnencodedPassword(url: string): boolean {
-  return /^[^/]*\/\/[^@/?#]*(?:[/#][^?]*|\?[^=]*)@/.test(url);
-}
-
-export const ENCODE_PASSWORD =
-  'encode its password with encodeURIComponent(), because it contains a character that ends the host.';

@@ -1,24 +1,14 @@
 import { toMs, type Duration } from '../../common/duration.js';
-import { ENCODE_PASSWORD, hasUnencodedPassword, isAddress } from '../../common/redact.js';
-import { LockOptionsError, refuseUrls } from '../../common/errors.js';
+import { LockOptionsError } from '../../common/errors.js';
+import { parseConnection, type PostgresConnectionOptions } from './connection-address.js';
 
-/** The most common connection options of `pg`. All other options of its `ClientConfig` are accepted as well. */
-export interface PostgresConnectionOptions {
-  readonly connectionString?: string | undefined;
-  readonly host?: string | undefined;
-  readonly port?: number | undefined;
-  readonly user?: string | undefined;
-  /** A function is called for each new connection. Use one if the password expires. */
-  readonly password?: string | (() => string | Promise<string>) | undefined;
-  readonly database?: string | undefined;
-  readonly ssl?: boolean | object | undefined;
-}
+export type { PostgresConnectionOptions };
 
 /** Options of `postgres(…)`. A URL alone is short for `{ connection: url }`. */
 export interface PostgresOptions {
   /** A URL such as `postgres://user:password@host:5432/database`, or options of `pg`. The store uses no pool. */
   readonly connection:
-    string | PostgresConnectionOptions | (PostgresConnectionOptions & Readonly<Record<string, unknown>>);
+    string | URL | PostgresConnectionOptions | (PostgresConnectionOptions & Readonly<Record<string, unknown>>);
   /**
    * How long the connection may be idle before the store sends a ping. Default 2 s. If the connection breaks silently,
    * its locks count as lost after `heartbeat` plus `timeout`.
@@ -68,7 +58,8 @@ const MAX_IDLE_LIMIT_MS = 2 ** 31 - 1;
 
 /** @throws LockOptionsError naming the option, its value and what is accepted. */
 export function toPostgresSettings(value: string | PostgresOptions): PostgresSettings {
-  const options: Partial<PostgresOptions> = typeof value === 'string' ? { connection: value } : value;
+  const options: Partial<PostgresOptions> =
+    typeof value === 'string' || value instanceof URL ? { connection: value } : value;
   if (typeof options !== 'object' || options === null) {
     throw new LockOptionsError('postgres', value, "give a URL, or an object such as { connection: 'postgres://…' }.");
   }
@@ -102,7 +93,7 @@ export function toPostgresSettings(value: string | PostgresOptions): PostgresSet
   if (!Number.isSafeInteger(connections) || connections < 1) {
     throw new LockOptionsError('connections', connections, 'give a whole number of at least 1.');
   }
-  const connection = checkConnection(options.connection);
+  const connection = parseConnection(options.connection);
   return { connection, heartbeatMs, timeoutMs, sessionTimeoutMs, createTables, mode, connections };
 }
 
@@ -110,31 +101,4 @@ export function toPostgresSettings(value: string | PostgresOptions): PostgresSet
 export function idleLimitMs(settings: PostgresSettings, ttlMs: number): number {
   const { sessionTimeoutMs, heartbeatMs, timeoutMs } = settings;
   return Math.min(MAX_IDLE_LIMIT_MS, Math.ceil(Math.max(sessionTimeoutMs, ttlMs)) + heartbeatMs + timeoutMs);
-}
-
-function checkConnection(connection: unknown): PostgresConnectionOptions {
-  if (typeof connection === 'string') {
-    if (hasUnencodedPassword(connection)) throw new LockOptionsError('connection', connection, ENCODE_PASSWORD);
-    if (/^(postgres|postgresql|socket):/.test(connection)) return { connectionString: connection };
-    const remedy = "give a URL such as 'postgres://user:password@host:5432/database'.";
-    throw new LockOptionsError('connection', 'text', remedy);
-  }
-  if (typeof connection !== 'object' || connection === null || Array.isArray(connection)) {
-    const remedy = "give a URL such as 'postgres://host/database', or pg options.";
-    throw new LockOptionsError('connection', connection, remedy);
-  }
-  if ('query' in connection) {
-    const remedy =
-      'give a URL or options, not a client or a pool: locks end with their connection, so the store needs its own.';
-    throw new LockOptionsError('connection', connection, remedy);
-  }
-  const { host, user, database, connectionString } = connection as PostgresConnectionOptions;
-  // Errors contain the host, so it must not be a URL with a password.
-  if (isAddress(host)) {
-    throw new LockOptionsError('host', host, 'give only the host name here, and a URL as the `connection` itself.');
-  }
-  refuseUrls({ user, database }, '`connection`');
-  // In a URL without a scheme, `pg` reads the password as part of the database name, which errors repeat.
-  if (isAddress(connectionString)) checkConnection(connectionString);
-  return connection;
 }

@@ -1,7 +1,6 @@
-import { ENCODE_PASSWORD, hasUnencodedPassword, isAddress } from '../../common/redact.js';
-import { LockOptionsError, refuseUrls } from '../../common/errors.js';
+import { LockOptionsError } from '../../common/errors.js';
 import { systemRuntime, type Runtime } from '../../common/runtime.js';
-import { isNodeRedisClient, isRedisClient } from './redis-client.js';
+import { parseNode } from './node-address.js';
 import type { RedisNodeEntry } from './redis-client.js';
 import type { RedisStoreOptions } from './open-redlock.js';
 import type { RedlockStore } from './redlock.store.js';
@@ -14,14 +13,14 @@ export async function connectRedis(
   options: RedisStoreOptions,
   runtime: Runtime = systemRuntime,
 ): Promise<RedlockStore> {
-  checkNodes(options.nodes);
+  const nodes = checkNodes(options.nodes, options.log);
   // Loaded on demand, so that applications with another store don't load all of it.
   const { openRedlock } = await import('./open-redlock.js');
-  return openRedlock(options, runtime);
+  return openRedlock({ ...options, nodes }, runtime);
 }
 
-/** Checks the option `nodes`. @throws LockOptionsError */
-export function checkNodes(nodes: readonly RedisNodeEntry[]): void {
+/** Checks the option `nodes`, and returns its entries in their clean form. @throws LockOptionsError */
+export function checkNodes(nodes: readonly RedisNodeEntry[], log?: (message: string) => void): RedisNodeEntry[] {
   if (!Array.isArray(nodes) || nodes.length === 0) {
     throw new LockOptionsError('nodes', nodes, "give at least one Redis, such as ['redis://localhost:6379'].");
   }
@@ -31,41 +30,11 @@ export function checkNodes(nodes: readonly RedisNodeEntry[]): void {
     throw new LockOptionsError('nodes', `${nodes.length} nodes`, remedy);
   }
   const seen = new Set<RedisNodeEntry>();
-  for (const node of nodes as readonly RedisNodeEntry[]) {
-    checkNode(node);
-    if (seen.has(node)) throw new LockOptionsError('nodes', node, 'it is listed twice, and would have two votes.');
+  for (const [index, given] of (nodes as readonly RedisNodeEntry[]).entries()) {
+    const node = parseNode(given, (problem) => log?.(`Entry ${index + 1} of \`nodes\` ${problem}`));
+    if (seen.has(node) || nodes.indexOf(given) < index)
+      throw new LockOptionsError('nodes', node, 'it is listed twice, and would have two votes.');
     seen.add(node);
   }
-}
-
-function checkNode(node: RedisNodeEntry): void {
-  if (typeof node === 'string') {
-    if (hasUnencodedPassword(node)) throw new LockOptionsError('nodes', node, ENCODE_PASSWORD);
-    if (URL.canParse(node) && /^rediss?:$/.test(new URL(node).protocol)) return;
-  } else if (isNodeRedisClient(node)) {
-    checkHosts((node.options as { socket?: object } | undefined)?.socket);
-    if (typeof node.duplicate === 'function' && 'destroy' in node && !('getSentinelNode' in node)) return;
-    const remedy =
-      'of node-redis, give a client from createClient() or createCluster(), version 5.9 or later. For Sentinel, give ioredis options with `sentinels`.';
-    throw new LockOptionsError('nodes', node, remedy);
-  } else if (typeof node === 'object' && node !== null && !Array.isArray(node)) {
-    checkHosts(isRedisClient(node) ? node.options : node);
-    if (isRedisClient(node) || !('evalsha' in node)) return;
-  }
-  throw new LockOptionsError(
-    'nodes',
-    node,
-    "give a URL such as 'redis://host:6379', ioredis options, or a client of ioredis, iovalkey or node-redis.",
-  );
-}
-
-/** Refuses a URL as the host. It may contain a password, and the host is part of node names and network errors. */
-function checkHosts(options: object | null | undefined): void {
-  const { host, path, name, sentinels } = (options ?? {}) as Record<string, unknown> & { sentinels?: object[] | null };
-  if (isAddress(host)) {
-    const remedy = 'it is not a host name. Give a URL as the node itself, not as its `host`.';
-    throw new LockOptionsError('host', host, remedy);
-  }
-  refuseUrls({ path, name }, 'node');
-  for (const sentinel of sentinels ?? []) checkHosts(sentinel);
+  return [...seen];
 }

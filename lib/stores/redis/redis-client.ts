@@ -25,8 +25,10 @@ export interface RedisClient {
 
 /** The connection options of ioredis, such as host, port, username, password, tls, db, sentinels and name. */
 export interface RedisNodeOptions {
-  readonly host?: string;
-  readonly port?: number;
+  /** Instead of `host` and `port`, for a URL with further options such as `tls`. */
+  readonly url?: string | URL | undefined;
+  readonly host?: string | undefined;
+  readonly port?: number | string | undefined;
   readonly [option: string]: unknown;
 }
 
@@ -45,7 +47,7 @@ export interface NodeRedisClient {
 }
 
 /** One Redis: a URL, connection options, or a client. The store never closes a client that it was given. */
-export type RedisNodeEntry = string | RedisNodeOptions | RedisClient | NodeRedisClient;
+export type RedisNodeEntry = string | URL | RedisNodeOptions | RedisClient | NodeRedisClient;
 
 export function isRedisClient(entry: RedisNodeEntry): entry is RedisClient {
   return hasMethod(entry, 'evalsha');

@@ -26,7 +26,8 @@ describe('The page on the command line', () => {
     for (const name of Object.keys(OPTIONS)) expect(text).toContain(`--${name}`);
     const rows = new Map(rowsOf('option').map(([option, value]) => [code(option), code(value)]));
     const ofRun = Object.entries(OPTIONS).flatMap(([name, { commands }]) =>
-      (commands as readonly string[]).includes('run') && !['node', 'fallback', 'namespace'].includes(name)
+      (commands as readonly string[]).includes('run') &&
+      !['node', 'store', 'cluster', 'sentinel', 'fallback', 'namespace'].includes(name)
         ? [`--${name}`]
         : [],
     );

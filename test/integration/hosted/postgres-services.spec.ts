@@ -137,9 +137,9 @@ describe('The lock table of the server', () => {
       ]).flat(),
     );
     const granted = results.filter(({ status }) => status === 'fulfilled').length;
-    // Three quarters of 64 entries for each of 31 processes.
-    expect(granted).toBeGreaterThanOrEqual(1488);
-    expect(granted).toBeLessThan(1600);
+    // 1.3 times 64 entries for each of 31 processes.
+    expect(granted).toBeGreaterThanOrEqual(2579);
+    expect(granted).toBeLessThan(2700);
     await expect(store.acquire('more', 'o', TTL_MS)).rejects.toThrow('raise max_locks_per_transaction');
     expect(await store.checkHealth()).toMatchObject({ status: 'down' });
     await sql(url, 'create table orders (id int primary key); insert into orders values (1)');

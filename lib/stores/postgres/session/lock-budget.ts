@@ -4,9 +4,12 @@ import { NotSentError, rowsOf, type PgClient, type Row } from './pg-client.js';
 /** The statement was not sent, because its lock would take space that the queries of all clients need. */
 export class LockTableFullError extends NotSentError {}
 
-/** The part of the lock table that advisory locks may fill. */
-const USABLE_PART = 0.75;
-/** The locks that a session may add without a count: the rest of its part of the table, with default settings. */
+/**
+ * The limit for advisory locks, relative to the configured size of the lock table. The table grows into spare shared
+ * memory: versions 15 and 18 were full at 1.54 to 2.36 times that size. Later versions may not allow that.
+ */
+const usablePart = (version: number): number => (version < 190_000 ? 1.3 : 0.75);
+/** The locks that a session may add without a count. They fit above the limit. */
 const UNCOUNTED_LOCKS = 16;
 const COUNT_VALID_MS = 1000;
 /** Counting briefly blocks the lock table, so refused attempts share a count. */
@@ -14,7 +17,7 @@ const REFUSAL_VALID_MS = 100;
 
 const COUNT_LOCKS = `
 select (select count(*) from pg_locks where locktype = 'advisory') as used,
-  current_setting('max_locks_per_transaction') as per_process,
+  current_setting('max_locks_per_transaction') as per_process, current_setting('server_version_num') as version,
   current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int
     + current_setting('max_worker_processes')::int + current_setting('max_wal_senders')::int
     + current_setting('autovacuum_max_workers')::int as processes`;
@@ -63,12 +66,12 @@ export class LockBudget {
     if (!row) return void (this.#credit = this.#share = Number.POSITIVE_INFINITY);
     const [used, processes] = [Number(row['used']), Number(row['processes'])];
     const size = Number(row['per_process']) * processes;
-    const free = Math.floor(size * USABLE_PART) - used;
+    const free = Math.floor(size * usablePart(Number(row['version']))) - used;
     this.#share = UNCOUNTED_LOCKS + Math.max(0, Math.floor(free / processes));
     this.#credit = Math.max(0, Math.min(free, this.#share));
     if (free > 0) return;
     this.#refusal = new LockTableFullError(
-      `advisory locks take ${used} of the ${size} entries in the lock table of the server, and queries need the rest`,
+      `advisory locks take ${used} entries in the lock table of the server, and queries need the rest`,
     );
   }
 }

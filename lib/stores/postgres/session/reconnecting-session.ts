@@ -5,6 +5,7 @@ import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
 import { Reachability } from '../../reachability.js';
 import { ServerClock } from '../../server-clock.js';
+import { findDoubts } from '../connection-address.js';
 import { FenceCleanup } from '../fence-cleanup.js';
 import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
 import { lockId, sqlNames, type LockId, type SqlNames } from '../sql/schema.js';
@@ -64,6 +65,7 @@ export class ReconnectingSession {
     const { host, port, database = '' } = createClient();
     this.description = `PostgreSQL ${host}:${port}/${database}`;
     this.name = `postgres ${host}:${port}`;
+    for (const doubt of findDoubts(settings.connection, host, context.namespace)) context.log(`${this.name} ${doubt}`);
     this.reachability = new Reachability(this.name);
     this.clock = new ServerClock(this.name, runtime, context.log);
     this.names = sqlNames(context.namespace);

@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../../../common/errors.js';
-import { isRedisClient, type RedisClient, type RedisNodeEntry } from '../redis-client.js';
+import { isRedisClient, type RedisClient, type RedisNodeEntry, type RedisNodeOptions } from '../redis-client.js';
 import { reasonOf } from './node-errors.js';
 
 export interface Connection {
@@ -10,7 +10,10 @@ export interface Connection {
   readonly own: boolean;
 }
 
-type ClientClass = new (...args: [string, object] | [object]) => RedisClient;
+interface ClientClasses {
+  readonly Redis: new (...args: [string, object] | [object]) => RedisClient;
+  readonly Cluster: new (servers: readonly object[], options: object) => RedisClient;
+}
 
 /** Short, because the quarantine of a restarted node only begins when it is connected. */
 const MAX_RECONNECT_DELAY_MS = 300;
@@ -61,15 +64,28 @@ export function createRetryStrategy(): (attempt: number) => number {
  */
 export async function connect(entry: RedisNodeEntry, index: number): Promise<Connection> {
   if (isRedisClient(entry)) return { client: entry, name: nameOf(entry, index), own: false };
-  const Client = await loadClientClass(entry);
-  const defaults = { ...DEFAULTS, retryStrategy: createRetryStrategy() };
-  const isUrl = typeof entry === 'string';
-  const client = isUrl
-    ? new Client(entry, { ...defaults, ...REQUIRED })
-    : new Client({ ...defaults, ...entry, ...REQUIRED });
+  const { Redis } = await loadClientClasses(entry);
+  const { url, ...given } = typeof entry === 'string' ? { url: entry } : (entry as RedisNodeOptions);
+  const options = { ...DEFAULTS, retryStrategy: createRetryStrategy(), ...given, ...REQUIRED };
+  const client = url ? new Redis(String(url), options) : new Redis(options);
   // The client may emit an error before RedisNode listens to it.
   client.on('error', () => undefined);
-  return { client, name: isUrl ? new URL(entry).host : addressOf(entry, index), own: true };
+  return { client, name: (url && new URL(url).host) || addressOf(url ? client.options : given, index), own: true };
+}
+
+/** Opens a client for a whole Cluster. The caller closes it. */
+export async function connectCluster(servers: readonly object[], options: RedisNodeOptions): Promise<RedisClient> {
+  const { Cluster } = await loadClientClasses(options);
+  const { connectionName, connectTimeout, disconnectTimeout } = DEFAULTS;
+  const client = new Cluster(servers, {
+    redisOptions: { connectionName, connectTimeout, disconnectTimeout, ...options },
+    // Certificates are issued for the host name, which the client would replace by its IP address.
+    ...(options['tls']
+      ? { dnsLookup: (host: string, done: (error: null, host: string) => void) => done(null, host) }
+      : {}),
+  });
+  client.on('error', () => undefined);
+  return client;
 }
 
 /**
@@ -96,7 +112,7 @@ export function reconnectAfterFailover(client: Pick<RedisClient, 'options' | 'co
 }
 
 /** Each `import()` is directly inside a `try`, or bundlers report a package that is not installed as an error. */
-async function loadClientClass(entry: RedisNodeEntry): Promise<ClientClass> {
+async function loadClientClasses(entry: RedisNodeEntry): Promise<ClientClasses> {
   let loaded: object;
   try {
     loaded = await import('ioredis');
@@ -108,7 +124,7 @@ async function loadClientClass(entry: RedisNodeEntry): Promise<ClientClass> {
       throw new LockOptionsError('nodes', entry, remedy);
     }
   }
-  return (loaded as { Redis: ClientClass }).Redis;
+  return loaded as ClientClasses;
 }
 
 /** Names a client by its address. For a Cluster, this is the first server that it connects to. */

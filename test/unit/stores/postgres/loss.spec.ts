@@ -72,8 +72,8 @@ describe('PostgresStore when its session ends', () => {
     const { lost } = await hold(store);
     await lab.server.kill();
     await lost;
-    for (const request of [store.acquire('x', 'o', TTL_MS), store.renew('k', 'o', TTL_MS), store.release('k', 'o')]) {
-      const error = await request.catch((reason: unknown) => reason as LockUnavailableError);
+    const requests = [store.acquire('x', 'o', TTL_MS), store.renew('k', 'o', TTL_MS), store.release('k', 'o')];
+    for (const error of await Promise.all(requests.map((request) => request.catch((reason: unknown) => reason)))) {
       expect(error).toBeInstanceOf(LockUnavailableError);
       const [cause] = (error as LockUnavailableError).causes;
       expect(cause!.node).toBe(`postgres 127.0.0.1:${lab.server.port}`);

@@ -1,0 +1,96 @@
+import { LockOptionsError } from '../../common/errors.js';
+
+/** A URL in the form that clients read correctly, and its parts without the credentials. */
+export interface ServerUrl {
+  readonly text: string;
+  /** In lower case, without the colon. */
+  readonly scheme: string;
+  /** With the port, if there is one. Can be empty. */
+  readonly host: string;
+  /** Without the leading slash. */
+  readonly path: string;
+  readonly parameters: URLSearchParams;
+}
+
+export interface UrlFormat {
+  /** The option, for errors. */
+  readonly option: string;
+  readonly schemes: readonly string[];
+  /** What to give instead of a text that is no such URL. */
+  readonly remedy: string;
+  /** Whether the client has its own way to read a `%` in these credentials that begins no escape. */
+  readonly repairsPercent?: (credentials: string) => boolean;
+}
+
+/** Leaves room for access tokens as passwords. */
+const MAX_LENGTH = 32_768;
+const PARTS = /^([a-z][a-z+]*):\/\/([^/?#]*)([^?#]*)(\?[^#]*)?(#.*)?$/is;
+/** Parameters that can contain an `@`. In any other, it shows that the `?` belongs to a password. */
+const TEXT_PARAMETER = /^(?:\w*(?:user|name|password|prefix)|options|host|schema|ssl\w+)$/i;
+const ENCODE_PASSWORD =
+  'encode its password with encodeURIComponent(), because it contains a character that ends the host.';
+
+/** Removes the white space and the quotes that files with environment variables leave around a value. */
+export function unquote(text: string): string {
+  const trimmed = text.trim();
+  return /^(["'`]).*\1$/s.test(trimmed) ? trimmed.slice(1, -1).trim() : trimmed;
+}
+
+/** A `URL` object has encoded all special characters of its password, except for `%`. */
+export function urlText(url: string | URL): string {
+  return typeof url === 'string' ? url : url.href.replace(/%(?![\da-f]{2})/gi, '%25');
+}
+
+/** Splits a list only where the next URL begins, because a password can contain a comma. */
+export function splitUrls(text: string): string[] {
+  const split = (list: string): string[] => list.split(/[\s,;](?=["'`]?[a-z][a-z+]{0,20}:\/\/)/i);
+  const clean = (url: string): string => unquote(url.replace(/[\s,;]{1,100}$/, ''));
+  const urls = split(text)
+    .map(clean)
+    .filter((url) => url !== '');
+  // A quote that is left encloses the whole list.
+  return /^["'`]/.test(urls[0] ?? '') ? split(unquote(text)).map(clean) : urls;
+}
+
+/** Reads a URL as people type it. @throws LockOptionsError that contains no part of the password. */
+export function parseServerUrl(given: string, format: UrlFormat): ServerUrl {
+  const refusal = (remedy: string, shown = given): LockOptionsError =>
+    new LockOptionsError(format.option, shown, remedy);
+  if (given.length > MAX_LENGTH) throw refusal(`a URL has at most ${MAX_LENGTH} characters.`, '…');
+  const [, typedScheme = '', authority = '', path = '', query = '', fragment = ''] = PARTS.exec(unquote(given)) ?? [];
+  const scheme = typedScheme.toLowerCase();
+  if (!format.schemes.includes(scheme)) throw refusal(format.remedy);
+  if (splitUrls(given).length > 1) throw refusal('it contains several URLs. Give each server on its own.', '…');
+  const credentials = authority.slice(0, authority.lastIndexOf('@') + 1);
+  const host = authority.slice(credentials.length);
+  // Such as user:password@host:5432/name@team
+  const isDatabaseName =
+    credentials !== '' && /:\d+$|^localhost$|\.[a-z]+$/.test(host) && /^\/[\w-]+@[\w-]+$/.test(path);
+  const endsInQuery = query
+    .slice(1)
+    .split('&')
+    .some((pair) => pair.includes('@') && !TEXT_PARAMETER.test(pair.split('=')[0]!));
+  if ((path.includes('@') && !isDatabaseName) || endsInQuery || fragment.includes('@'))
+    throw refusal(ENCODE_PASSWORD, '…');
+  if (!URL.canParse(`${scheme}://${host}`)) {
+    throw refusal(
+      'its host or port is not valid. Give one host, and encode the password with encodeURIComponent().',
+      '…',
+    );
+  }
+  const login = format.repairsPercent?.(credentials)
+    ? credentials
+    : credentials.replace(/^[^:]+|:.*/gs, encodeStrayPercent);
+  const text = `${scheme}://${login}${host}${path}${query}${fragment}`;
+  return { text, scheme, host, path: path.slice(1), parameters: new URLSearchParams(query) };
+}
+
+/** A text that can't be decoded was never encoded, so each `%` in it stands for itself. */
+function encodeStrayPercent(text: string): string {
+  try {
+    decodeURIComponent(text);
+    return text;
+  } catch {
+    return text.replaceAll('%', '%25');
+  }
+}

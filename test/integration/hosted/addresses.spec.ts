@@ -1,0 +1,85 @@
+import { NestFactory } from '@nestjs/core';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Logger } from '@nestjs/common';
+import { toMs } from '../../../lib/common/duration.js';
+import { DistributedLockModule, type DistributedLockModuleOptions } from '../../../lib/index.js';
+import { connectPostgres, postgres } from '../../../lib/stores/postgres/index.js';
+import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
+import { CertificateAuthority } from '../../support/certificates.js';
+import { freePort } from '../../support/free-port.js';
+import { PostgresServer } from '../../support/postgres-server.js';
+import { RedisServer } from '../../support/redis-server.js';
+import { forTest, openLocks, openRedis } from './open-locks.js';
+
+const host = '127.0.0.1';
+const password = '50%,p@ss';
+let redis: RedisServer;
+let database: PostgresServer;
+let url: string;
+
+beforeAll(async () => {
+  [redis, database] = await Promise.all([
+    RedisServer.start({ args: ['--requirepass', password] }),
+    PostgresServer.start(),
+  ]);
+  url = `redis://:${password}@${host}:${redis.port}`;
+});
+afterAll(() => Promise.all([redis?.stop(), database?.stop()]));
+
+async function expectToReach(node: RedisNodeEntry, port: number): Promise<void> {
+  const { store, logged } = await openRedis([node]);
+  expect(await store.checkHealth()).toMatchObject({ status: 'up', nodes: [{ node: `${host}:${port}` }] });
+  expect(logged).toEqual([]);
+}
+
+describe('A Redis', () => {
+  it.each<[string, (port: number) => RedisNodeEntry]>([
+    ['a URL in quotes', () => ` "${url}"\r\n`],
+    ['a URL of Valkey', () => url.replace('redis', 'valkey')],
+    ['a URL object', () => new URL(url)],
+    ['{ url }', () => ({ url })],
+    ['{ socket }', (port) => ({ socket: { host, port }, password })],
+    ['{ connection }', (port) => ({ connection: { host, port, password } })],
+    ['a port as text', (port) => ({ host, port: String(port), password })],
+  ])('is reached by %s', (_, toNode) => expectToReach(toNode(redis.port), redis.port));
+
+  it('with a self-signed certificate is reached by a URL with TLS options', async () => {
+    const authority = await CertificateAuthority.create();
+    onTestFinished(() => authority.remove());
+    const { certFile, keyFile } = await authority.sign('server', `IP:${host}`);
+    const port = await freePort();
+    const files = ['--tls-cert-file', certFile, '--tls-key-file', keyFile, '--tls-auth-clients', 'no'];
+    await forTest(RedisServer.start({ port, args: ['--port', '0', '--tls-port', String(port), ...files] }));
+    const [secure, ca] = [`REDISS://${host}:${port}`, authority.own.cert];
+    await expectToReach({ url: secure, tls: { ca } }, port);
+    await expectToReach({ url: secure, socket: { ca } }, port);
+    await expectToReach({ socket: { host, port, tls: true, ca } }, port);
+  });
+});
+
+describe('The log', () => {
+  it('names the store, its address and the namespace at startup', async () => {
+    const log = vi.spyOn(Logger.prototype, 'log');
+    onTestFinished(() => log.mockRestore());
+    const options: DistributedLockModuleOptions = { nodes: [url], fallback: postgres(database.url), namespace: 'shop' };
+    await forTest(NestFactory.createApplicationContext(DistributedLockModule.forRoot(options), { logger: false }));
+    expect(log).toHaveBeenCalledWith(
+      `Locks are stored in Redis ${host}:${redis.port} with PostgreSQL ${host}:${database.port}/postgres as the fallback, in the namespace shop`,
+    );
+  });
+
+  it('warns of the schema in a Prisma URL until there is a namespace', async () => {
+    const warnings = async (namespace?: string): Promise<readonly string[]> =>
+      (await openLocks((context) => connectPostgres(`${database.url}?schema=staging`, { ...context, namespace })))
+        .logged;
+    expect(await warnings()).toEqual([expect.stringMatching(/ignores the `schema`.*`namespace`/)]);
+    expect(await warnings('staging')).toEqual([]);
+  });
+
+  it("warns once that '1M' is one minute", () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    expect(['1m', '1M', '1M'].map((text) => toMs('period', text))).toEqual([60_000, 60_000, 60_000]);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("'30d' for months"), 'LockOptionsWarning']]);
+  });
+});
