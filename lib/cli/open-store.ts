@@ -9,6 +9,7 @@ import type { LockStore, StoreContext } from '../stores/lock-store.js';
 import { connectPostgres, PostgresStore } from '../stores/postgres/index.js';
 import { toPostgresSettings, type PostgresOptions } from '../stores/postgres/postgres.options.js';
 import { clientFactory } from '../stores/postgres/session/pg-client.js';
+import { TransactionPoolError } from '../stores/postgres/session/pooler-check.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
 import { parseRedisUrl } from '../stores/redis/node-address.js';
 import { isRedisClient } from '../stores/redis/redis-client.js';
@@ -162,7 +163,13 @@ export async function openStore(args: CliArguments, address: StoreAddress, conte
     const options = { connection, createTables: !isReadOnly };
     return args.command === 'status' ? openInAnyCase(options, context) : connectPostgres(options, context);
   };
-  if (nodes.length === 0) return openPostgres(database!);
+  if (nodes.length === 0) {
+    return openPostgres(database!).catch((error: unknown) => {
+      if (!(error instanceof TransactionPoolError)) throw error;
+      // Both modes use the same locks, so the command line needs no option for this.
+      return connectPostgres({ connection: database!, createTables: !isReadOnly, mode: 'transaction' }, context);
+    });
+  }
   const redis = await openRedis(args, address, { ...context, readOnly: isReadOnly });
   if (!database) return redis;
   try {
@@ -201,6 +208,10 @@ async function openRedis(
 async function openInAnyCase(options: PostgresOptions, context: StoreContext): Promise<PostgresStore> {
   const settings = toPostgresSettings(options);
   const store = new PostgresStore(await clientFactory(settings.connection), settings, context, systemRuntime);
-  await store.open().catch(() => undefined);
+  await store.open().catch(async (error: unknown) => {
+    if (!(error instanceof TransactionPoolError)) return;
+    await store.close();
+    throw error;
+  });
   return store;
 }

@@ -7,6 +7,7 @@ import { toFailoverSettings } from '../../../lib/stores/failover/failover.option
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
+import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { on } from '../../support/redis-fixture.js';
@@ -79,6 +80,14 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
 });
 
 describe('The command line', { tags: 'slow' }, () => {
+  it('reaches PostgreSQL through a transaction pool', async () => {
+    const target = await forTest(PostgresServer.start());
+    await (await forTest(connectPostgres({ connection: target.url, timeout: '20s' }))).acquire('job', 'o', 10 * TTL_MS);
+    const env = { DATABASE_URL: (await forTest(PgBouncer.start({ target, poolMode: 'transaction' }))).url };
+    expect(await exitCode('run job -- true', env)).toBe(EXIT.busy);
+    expect(await exitCode('status', env)).toBe(EXIT.ok);
+  });
+
   it('reaches a Cluster', async () => {
     const cluster = await forTest(RedisCluster.start());
     const client = await cluster.connect();

@@ -2,6 +2,9 @@ import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { Session, Statement } from './session.js';
 
+/** The address leads to a transaction pool, where only `mode: 'transaction'` works. */
+export class TransactionPoolError extends LockOptionsError {}
+
 /** A proxy usually gives the same backend out again at once, so a few rounds are enough. */
 const ROUNDS = 5;
 /** After this time, the second client counts as waiting for a backend. */
@@ -37,7 +40,7 @@ export async function refuseTransactionPooling(
           'there is a transaction-pooling proxy in front of the server, such as PgBouncer, ' +
           'so other clients would share the locks. ' +
           "Connect to the server itself or to a session pool, or set `mode: 'transaction'`.";
-        throw new LockOptionsError('store', name, remedy);
+        throw new TransactionPoolError('store', name, remedy);
       }
     } finally {
       await probe.close(new Error('the check for a proxy has ended'), QUEUED_AFTER_MS);

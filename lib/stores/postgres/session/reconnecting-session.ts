@@ -12,6 +12,7 @@ import { lockId, sqlNames, type LockId, type SqlNames } from '../sql/schema.js';
 import { findAccessProblems, findObstacle } from './access-checks.js';
 import { LockTableFullError } from './lock-budget.js';
 import { NotSentError, type ClientFactory, type Row } from './pg-client.js';
+import { TransactionPoolError } from './pooler-check.js';
 import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
 import { Session, type SessionSettings, type Statement } from './session.js';
 
@@ -189,6 +190,8 @@ export class ReconnectingSession {
     } catch (error) {
       this.#opening = undefined;
       session.abort(error as Error);
+      // At startup, the caller gets this error, and may continue in the other mode.
+      if (error instanceof TransactionPoolError && !this.#cancelRetry) throw error;
       this.#scheduleRetry(error as Error);
       if (error instanceof LockOptionsError) throw error;
       return;
