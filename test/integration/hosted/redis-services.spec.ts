@@ -112,7 +112,7 @@ describe('A server with another Lua', () => {
 
 describe('The health of a Redis that refuses writes', () => {
   it('is down on a replica, with a warning at startup, and up after its promotion', async () => {
-    const primary = await forTest(RedisServer.start());
+    const primary = await forTest(RedisServer.start({ args: ['--repl-diskless-sync-delay', '600'] }));
     const replica = await forTest(RedisServer.start({ args: ['--replicaof', '127.0.0.1', String(primary.port)] }));
     const { store, logged } = await openRedis([replica.url]);
     expect(logged).toEqual([expect.stringMatching(/READONLY.*address of the primary/)]);
