@@ -1,7 +1,16 @@
-import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { hash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { transform } from '@swc/core';
+import { threadId } from 'node:worker_threads';
+
+/** Tests start hundreds of processes, which would each compile the whole package. `npm ci` empties this folder. */
+const cache = fileURLToPath(
+  new URL(
+    `../../node_modules/.cache/ts-loader-${hash('sha1', readFileSync(new URL(import.meta.url)))}/`,
+    import.meta.url,
+  ),
+);
+mkdirSync(cache, { recursive: true });
 
 const packageEntries = {
   'nestjs-fenced-lock': new URL('../../lib/index.ts', import.meta.url).href,
@@ -28,7 +37,19 @@ export async function load(url, context, next) {
     return { format: 'module', source: await bundlePage(), shortCircuit: true };
   }
   const filename = fileURLToPath(url);
-  const { code } = await transform(await readFile(filename, 'utf8'), {
+  const text = readFileSync(filename, 'utf8');
+  const compiled = cache + hash('sha1', filename + text);
+  if (!existsSync(compiled)) {
+    const draft = `${compiled}-${process.pid}-${threadId}`;
+    writeFileSync(draft, await compile(filename, text));
+    renameSync(draft, compiled);
+  }
+  return { format: 'module', source: readFileSync(compiled, 'utf8'), shortCircuit: true };
+}
+
+async function compile(filename, text) {
+  const { transform } = await import('@swc/core');
+  const { code } = await transform(text, {
     filename,
     swcrc: false,
     configFile: false,
@@ -41,5 +62,5 @@ export async function load(url, context, next) {
     module: { type: 'es6' },
     sourceMaps: 'inline',
   });
-  return { format: 'module', source: code, shortCircuit: true };
+  return code;
 }
