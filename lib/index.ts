@@ -9,7 +9,7 @@ export type { DistributedLockModuleOptions } from './nest/distributed-lock.optio
 export { WithLock, type LockKey, type WithLockDecorator } from './nest/decorators/with-lock.decorator.js';
 export type { WithLockDecoratorOptions } from './nest/decorators/with-lock.options.js';
 export { LeaderElection, type LeaderElectionDecoratorOptions } from './nest/decorators/leader-election.decorator.js';
-export { CurrentLock, FencingToken, LockSignal } from './nest/decorators/lock-parameter.decorators.js';
+export { CurrentLock, FencingToken, LockSignal, ScheduledTime } from './nest/decorators/lock-parameter.decorators.js';
 export { InjectLockManager, lockManagerToken } from './nest/decorators/inject-lock-manager.decorator.js';
 export { LockExceptionFilter } from './nest/lock-exception.filter.js';
 
@@ -24,7 +24,8 @@ export type {
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from './locks/leader-election.js';
-export type { JobRun, JobStatus, MissedTimes } from './jobs/job-history.js';
+export type { JobRun, JobStatus, MissedTimes } from './jobs/job-status.js';
+export type { IncompleteRun } from './jobs/incomplete-run.js';
 export type { LockEntry, LockHealth, LockInfo, LockPage, LockQuery } from './locks/lock-info.js';
 export type {
   LockDefaults,

@@ -55,3 +55,10 @@ groups:
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
           description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
+
+      - alert: LockJobIncomplete
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
+          description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'

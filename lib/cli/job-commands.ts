@@ -1,4 +1,5 @@
-import { describeOverdue, type JobRun, type JobStatus, type MissedTimes } from '../jobs/job-history.js';
+import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
+import { describeIncomplete, describeOverdue } from '../jobs/job-warnings.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';
 import { EXIT, type CliArguments } from './usage.js';
@@ -7,19 +8,21 @@ const NONE = '-';
 
 export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   const head = ['JOB', 'SCHEDULE', 'STATE', 'LAST SUCCESS', 'LAST RUN', 'NEXT'];
-  const overdueFirst = [...jobs].sort((one, other) => Number(other.overdue) - Number(one.overdue));
-  const rows = overdueFirst.map(({ name, schedule, overdue, lastSuccess, runs: [last], missed: [gap], nextAt }) => {
-    const isMissing = gap !== undefined && gap.until === undefined;
-    const result = isMissing ? gap.result : (last?.result ?? 'waiting');
-    const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
-    const cells = [
-      overdue ? `overdue, ${result}` : result,
-      formatDistance(lastSuccess, now),
-      lastRun,
-      formatDistance(nextAt, now),
-    ];
-    return [toPrintable(name), toPrintable(schedule), ...cells];
-  });
+  const hasProblem = ({ overdue, incomplete }: JobStatus): number => Number(overdue || incomplete !== undefined);
+  const problemsFirst = jobs.toSorted((one, other) => hasProblem(other) - hasProblem(one));
+  const rows = problemsFirst.map(
+    ({ name, schedule, overdue, incomplete, resolved, lastSuccess, runs: [last], nextAt }) => {
+      const result = incomplete?.result ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
+      const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
+      const cells = [
+        overdue ? `overdue, ${result}` : result,
+        formatDistance(lastSuccess, now),
+        lastRun,
+        formatDistance(nextAt, now),
+      ];
+      return [toPrintable(name), toPrintable(schedule), ...cells];
+    },
+  );
   return alignColumns([head, ...rows]);
 }
 
@@ -31,8 +34,9 @@ export function formatRuns({ runs, missed }: Pick<JobStatus, 'runs' | 'missed'>)
 }
 
 function formatRun(run: JobRun): string[] {
-  const { scheduledAt, startedAt, result, error, durationMs } = run;
-  const outcome = error === undefined ? result : `${result} (${toPrintable(error)})`;
+  const { scheduledAt, startedAt, result, error, durationMs, attempt = 1, transferred } = run;
+  const details = [error, attempt > 1 && `attempt ${attempt}`, transferred && 'transferred'].filter(Boolean).join(', ');
+  const outcome = details === '' ? result : `${result} (${toPrintable(details)})`;
   const times = [scheduledAt?.toISOString() ?? NONE, startedAt.toISOString()];
   return [...times, outcome, formatDuration(durationMs), formatInstance(run)];
 }
@@ -54,7 +58,7 @@ function formatDistance(time: Date | undefined, now: Date): string {
 
 export async function jobs(
   locks: LockManager,
-  { key: name, json, forget, namespace }: CliArguments,
+  { key: name, json, forget, retry, resolve, namespace }: CliArguments,
   print: (text: string) => void,
 ): Promise<number> {
   if (forget) {
@@ -64,12 +68,21 @@ export async function jobs(
   }
   const all = await locks.jobs();
   const found = name === '' ? all : all.filter((job) => job.name === name);
+  if ((retry || resolve) && found.length > 0) {
+    const isRecorded = await (retry ? locks.retryJob(name) : locks.resolveJob(name));
+    const outcome = retry ? 'Requested. An instance that has the job starts it when its key is free.' : 'Resolved.';
+    print(`${isRecorded ? outcome : 'This job has no failed, lost or missed run for its latest scheduled time.'}\n`);
+    return isRecorded ? EXIT.ok : EXIT.notFound;
+  }
   if (json) for (const job of found) print(`${toPrintableJson(job)}\n`);
   else if (found.length === 0) print(`No ${name === '' ? 'jobs' : 'such job'}${namespaceHint(namespace)}\n`);
   else {
     print(formatJobs(found, new Date()));
     if (name !== '') print(`\n${formatRuns(found[0]!)}`);
-    for (const job of found) if (job.overdue) print(`\n${toPrintable(describeOverdue(job))}\n`);
+    for (const job of found) {
+      if (job.overdue) print(`\n${toPrintable(describeOverdue(job))}\n`);
+      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job))}\n`);
+    }
   }
   return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;
 }

@@ -31,7 +31,7 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
   nestjs-fenced-lock release <key> [--yes]
-  nestjs-fenced-lock jobs [<name>] [--json] [--forget]
+  nestjs-fenced-lock jobs [<name>] [--json] [--retry | --resolve | --forget]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
 
 Lock store, as in forRoot():
@@ -54,6 +54,8 @@ Options of ls:
 Options of ls, inspect, jobs and status:
   --json                 print JSON, with one lock or job per line.
 Options of jobs:
+  --retry                ask an instance to repeat the failed, lost or missed run of this job.
+  --resolve              mark that run as resolved, so that it is neither reported nor repeated.
   --forget               remove this job from the list until it runs again.
 Options of release:
   --yes                  release without confirmation.
@@ -73,7 +75,7 @@ the variables from which this tool reads the address or the password of the lock
 
 Exit codes:
   run exits with the code of the command, or with 128 + n if signal n ended it. Other codes:
-  ${EXIT.notFound}    inspect, release: the key is not locked; jobs: there is no such job
+  ${EXIT.notFound}    inspect, release: the key is not locked; jobs: there is no such job or run
        status: locks can be taken, but not all servers are up
   ${EXIT.usage}   invalid arguments
   ${EXIT.unavailable}   the lock store is unavailable
@@ -98,6 +100,8 @@ export interface CliArguments {
   readonly json: boolean;
   readonly yes: boolean;
   readonly forget: boolean;
+  readonly retry: boolean;
+  readonly resolve: boolean;
   readonly prefix: string | undefined;
   readonly nodeTimeout: Duration | undefined;
   readonly ttl: Duration | undefined;
@@ -126,6 +130,8 @@ export const OPTIONS = {
   namespace: { ...STRING, commands: COMMANDS },
   'node-timeout': { ...STRING, commands: COMMANDS },
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'jobs'] },
+  retry: { ...FLAG, commands: ['jobs'] },
+  resolve: { ...FLAG, commands: ['jobs'] },
   forget: { ...FLAG, commands: ['jobs'] },
   prefix: { ...STRING, commands: ['ls'] },
   yes: { ...FLAG, short: 'y', commands: ['release'] },
@@ -156,7 +162,9 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   const [key = '', ...more] = rest;
   if (command === 'ls' && rest.length > 0) throw new UsageError('ls takes no key; use --prefix');
   if (command === 'status' && rest.length > 0) throw new UsageError('status takes no key');
-  if (command === 'jobs' && (more.length > 0 || (values.forget && key === ''))) {
+  const jobActions = [values.retry, values.resolve, values.forget].filter(Boolean).length;
+  if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve and --forget');
+  if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
   }
   if (['inspect', 'release', 'run'].includes(command) && (key === '' || more.length > 0)) {
@@ -179,6 +187,8 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     namespace: values.namespace,
     json: values.json ?? false,
     yes: values.yes ?? false,
+    retry: values.retry ?? false,
+    resolve: values.resolve ?? false,
     forget: values.forget ?? false,
     prefix: values.prefix,
     nodeTimeout: duration(values['node-timeout']),

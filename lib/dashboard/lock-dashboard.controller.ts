@@ -24,10 +24,11 @@ import { LockMonitor } from './lock-monitor.js';
 import { dashboardPage, pageHeaders } from './page.js';
 import {
   DashboardRequestGuard,
-  type DashboardRequest,
-  parseReleaseRequest,
   isNavigation,
   isSameOrigin,
+  parseJobRequest,
+  parseReleaseRequest,
+  type DashboardRequest,
 } from './request-checks.js';
 
 /** Express passes the response of Node itself, Fastify has it in `raw`. */
@@ -78,16 +79,26 @@ export class ReleasingRoutes extends DashboardRoutes {
   @Post('release')
   @HttpCode(200)
   async release(@Req() request: DashboardRequest, @Res() response: AnyResponse): Promise<void> {
-    const releaseRequest = parseReleaseRequest(request);
+    const released = this.monitor.release(parseReleaseRequest(request), request.ip);
+    await this.replyWithOutcome(response, released, 'This store cannot release the locks of other processes.');
+  }
+
+  @Post('jobs')
+  @HttpCode(200)
+  async changeJob(@Req() request: DashboardRequest, @Res() response: AnyResponse): Promise<void> {
+    const changed = this.monitor.changeJob(parseJobRequest(request), request.ip);
+    await this.replyWithOutcome(response, changed, 'This job cannot be started again.');
+  }
+
+  private async replyWithOutcome(response: AnyResponse, change: Promise<string>, ifUnsupported: string): Promise<void> {
     try {
-      const outcome = await this.monitor.release(releaseRequest, request.ip);
+      const outcome = await change;
       this.reply(response, { outcome }, { 'Cache-Control': 'no-store' });
     } catch (error) {
       if (error instanceof LockUnavailableError) {
         throw new ServiceUnavailableException('The store is unavailable. Check its nodes and try again.');
       }
-      if (error instanceof LockOptionsError)
-        throw new NotImplementedException('This store cannot release the locks of other processes.');
+      if (error instanceof LockOptionsError) throw new NotImplementedException(ifUnsupported);
       throw error;
     }
   }

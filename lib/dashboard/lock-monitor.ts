@@ -2,14 +2,15 @@ import type { ServerResponse } from 'node:http';
 import { LockError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import { messageOf } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
-import { explainOverdue, type JobStatus } from '../jobs/job-history.js';
+import type { JobStatus } from '../jobs/job-status.js';
+import { explainIncomplete, explainOverdue } from '../jobs/job-warnings.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 import { podName } from '../stores/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from './lock-table.js';
 import { ProcessStatistics, recordLockEvents } from './process-statistics.js';
-import type { JobRow, ServerInfo, Update } from './protocol.js';
+import type { JobRequest, JobRow, ServerInfo, Update } from './protocol.js';
 import type { ReleaseRequest } from './request-checks.js';
 import { Viewers, type ComposeUpdate } from './viewers.js';
 
@@ -96,6 +97,21 @@ export class LockMonitor {
     if (this.cancelScheduledRead) this.scheduleRead(0); // Without a scheduled read, a read is running now.
     if (isReleased) return 'released';
     return (await this.locks.isLocked(key)) ? 'moved' : 'free';
+  }
+
+  /** @throws the errors of `LockManager.retryJob()`. */
+  async changeJob(
+    { action, name, scheduledAt }: JobRequest,
+    client = 'an unknown address',
+  ): Promise<'recorded' | 'outdated'> {
+    const time = new Date(scheduledAt);
+    const isRecorded = await (action === 'retry' ? this.locks.retryJob(name, time) : this.locks.resolveJob(name, time));
+    if (isRecorded)
+      this.options.log(
+        `The dashboard was asked by ${client} to ${action} the run of ${name} for ${time.toISOString()}.`,
+      );
+    await this.readJobs();
+    return isRecorded ? 'recorded' : 'outdated';
   }
 
   /** Ends all streams and stops reading. */
@@ -209,12 +225,19 @@ export class LockMonitor {
 }
 
 function toJobRow(job: JobStatus): JobRow {
-  const { name, schedule, overdue, nextAt, lastSuccess, runs, missed } = job;
+  const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs, missed } = job;
   return {
     ...{ name, schedule },
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(overdue ? { overdue: explainOverdue(job) } : {}),
+    ...(incomplete && {
+      incomplete: {
+        scheduledAt: incomplete.scheduledAt.getTime(),
+        result: incomplete.result,
+        reason: explainIncomplete(job),
+      },
+    }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.
     runs: runs
       .slice(0, MAX_LOG_ENTRIES)

@@ -1,5 +1,5 @@
 import type { LossReason } from '../common/errors.js';
-import type { JobRun, MissedTimes } from '../jobs/job-history.js';
+import type { JobRun, MissedTimes } from '../jobs/job-status.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 
 /** The header that a release request needs. HTML forms can't send it, and browsers send it to another site only if that site allows it. */
@@ -115,10 +115,19 @@ export interface JobRow {
   readonly lastSuccess?: number;
   /** Why the job is overdue, and what to do. Undefined if it is not overdue. */
   readonly overdue?: string;
+  /** The latest scheduled time if it has no completed run, with the reason. */
+  readonly incomplete?: { readonly scheduledAt: number; readonly result: string; readonly reason: string };
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
   /** Scheduled times without a run, latest first. */
   readonly missed: readonly MissedTimesRow[];
+}
+
+/** What an operator wants for the incomplete run of a job. */
+export interface JobRequest {
+  readonly action: 'retry' | 'resolve';
+  readonly name: string;
+  readonly scheduledAt: number;
 }
 
 export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error'> {

@@ -12,6 +12,7 @@ import {
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 import { toKeys } from '../common/lock-key.js';
+import type { JobRequest } from './protocol.js';
 import { RELEASE_HEADER } from './protocol.js';
 
 /** The properties of a request that the dashboard reads, on Express, Fastify and `@nestjs/platform-node`. */
@@ -97,17 +98,9 @@ export function isNavigation(headers: IncomingHttpHeaders): boolean {
 }
 
 /** @throws HttpException if the request doesn't come from the dashboard's own page, or is malformed. */
-export function parseReleaseRequest({ headers, body }: Pick<DashboardRequest, 'headers' | 'body'>): ReleaseRequest {
-  if (!isSameOrigin(headers)) throw new ForbiddenException('Only the page of the dashboard can release locks.');
-  if (headers[RELEASE_HEADER.name] !== RELEASE_HEADER.value) {
-    throw new ForbiddenException(`Send the header ${RELEASE_HEADER.name}: ${RELEASE_HEADER.value}.`);
-  }
-  if (!JSON_TYPE.test(headers['content-type'] ?? '')) throw new UnsupportedMediaTypeException('Send application/json.');
-  const length = Number(headers['content-length']);
-  if (!Number.isSafeInteger(length)) throw new HttpException('Send a Content-Length.', HttpStatus.LENGTH_REQUIRED);
-  if (length > MAX_BODY_BYTES) throw new PayloadTooLargeException(`Send at most ${MAX_BODY_BYTES} bytes.`);
+export function parseReleaseRequest(request: Pick<DashboardRequest, 'headers' | 'body'>): ReleaseRequest {
   // `id` is the deprecated name. Ignoring it would release the lock of any holder.
-  const { key, id, holderId = id } = (typeof body === 'object' && body !== null ? body : {}) as Record<string, unknown>;
+  const { key, id, holderId = id } = readChange(request, 'release locks');
   if (typeof key !== 'string' || (holderId !== undefined && typeof holderId !== 'string')) {
     throw new BadRequestException('Send {"key": "…"}, and keep the body parser of the application enabled.');
   }
@@ -116,4 +109,28 @@ export function parseReleaseRequest({ headers, body }: Pick<DashboardRequest, 'h
   } catch {
     throw new BadRequestException('The key is not valid.');
   }
+}
+
+export function parseJobRequest(request: Pick<DashboardRequest, 'headers' | 'body'>): JobRequest {
+  const { action, name, scheduledAt } = readChange(request, 'change jobs');
+  const isTime = typeof scheduledAt === 'number' && new Date(scheduledAt).getTime() > 0;
+  if ((action === 'retry' || action === 'resolve') && typeof name === 'string' && isTime)
+    return { action, name, scheduledAt };
+  throw new BadRequestException('Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}.');
+}
+
+/** Returns the body of a request that changes something, if no other site can have sent it. */
+function readChange(
+  { headers, body }: Pick<DashboardRequest, 'headers' | 'body'>,
+  change: string,
+): Record<string, unknown> {
+  if (!isSameOrigin(headers)) throw new ForbiddenException(`Only the page of the dashboard can ${change}.`);
+  if (headers[RELEASE_HEADER.name] !== RELEASE_HEADER.value) {
+    throw new ForbiddenException(`Send the header ${RELEASE_HEADER.name}: ${RELEASE_HEADER.value}.`);
+  }
+  if (!JSON_TYPE.test(headers['content-type'] ?? '')) throw new UnsupportedMediaTypeException('Send application/json.');
+  const length = Number(headers['content-length']);
+  if (!Number.isSafeInteger(length)) throw new HttpException('Send a Content-Length.', HttpStatus.LENGTH_REQUIRED);
+  if (length > MAX_BODY_BYTES) throw new PayloadTooLargeException(`Send at most ${MAX_BODY_BYTES} bytes.`);
+  return (typeof body === 'object' && body !== null ? body : {}) as Record<string, unknown>;
 }

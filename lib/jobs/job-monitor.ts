@@ -1,105 +1,196 @@
-import { podName } from '../stores/owner.js';
-import {
-  describeOverdue,
-  GRACE_MS,
-  type JobEvent,
-  type JobEventType,
-  type JobHistory,
-  type RecordedRun,
-} from './job-history.js';
-import type { JobContext, JobLock, JobSchedule, Tick } from './job.js';
-
-type Schedules = readonly (readonly [job: string, schedule: JobSchedule | undefined])[];
+import { pause } from '../common/promises.js';
+import { findDecidingRun, runsOf, START_GRACE_MS } from './incomplete-run.js';
+import type { JobHistory } from './job-history.js';
+import { workName } from './job-identity.js';
+import type { JobRecorder } from './job-recorder.js';
+import type { JobRecord } from './job-status.js';
+import { JobWarnings } from './job-warnings.js';
+import { hasMark, type JobContext, type RegisteredJob } from './job.js';
 
 /** The scheduler adds its jobs only when the application has started. */
 const FIRST_CHECK_MS = 1000;
-const CHECK_INTERVAL_MS = 60_000;
+const IDLE_CHECK_MS = 60_000;
+/** While a run is incomplete, or the store is unavailable. */
+const URGENT_CHECK_MS = 3000;
+/** While another instance runs a job. This asks only for its key, and not for the whole history. */
+const WATCH_MS = 2000;
 
-/** Records the runs of scheduled jobs in the history that all instances share, and logs overdue jobs. */
+/** Compares the history with the schedules: reports incomplete runs, and starts those that are to be repeated. */
 export class JobMonitor {
-  readonly #overdue = new Set<string>();
-  #cancelTimer: (() => void) | undefined;
+  readonly #warnings: JobWarnings;
+  readonly #watchedKeys = new Set<string>();
+  /** By the id of the job: the last scheduled time that has reached its method, and the calls in progress. */
+  readonly #calls = new Map<string, { time: number; open: number; pausedUntil: number }>();
+  #records = new Map<string | undefined, JobRecord>();
+  #jobs: readonly RegisteredJob[] | undefined;
+  #isChecking = false;
+  #nextCheckAt = Infinity;
+  #cancelCheck: (() => void) | undefined;
+  #cancelDueTimers: (() => void)[] = [];
 
   constructor(
     private readonly context: JobContext,
     private readonly history: JobHistory,
+    private readonly recorder: JobRecorder,
     private readonly stopped: AbortSignal,
   ) {
-    stopped.addEventListener('abort', () => this.#cancelTimer?.());
+    this.#warnings = new JobWarnings(context);
+    stopped.addEventListener('abort', () =>
+      [this.#cancelCheck, ...this.#cancelDueTimers].forEach((cancel) => cancel?.()),
+    );
   }
 
-  /** Records new schedules, and then checks once a minute whether a job is overdue. */
-  start(findSchedules: () => Schedules): void {
-    const checkLater = (delayMs: number, check: () => Promise<void>): void => {
-      this.#cancelTimer = this.context.runtime.timers.start(() => {
-        checkLater(CHECK_INTERVAL_MS, () => this.#logOverdueJobs());
-        void check();
-      }, delayMs);
-    };
-    checkLater(FIRST_CHECK_MS, () => this.#recordSchedules(findSchedules()));
+  start(jobs: readonly RegisteredJob[]): void {
+    this.#jobs = jobs;
+    this.checkWithin(FIRST_CHECK_MS);
   }
 
-  /** Calls `work`, and records its run. */
-  async record(
-    job: string,
-    { schedule, time: scheduledAt }: Tick,
-    lock: JobLock,
-    work: () => Promise<unknown>,
-  ): Promise<unknown> {
-    const { clock } = this.context.runtime;
-    const startedAt = clock.wall();
-    const start = clock.monotonic();
-    const run: RecordedRun = {
-      ...{ token: lock.fencingToken, key: lock.key, pod: podName(), pid: process.pid, startedAt },
-      ...(scheduledAt === undefined ? {} : { scheduledAt }),
+  checkWithin(ms: number): void {
+    const { clock, timers } = this.context.runtime;
+    if (!this.#jobs || this.stopped.aborted || clock.monotonic() + ms >= this.#nextCheckAt) return;
+    this.#nextCheckAt = clock.monotonic() + ms;
+    this.#cancelCheck?.();
+    this.#cancelCheck = timers.start(() => void this.#check(), ms);
+  }
+
+  /** Returns the other names under which an earlier release has run the job. Its marks have only the name. */
+  formerNames(id: string): string[] {
+    const names = new Set(this.#records.get(id)?.events.flatMap((event) => (event.id ? [] : event.name)));
+    return [...names].filter((name) => !this.#jobs?.some((job) => job.name === name));
+  }
+
+  /** Must be called when a tick has reached the method of a job. */
+  ticked(id: string, time = 0): void {
+    Object.assign(this.#callsOf(id), { time, pausedUntil: 0 });
+  }
+
+  /** Must be called when the work of a job starts. Returns the function to call at its end. */
+  working(id: string): (isDone: boolean) => void {
+    const calls = this.#callsOf(id);
+    calls.open++;
+    return (isDone) => {
+      calls.open--;
+      if (!isDone || this.#records.get(id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
     };
-    this.history.record(job, 'running', eventAt(startedAt, schedule, run));
-    const end = (type: JobEventType, error?: string): void => {
-      const durationMs = Math.round(clock.monotonic() - start);
-      const ended = { ...run, durationMs, ...(error === undefined ? {} : { error }) };
-      this.history.record(job, lock.held ? type : 'lost', eventAt(startedAt + durationMs, schedule, ended));
-    };
+  }
+
+  /** Checks the history when the present holder of the key has ended, unless it has left this mark. */
+  async watch(key: string, mark?: string): Promise<void> {
+    const { context, stopped } = this;
+    if (!this.#jobs || this.history.isPaused || this.#watchedKeys.has(key)) return;
+    this.#watchedKeys.add(key);
     try {
-      const result = await work();
-      end('done');
-      return result;
-    } catch (error) {
-      // The message can contain data of customers.
-      end(this.stopped.aborted ? 'lost' : 'failed', (error as object | undefined)?.constructor?.name);
-      throw error;
-    }
-  }
-
-  /** A schedule that the history has already must not be recorded again: each restart would postpone `overdueAt`. */
-  async #recordSchedules(schedules: Schedules): Promise<void> {
-    const known = new Map((await this.history.recent()).map((job) => [job.name, job.schedule]));
-    for (const [job, schedule] of schedules) {
-      if (schedule && known.get(job) !== schedule.text)
-        this.history.record(job, 'scheduled', eventAt(this.context.runtime.clock.wall(), schedule));
-    }
-  }
-
-  async #logOverdueJobs(): Promise<void> {
-    const jobs = await this.history.recent();
-    for (const job of jobs) {
-      if (job.overdue === this.#overdue.has(job.name)) continue;
-      if (job.overdue) {
-        this.#overdue.add(job.name);
-        this.context.log.warn(describeOverdue(job));
-      } else {
-        this.#overdue.delete(job.name);
-        this.context.log.warn(`The scheduled job ${job.name} runs again.`);
+      for (let holder: string | undefined; ;) {
+        await pause(context.runtime, WATCH_MS, stopped, true);
+        if (stopped.aborted) return;
+        const { locked, released, owner } = await context.capabilities.require('inspect').inspect(key);
+        if (!locked || released || (holder ??= owner) !== owner) break;
       }
+      if (mark === undefined || !(await hasMark(context, key, mark))) this.checkWithin(0);
+    } catch {
+      this.checkWithin(URGENT_CHECK_MS);
+    } finally {
+      this.#watchedKeys.delete(key);
     }
   }
-}
 
-function eventAt(at: number, { text: schedule, timeAfter }: JobSchedule, run?: RecordedRun): JobEvent {
-  const event = { at, schedule, ...(run ? { run } : {}) };
-  if (!timeAfter) return event;
-  // Timers can start a run slightly too early.
-  const nextAt = timeAfter(Math.max(at, run?.scheduledAt ?? 0));
-  // The next runs may take as long as this one.
-  const overdueAt = timeAfter(nextAt) + GRACE_MS + (run?.durationMs ?? 0);
-  return { ...event, nextAt, overdueAt };
+  #callsOf(id: string): { time: number; open: number; pausedUntil: number } {
+    if (!this.#calls.has(id)) this.#calls.set(id, { time: 0, open: 0, pausedUntil: 0 });
+    return this.#calls.get(id)!;
+  }
+
+  async #check(): Promise<void> {
+    this.#nextCheckAt = Infinity;
+    this.checkWithin(this.#isChecking ? FIRST_CHECK_MS : IDLE_CHECK_MS);
+    if (this.#isChecking || this.history.isPaused) return;
+    this.#isChecking = true;
+    try {
+      const records = await this.#completeHistory();
+      if (this.stopped.aborted) return;
+      const ownJobs = new Map(this.#jobs!.map((job) => [this.#records.get(job.id), job]));
+      for (const cancel of this.#cancelDueTimers.splice(0)) cancel();
+      for (const record of records) {
+        this.#warnings.report(record.status);
+        this.#follow(record, ownJobs.get(record));
+      }
+      await Promise.all(this.#jobs!.map((job) => this.#repeat(job)));
+    } catch {
+      // The store logs its outage.
+      this.checkWithin(URGENT_CHECK_MS);
+    } finally {
+      this.#isChecking = false;
+    }
+  }
+
+  async #completeHistory(): Promise<readonly JobRecord[]> {
+    const readAt = this.context.runtime.clock.wall();
+    const { records, forgotten } = await this.#read();
+    const writes = this.#jobs!.flatMap((job) => {
+      const schedule = job.schedule();
+      const isForgotten = this.recorder.hasRegistered(job) && forgotten.some(({ id }) => id === job.id);
+      if (!schedule?.timeAfter || isForgotten || this.stopped.aborted) return [];
+      const events = this.#records.get(job.id)?.events ?? [];
+      this.#warnings.compareZones(job, schedule, events);
+      return this.recorder.complete(job, schedule, events, readAt);
+    });
+    if (writes.length === 0) return records;
+    await Promise.allSettled(writes);
+    // A write may have failed, and another instance may have started at the same moment.
+    this.checkWithin(URGENT_CHECK_MS);
+    return (await this.#read()).records;
+  }
+
+  async #read(): ReturnType<JobHistory['read']> {
+    const result = await this.history.read(IDLE_CHECK_MS + URGENT_CHECK_MS);
+    this.#records = new Map(result.records.flatMap((record) => record.events.map(({ id }) => [id, record])));
+    return result;
+  }
+
+  /** Arranges a check for the moment at which a run can turn out to be lost or missed. */
+  #follow({ events }: JobRecord, job: RegisteredJob | undefined): void {
+    const {
+      nextAt = Infinity,
+      overdueAt = Infinity,
+      catchUpMs,
+      mode,
+    } = events.findLast(({ note }) => !note) ?? events[0]!;
+    // The next run of a frequent job comes before the next check. `overdueAt` is a period and a minute after `nextAt`.
+    if (overdueAt - nextAt <= 2 * IDLE_CHECK_MS && !catchUpMs) return;
+    const { type, name, run } = runsOf(events).at(-1) ?? {};
+    const key = run?.key || job?.key;
+    if (type === 'running' && key)
+      void this.watch(key, run!.attempt || !run!.scheduledAt ? undefined : workName(name!, run!.scheduledAt));
+    const dueInMs = nextAt + START_GRACE_MS - this.history.now;
+    if (dueInMs < -FIRST_CHECK_MS || dueInMs > IDLE_CHECK_MS + URGENT_CHECK_MS || mode === 'interval') return;
+    const checkUnlessTicked = (): void => {
+      if (!job || this.#callsOf(job.id).time < nextAt) this.checkWithin(0);
+    };
+    this.#cancelDueTimers.push(
+      this.context.runtime.timers.start(checkUnlessTicked, dueInMs > 0 ? dueInMs + 10 : FIRST_CHECK_MS),
+    );
+  }
+
+  async #repeat(job: RegisteredJob): Promise<void> {
+    const { runtime, store } = this.context;
+    const [record, schedule, calls] = [this.#records.get(job.id), job.schedule(), this.#callsOf(job.id)];
+    const incomplete = record?.status.incomplete;
+    if (!incomplete || job.mode !== undefined) return;
+    const { retry: reason } = incomplete;
+    // At any moment, an operator may ask for another attempt, or the application may start the job.
+    if (reason || job.isActive()) this.checkWithin(URGENT_CHECK_MS);
+    if (!reason || !schedule?.timeAfter || !job.isActive()) return;
+    if (calls.open > 0 || runtime.clock.monotonic() < calls.pausedUntil) return;
+    const time = incomplete.scheduledAt.getTime();
+    const nextTime = schedule.timeAfter(time);
+    if (reason === 'catchUp' && this.history.now >= Math.min(nextTime, time + (job.catchUpMs ?? -Infinity))) return;
+    if ((job.key && (await store.inspect?.(job.key))?.locked) || this.stopped.aborted) return;
+    // Another decorator may keep the tick from the method, and must not be called every few seconds.
+    calls.pausedUntil = runtime.clock.monotonic() + IDLE_CHECK_MS;
+    job.fire({
+      time,
+      nextTime,
+      schedule,
+      repeat: { reason, afterToken: findDecidingRun(record.events, time)?.run.token ?? 0 },
+    });
+  }
 }

@@ -19,7 +19,7 @@ export interface JobOptions {
   /**
    * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
    * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
-   * with `@Cron`. Set it to true for a method without `@Cron` that is called by a job of `SchedulerRegistry.addCronJob()`.
+   * with `@Cron`. Set it to true for a method that a scheduled job without a lock calls. It then runs once for each key.
    * With false, each instance runs the method whenever the key is free at the scheduled time.
    */
   readonly oncePerTick?: boolean;
@@ -28,12 +28,19 @@ export interface JobOptions {
    * next one. Default: 12 hours. It has no effect with `oncePerTick: false`.
    */
   readonly retryFor?: Duration;
+  /**
+   * For how long after its scheduled time the latest run of a `@Cron` method is started again if it was interrupted or
+   * missed, up to three attempts. Each attempt starts from the beginning, so the method must skip what is done already:
+   * use `@ScheduledTime()` as its idempotency key. An error of the method is final. Default: such a run is only reported.
+   */
+  readonly catchUp?: Duration;
 }
 
 export const JOB_OPTIONS = {
   onBusy: (value) => checkChoice('onBusy', value, ['throw', 'skip', 'rerun']),
   oncePerTick: (value) => checkChoice('oncePerTick', value, [true, false]),
   retryFor: (value) => (value === undefined ? undefined : toMs('retryFor', value)),
+  catchUp: (value) => (value === undefined ? undefined : toMs('catchUp', value, 1000)),
 } satisfies OptionParsers<JobOptions>;
 
 /** Checked options, with durations in ms. */

@@ -3,6 +3,8 @@ import { formatDuration } from '../common/errors.js';
 import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
+import type { JobMode } from './job-events.js';
+import type { JobIdentity } from './job-identity.js';
 import type { JobSettings } from './job.options.js';
 
 /** When a job runs. All times of jobs are in ms since 1970. */
@@ -10,6 +12,7 @@ export interface JobSchedule {
   readonly text: string;
   /** Returns the first scheduled time after `time`. Undefined for a job that runs only once. */
   readonly timeAfter?: (time: number) => number;
+  readonly zone?: string;
   readonly intervalMs?: number;
 }
 
@@ -25,10 +28,52 @@ export interface Tick {
   /** Infinity for a job with a date. */
   readonly nextTime: number;
   readonly schedule: JobSchedule;
+  /** The scheduler has started the job although no run is due, as it does when summer time ends. */
+  readonly isFalseStart?: boolean;
+  /** Set for another attempt of a run. `afterToken` is the token of the previous one. */
+  readonly repeat?: { readonly reason: 'catchUp' | 'requested' | 'test'; readonly afterToken: number };
 }
 
-/** The tick of the running code, until a locked method takes it. */
-export const currentTick = new AsyncLocalStorage<{ tick: Tick | undefined }>();
+/** A tick, as the code that the scheduler has started sees it. */
+export interface TickScope {
+  readonly tick: Tick;
+  /** How often each job has been called with each key. */
+  readonly calls: Map<string, number>;
+  /** Whether the scheduled method has been called. */
+  isTaken?: boolean;
+  /** Whether this instance has started work for the tick. Then a shutdown does not skip its further calls. */
+  hasWorked?: boolean;
+  /** Whether only one instance runs this code for the tick. */
+  readonly isInRun?: boolean;
+}
+
+export const currentTick = new AsyncLocalStorage<TickScope | undefined>();
+
+export function runWithTick<T>(tick: Tick | undefined, work: () => T): T {
+  return currentTick.run(tick && { tick, calls: new Map() }, work);
+}
+
+export interface Job extends JobIdentity {
+  /** The first key of its lock. Undefined if only a call reveals it. */
+  readonly key: string | undefined;
+  readonly catchUpMs: number | undefined;
+  readonly mode: JobMode | undefined;
+}
+
+/** A job in the scheduler of this instance. */
+export interface JobTrigger {
+  /** Undefined for a job that is disabled or deleted. */
+  schedule(): JobSchedule | undefined;
+  /** False for a job that is stopped. */
+  isActive(): boolean;
+  /** Calls the method as the scheduler does, through all its decorators. */
+  fire(tick: Tick): void;
+}
+
+export interface RegisteredJob extends Job, JobTrigger {
+  /** Otherwise the time zone of the process counts. */
+  readonly hasOwnZone: boolean;
+}
 
 /** What jobs use of their lock manager. */
 export interface JobContext {
@@ -36,21 +81,36 @@ export interface JobContext {
   readonly capabilities: Capabilities;
   readonly runtime: Runtime;
   readonly shutdown: { waitFor(task: Promise<unknown>): void };
+  readonly completedWork: {
+    isDone(keys: [string], work: string, settings: { ttlMs: number; usesFirstKeyOnly: true }): Promise<boolean>;
+  };
   /** An application replaces it by a logger that has these levels. */
   log: Readonly<Record<'debug' | 'warn' | 'error', (message: string) => void>>;
+}
+
+const LONGEST_MARK_CHECK_MS = 10_000;
+
+/** @throws LockUnavailableError */
+export function hasMark({ completedWork }: JobContext, key: string, mark: string): Promise<boolean> {
+  return completedWork.isDone([key], mark, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: true });
 }
 
 /** What jobs use of a lock. */
 export interface JobLock {
   readonly key: string;
   readonly fencingToken: number;
-  readonly held: boolean;
+  readonly loss: Error | undefined;
+  readonly isTransferred: boolean;
+  /** Whether the mark of `once` is written when the work returns. */
+  awaitsMark: boolean;
+  addMark(name: string): Promise<boolean>;
   complete(): Promise<void>;
 }
 
 /** The settings of a lock that a job reads or changes. */
 export interface RunSettings {
   readonly once?: string | undefined;
+  readonly aliases?: readonly string[];
   readonly usesFirstKeyOnly?: boolean;
   readonly rememberForMs?: number;
   readonly waitMs?: number;
@@ -61,11 +121,10 @@ export interface RunSettings {
 
 /** A call of a locked method for a tick. */
 export interface JobCall {
-  /** The class and the method. */
-  readonly name: string;
+  readonly job: Job;
   readonly keys: readonly [string, ...string[]];
-  /** Has only those settings of the lock that the application has given. */
-  readonly settings: JobSettings & RunSettings;
+  /** Has `rememberForMs` only if the method sets it. */
+  readonly settings: JobSettings & RunSettings & { readonly hasOwnMinHold?: boolean };
   /** Acquires the lock and calls `run`, whose `work` calls the method. */
   withLock(
     settings: RunSettings,

@@ -2,10 +2,14 @@ import { Backoff } from '../common/backoff.js';
 import { LONGEST_MS } from '../common/duration.js';
 import { LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
 import { pause } from '../common/promises.js';
+import { START_GRACE_MS } from './incomplete-run.js';
+import { shortHash, workName } from './job-identity.js';
 import type { JobMonitor } from './job-monitor.js';
 import type { JobOutages } from './job-outages.js';
-import type { JobCall, JobContext, JobLock, JobSchedule, RunSettings, Tick } from './job.js';
-import { workName, type UnfinishedRuns } from './unfinished-runs.js';
+import type { JobCall, JobLock, JobSchedule, RunSettings, Tick } from './job.js';
+import { currentTick } from './job.js';
+import { claimAttempt, type AttemptContext } from './run-attempts.js';
+import { type UnfinishedRuns } from './unfinished-runs.js';
 
 const HOUR_MS = 3_600_000;
 /** How long a run can wait for the store, or for the previous run. The option `retryFor` changes the first one. */
@@ -20,8 +24,7 @@ const CRON_SHARE = 0.5;
 const INTERVAL_SHARE = 0.95;
 const ACQUIRE_DELAY_MS = 50;
 
-interface RunContext {
-  readonly context: JobContext;
+interface RunContext extends AttemptContext {
   readonly monitor: JobMonitor;
   readonly outages: JobOutages;
   readonly unfinishedRuns: UnfinishedRuns;
@@ -33,10 +36,13 @@ interface RunContext {
  * doesn't get the lock, it may try again.
  */
 export class ScheduledRun {
+  readonly #scope = currentTick.getStore();
   #waitMs: number;
   #holder: string | undefined = 'none';
   #failures = 0;
   #hasStarted = false;
+  /** The marks that say that the run is done. Empty if it has none. */
+  #marks: readonly string[] = [];
 
   constructor(
     private readonly jobs: RunContext,
@@ -48,27 +54,73 @@ export class ScheduledRun {
 
   /** Resolves with undefined if the run is done. */
   async start(): Promise<unknown> {
-    const { capabilities, runtime } = this.jobs.context;
-    const { name, keys, settings } = this.call;
-    const { time, nextTime } = this.tick;
-    const { retryFor = LONGEST_WAIT_MS } = settings;
-    const untilNextMs = nextTime - runtime.clock.wall();
-    if (settings.oncePerTick === false || settings.once !== undefined) return this.#attempt({});
-    if (time === undefined || !capabilities.find('marks')) {
-      return this.#attempt({ minHoldMs: settings.minHoldMs ?? defaultMinHoldMs(this.tick.schedule, untilNextMs) });
+    const { context, monitor, recorder } = this.jobs;
+    const { job, keys, settings } = this.call;
+    const { time, nextTime, schedule, repeat, isFalseStart } = this.tick;
+    if (isFalseStart) return undefined;
+    monitor.ticked(job.id, time);
+    try {
+      if (settings.oncePerTick === false || settings.once !== undefined) return await this.#attempt({});
+      if (time === undefined || !context.capabilities.find('marks')) {
+        return await this.#attempt({
+          minHoldMs: minHoldOf(this.call, schedule, nextTime - context.runtime.clock.wall()),
+        });
+      }
+      if (settings.onBusy === 'rerun' || repeat) this.#waitMs = 0;
+      // The monitor starts a repeated run again.
+      return await (repeat ? this.#attempt(this.#nameRun(time)) : this.#attemptUntilNextTick(this.#nameRun(time)));
+    } catch (error) {
+      if (this.#hasStarted || time === undefined) throw error;
+      if (!(error instanceof LockBusyError)) monitor.checkWithin(START_GRACE_MS);
+      else if (repeat) return undefined;
+      else {
+        void monitor.watch(keys[0], this.#marks[0]);
+        // The first release relies on `minHold`, and records no runs.
+        const { minHoldMs = 0 } = settings;
+        const mayHaveRun = minHoldMs > 0 && Number(error.holder?.since ?? time) > time - minHoldMs;
+        if (job.catchUpMs && mayHaveRun) void recorder.note(job, schedule, { kind: 'unclear', scheduledAt: time });
+      }
+      throw error;
     }
+  }
+
+  /** Earlier releases know only the mark with the name of the job. The one with its id survives a rename. */
+  #nameRun(time: number): RunSettings {
+    const { job, keys, settings } = this.call;
+    const { nextTime, repeat } = this.tick;
+    const id = keys.length === 1 ? job.id : shortHash([job.id, keys]);
+    // A second call with the same key in one tick is other work.
+    const calls = this.#scope?.calls;
+    const count = (calls?.get(id + keys[0]) ?? 0) + 1;
+    calls?.set(id + keys[0], count);
+    const names = new Set([job.name, id, ...(job.mode ? [] : this.jobs.monitor.formerNames(job.id))]);
+    this.#marks = [...names].map((name) => workName(name, time) + (count > 1 ? `, call ${count}` : ''));
+    const [once, ...aliases] = this.#marks;
     // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
-    const attemptsMs = Math.min(Math.max(retryFor, LONGEST_WAIT_MS), nextTime - time);
-    const { rememberForMs = Math.min(Math.max(2 * attemptsMs, HOUR_MS), LONGEST_MS) } = settings;
-    const mark = { once: workName(name, time), usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
+    const lasting = (attemptsMs: number): number =>
+      Math.min(Math.max(2 * Math.min(attemptsMs, nextTime - time), HOUR_MS), LONGEST_MS);
+    const usualMs = settings.rememberForMs ?? lasting(Math.max(settings.retryFor ?? 0, LONGEST_WAIT_MS));
+    const rememberForMs = Math.max(usualMs, job.catchUpMs ? lasting(job.catchUpMs) : 0);
+    // A failed run has its marks already.
+    const name = this.#isRequested ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
+    return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
+  }
+
+  get #isRequested(): boolean {
+    return (this.tick.repeat?.reason ?? 'catchUp') !== 'catchUp';
+  }
+
+  async #attemptUntilNextTick(mark: RunSettings): Promise<unknown> {
+    const { runtime } = this.jobs.context;
+    const { retryFor = LONGEST_WAIT_MS } = this.call.settings;
+    const untilNextMs = this.tick.nextTime - runtime.clock.wall();
     const startedAt = runtime.clock.monotonic();
     const leftOf = (ms: number): number => startedAt + Math.min(ms, untilNextMs) - runtime.clock.monotonic();
-    if (settings.onBusy === 'rerun') this.#waitMs = 0;
     for (;;) {
       try {
         return await this.#attempt(mark);
       } catch (error) {
-        if (this.#hasStarted) throw error;
+        if (this.#hasStarted || this.jobs.stopped.aborted) throw error;
         const pauseMs =
           error instanceof LockBusyError
             ? this.#onBusy(error, leftOf(LONGEST_WAIT_MS))
@@ -82,31 +134,51 @@ export class ScheduledRun {
     const { stopped } = this.jobs;
     const waitMs = this.#waitMs;
     try {
-      stopped.throwIfAborted();
+      const mayStop = !this.#scope?.hasWorked;
+      if (mayStop) stopped.throwIfAborted();
       // A single attempt is not aborted: other instances have seen its lock, and skip the run.
-      const signal = waitMs > 0 ? stopped : undefined;
-      return await this.call.withLock({ ...settings, waitMs, signal }, (lock, work) =>
-        this.#run(lock, work, settings.once !== undefined),
-      );
+      const signal = mayStop && waitMs > 0 ? stopped : undefined;
+      return await this.call.withLock({ ...settings, waitMs, signal }, (lock, work) => this.#run(lock, work));
     } catch (error) {
       throw stopped.aborted && error === stopped.reason ? new LockShutdownError(this.call.keys[0]) : error;
     }
   }
 
-  async #run(lock: JobLock, work: () => Promise<unknown>, hasMark: boolean): Promise<unknown> {
-    const { monitor, unfinishedRuns, stopped } = this.jobs;
-    const { name, settings } = this.call;
-    const { time = 0, nextTime } = this.tick;
+  async #run(lock: JobLock, work: () => Promise<unknown>): Promise<unknown> {
+    const { monitor, recorder, unfinishedRuns, stopped } = this.jobs;
+    const { job, settings } = this.call;
+    const { tick } = this;
+    const { time = 0, nextTime, repeat } = tick;
+    const hasMark = this.#marks.length > 0;
+    const attempt =
+      hasMark && (repeat || job.catchUpMs) ? await claimAttempt(this.jobs, job, { ...tick, time }, lock) : undefined;
+    if (attempt === 0) return void (lock.awaitsMark = false);
+    const recordEnd = await recorder.started(job, tick, lock, attempt);
+    if (lock.loss) throw lock.loss;
     this.#hasStarted = true;
+    if (this.#scope) this.#scope.hasWorked = true;
     // The mark of the previous run must still exist.
-    if (hasMark && settings.rememberForMs === undefined && nextTime - time <= LONGEST_WAIT_MS) {
-      unfinishedRuns.checkPrevious(name, lock.key, 2 * time - nextTime).catch(() => undefined);
+    if (hasMark && !repeat && settings.rememberForMs === undefined && nextTime - time <= LONGEST_WAIT_MS) {
+      unfinishedRuns.checkPrevious(job.name, lock.key, 2 * time - nextTime).catch(() => undefined);
     }
+    const onEnd = monitor.working(job.id);
+    const end = async (result: 'done' | 'failed' | 'lost', error?: unknown): Promise<void> => {
+      await recordEnd(result, error);
+      onEnd(result === 'done');
+      if (result === 'lost' || !hasMark) return;
+      if (this.#isRequested) await Promise.allSettled(this.#marks.map((mark) => lock.addMark(mark)));
+      // Otherwise, each instance would repeat a failing job.
+      if (result === 'failed') await lock.complete().catch(() => undefined);
+    };
     try {
-      return await monitor.record(name, this.tick, lock, work);
+      const result = await (settings.oncePerTick === false
+        ? work()
+        : currentTick.run({ tick, calls: new Map(), isInRun: true }, work));
+      await end(lock.loss ? 'lost' : 'done');
+      return result;
     } catch (error) {
-      // Otherwise, each instance would repeat a failing job. But a shutdown may have closed what the job needs.
-      if (hasMark && !stopped.aborted) await lock.complete().catch(() => undefined);
+      // A shutdown may have closed what the job needs.
+      await end(lock.loss || stopped.aborted ? 'lost' : 'failed', error);
       throw error;
     }
   }
@@ -115,7 +187,8 @@ export class ScheduledRun {
   #onFailure(error: unknown, leftMs: number): number {
     const isOutage = error instanceof LockUnavailableError && !(error instanceof LockShutdownError);
     if (!isOutage || leftMs < OUTAGE_BACKOFF.firstMs) throw error;
-    this.jobs.outages.delayed(this.call.name, error);
+    this.jobs.outages.delayed(this.call.job.name, error);
+    this.jobs.monitor.checkWithin(START_GRACE_MS);
     return Math.min(OUTAGE_BACKOFF.pauseMs(this.#failures++, this.jobs.context.runtime.random), leftMs * 0.75);
   }
 
@@ -133,7 +206,9 @@ export class ScheduledRun {
 }
 
 /** For intervals, and for cron jobs whose completed runs can't be remembered. */
-function defaultMinHoldMs({ intervalMs }: JobSchedule, untilNextMs: number): number {
-  if (intervalMs === undefined) return Math.min(untilNextMs * CRON_SHARE, LONGEST_CRON_MIN_HOLD_MS);
-  return Math.max(intervalMs * CRON_SHARE, intervalMs * INTERVAL_SHARE - ACQUIRE_DELAY_MS);
+function minHoldOf({ settings }: JobCall, { intervalMs }: JobSchedule, untilNextMs: number): number {
+  const { minHoldMs = 0, hasOwnMinHold } = settings;
+  if (hasOwnMinHold) return minHoldMs;
+  if (intervalMs === undefined) return minHoldMs || Math.min(untilNextMs * CRON_SHARE, LONGEST_CRON_MIN_HOLD_MS);
+  return Math.max(minHoldMs, intervalMs * CRON_SHARE, intervalMs * INTERVAL_SHARE - ACQUIRE_DELAY_MS);
 }

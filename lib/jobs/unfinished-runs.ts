@@ -1,4 +1,5 @@
 import { formatTime, type LockBusyError, type LockHolder } from '../common/errors.js';
+import { workName } from './job-identity.js';
 import type { JobContext, Tick } from './job.js';
 
 /** The run that holds the key of a job. */
@@ -66,9 +67,4 @@ export class UnfinishedRuns {
 
 function isSame(one: LockHolder, other: LockHolder): boolean {
   return one.pod === other.pod && one.pid === other.pid && one.since.getTime() === other.since.getTime();
-}
-
-/** Returns the name that all instances give to the run of a job for this scheduled time. */
-export function workName(job: string, time: number): string {
-  return `${job} at ${new Date(time).toISOString()}`;
 }

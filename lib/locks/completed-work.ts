@@ -87,6 +87,7 @@ export class CompletedWork {
       this.capabilities
         .require('marks')
         .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
+    for (const alias of settings.aliases ?? []) if (!(await write(alias))) return false;
     if (settings.usesFirstKeyOnly) return write(work);
     if (!(await write(markOf(work, keys)))) return false;
     if (keys.length === 1) return write(work);

@@ -66,6 +66,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   isReported = false;
   /** Set while work with `once` runs that will be marked as done. Without the mark, a release would let it run twice. */
   awaitsMark = false;
+  isTransferred = false;
   /** Set by the watchdog, as is `timerSlotIndex`. */
   timerSlot: TimerSlot | undefined = undefined;
   timerSlotIndex = 0;
@@ -240,6 +241,11 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     if (isOwner) return;
     this.abort('taken');
     this.assertHeld();
+  }
+
+  /** Stores a mark under the first key, apart from that of `once`. Returns false if the lock is not held any more. */
+  addMark(name: string): Promise<boolean> {
+    return this.context.completedWork.add(this, name, { ...this.settings, aliases: [], usesFirstKeyOnly: true });
   }
 
   transfer(options: TransferOptions): Promise<string> {

@@ -212,7 +212,10 @@ export class LockCall implements Work {
       // Nobody else can have done the work of a transferred lock.
       if (this.transferred) return lock;
       try {
-        await refuseDone();
+        const aliases = settings.aliases?.map((alias) =>
+          completedWork.refuseDone(keys, alias, { ...settings, usesFirstKeyOnly: true }),
+        );
+        await Promise.all([refuseDone(), ...(aliases ?? [])]);
         if (!lock.loss) return lock;
         throw toUnavailableError(lock.key, 'it answered whether the work is done after the lease had expired');
       } catch (error) {

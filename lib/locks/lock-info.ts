@@ -60,13 +60,15 @@ export interface LockHealth extends StoreHealth {
   readonly lateRenewals: number;
   /** The scheduled jobs of all instances that are overdue: see `locks.jobs()`. At most a minute old. */
   readonly overdueJobs: readonly string[];
+  /** The jobs whose latest scheduled time has no completed run. Undefined if there are none. */
+  readonly incompleteJobs?: readonly string[];
 }
 
 /** @param store undefined if the store can't report its health. Then it counts as well. */
 export function toLockHealth(
   { status, ...store }: StoreHealth = { status: 'up', nodes: [] },
-  own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs'>,
+  own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs' | 'incompleteJobs'>,
 ): LockHealth {
-  const needsAttention = own.lateRenewals > 0 || own.overdueJobs.length > 0;
+  const needsAttention = own.lateRenewals > 0 || own.overdueJobs.length > 0 || own.incompleteJobs !== undefined;
   return { status: status === 'up' && needsAttention ? 'degraded' : status, ...store, ...own };
 }

@@ -3,7 +3,7 @@ import { checkWorkName, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
-import type { JobStatus } from '../jobs/job-history.js';
+import type { JobStatus } from '../jobs/job-status.js';
 import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { Keys } from './acquirer.js';
@@ -84,6 +84,8 @@ export class LockManager {
     this.context = createLockContext({ store, runtime, defaults, log, reporter });
     this.scheduledJobs = new ScheduledJobs({ ...this.context, log: { warn, error: warn, debug: () => undefined } });
     this.context.shutdown.services.add(this.scheduledJobs);
+    // The store may have lost the history while it was away.
+    this.events.on('nodeUp', () => this.scheduledJobs.monitor.checkWithin(1000));
     store.observe?.(withObserverAliases(reporter));
   }
 
@@ -251,7 +253,23 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async jobs(): Promise<readonly JobStatus[]> {
-    return this.scheduledJobs.history.read();
+    return (await this.scheduledJobs.history.read()).records.map(({ status }) => status);
+  }
+
+  /**
+   * Asks for another attempt of the `incomplete` run of a job in `jobs()`. An instance that has the job starts it from the
+   * beginning, with the same scheduled time. Resolves when the request is stored.
+   * @param scheduledAt asks only if the incomplete run has this time
+   * @returns whether the job has such a run
+   * @throws LockUnavailableError; LockOptionsError unless the job is a `@Cron` method that runs once for each time.
+   */
+  retryJob(name: string, scheduledAt?: Date): Promise<boolean> {
+    return this.scheduledJobs.decide(name, 'retry', scheduledAt);
+  }
+
+  /** Like `retryJob`, but marks the run as resolved: it is neither reported nor repeated any more. */
+  resolveJob(name: string, scheduledAt?: Date): Promise<boolean> {
+    return this.scheduledJobs.decide(name, 'resolved', scheduledAt);
   }
 
   /**
@@ -284,7 +302,13 @@ export class LockManager {
     const lateRenewals = [...heldLocks].filter((lock) => lock.isLate).length;
     const [health, jobs] = await Promise.all([this.context.store.checkHealth?.(), this.recentJobs()]);
     const overdueJobs = jobs.filter(({ overdue }) => overdue).map(({ name }) => name);
-    return toLockHealth(health && withAuthority(health), { held: heldLocks.size, lateRenewals, overdueJobs });
+    const incompleteJobs = jobs.filter(({ incomplete }) => incomplete).map(({ name }) => name);
+    return toLockHealth(health && withAuthority(health), {
+      held: heldLocks.size,
+      lateRenewals,
+      overdueJobs,
+      ...(incompleteJobs.length > 0 && { incompleteJobs }),
+    });
   }
 
   /**

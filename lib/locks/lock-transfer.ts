@@ -67,7 +67,7 @@ export async function transferLock(
   store: StoreWith<'transfer'>,
   { clock, random }: Runtime,
   lock: HeldLock,
-  { once, rememberForMs }: LockSettings,
+  { once, rememberForMs, aliases = [] }: LockSettings,
   options: TransferOptions,
 ): Promise<string> {
   const { key, owner: holder, token: fencingToken } = lock;
@@ -84,6 +84,8 @@ export async function transferLock(
       'a call with `reentrant: true` still holds it. Await that call first.',
     );
   }
+  // The ticket has only the name of `once`. A scheduled run must not start again, whatever the next process does.
+  for (const alias of aliases) await lock.addMark(alias);
   lock.assertHeld();
   let ticket = '';
   let failure: unknown = 'no answer in time';
@@ -111,7 +113,8 @@ export async function transferLock(
     return isOwner;
   });
   isAwaited = false;
-  if (ticket !== '') return ticket;
+  lock.isTransferred = ticket !== '';
+  if (lock.isTransferred) return ticket;
   if (lock.loss) throw lock.loss;
   const causes = toNodeFailures(failure);
   const message = `Lock ${quote(key)} could not be transferred, and is not held any more: ${describeFailures(causes)}`;

@@ -113,6 +113,8 @@ export interface LockSettings {
   readonly isElection?: true;
   readonly onLost: 'throw' | 'ignore';
   readonly once: string | undefined;
+  /** Further names of the work. Each gets a mark, and any of them counts after the grant. */
+  readonly aliases?: readonly string[];
   /** The mark of `once` need not tell sets of keys apart, which saves requests. */
   readonly usesFirstKeyOnly?: boolean;
   readonly rememberForMs: number;

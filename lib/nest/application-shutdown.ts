@@ -1,12 +1,13 @@
-import { Inject, Injectable, Module } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
 import type { Shutdown } from '../locks/shutdown.js';
-import { instancesOf, moveToEnd } from './internals/container.js';
+import { instancesOf } from './internals/container.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
-import { hasLockedMethods } from './lock-explorer.js';
+import { isOrchestrator } from './internals/scheduler.js';
+import { lockedMethodsOf } from './lock-explorer.js';
 
 /**
  * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:
@@ -24,10 +25,7 @@ export class ApplicationShutdown {
   constructor(
     @Inject(ModulesContainer) private readonly modules: ModulesContainer,
     @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
-  ) {
-    moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
-    moveToEnd(modules, LockLastHooksModule, 'startsLast');
-  }
+  ) {}
 
   /** Two lock modules of a test can share a manager. Then the shorter timeout counts. */
   add(shutdown: Shutdown, timeoutMs: number): void {
@@ -68,7 +66,7 @@ export class ApplicationShutdown {
    */
   private async closeQueueWorkers(isDelayed: boolean): Promise<void> {
     const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
-    const closed = processors.filter((each) => isDelayed || hasLockedMethods(each)).map(closeQueueWorker);
+    const closed = processors.filter((each) => isDelayed || lockedMethodsOf(each).length > 0).map(closeQueueWorker);
     await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
   }
 
@@ -78,35 +76,8 @@ export class ApplicationShutdown {
    */
   private freePort(): void {
     const mayKeepServing = (instance: object): boolean =>
-      'beforeApplicationShutdown' in instance && !('closeCronJobs' in instance);
+      'beforeApplicationShutdown' in instance && !isOrchestrator(instance);
     if (instancesOf(this.modules.values()).some(mayKeepServing)) return;
     (this.http.httpAdapter?.getHttpServer() as Server | undefined)?.close();
-  }
-}
-
-/** Both modules have the same shutdown hooks, because their order depends on the version of Nest. */
-abstract class ShutdownHooks {
-  constructor(@Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown) {}
-
-  onModuleDestroy(): Promise<void> {
-    return this.shutdown.begin();
-  }
-
-  onApplicationShutdown(): Promise<void> {
-    return this.shutdown.continue();
-  }
-}
-
-@Module({ providers: [ApplicationShutdown], exports: [ApplicationShutdown] })
-class LockFirstHooksModule extends ShutdownHooks {
-  onModuleInit(): void {
-    this.shutdown.setStartingUp(true);
-  }
-}
-
-@Module({ imports: [LockFirstHooksModule], exports: [LockFirstHooksModule] })
-export class LockLastHooksModule extends ShutdownHooks {
-  onApplicationBootstrap(): void {
-    this.shutdown.setStartingUp(false);
   }
 }

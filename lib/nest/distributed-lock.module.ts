@@ -34,14 +34,14 @@ import {
   type ManagerName,
 } from './distributed-lock.providers.js';
 import { afterLazyLoad, type NestModule } from './internals/container.js';
-import { findSchedule, observeScheduler, type SchedulerRegistry } from './internals/scheduler.js';
+import { SchedulerObserver } from './internals/scheduler.js';
+import { findJobs } from './job-discovery.js';
 import { startElections } from './leader-elections.js';
 import {
   addResponseArguments,
   bindLockManagers,
   checkStoreSupport,
   findElections,
-  findScheduledJobs,
   warnOfSharedKeys,
 } from './lock-explorer.js';
 
@@ -89,8 +89,8 @@ export class DistributedLockModule
   private readonly manager: LockManager | undefined;
   private readonly boundModules = new WeakSet<object>();
   private shutdownHooksTimer: NodeJS.Timeout | undefined;
-  private registry: SchedulerRegistry | undefined;
 
+  /** @hidden */
   constructor(
     @Inject(MANAGER) manager: LockManager,
     @Inject(SETTINGS) settings: LockModuleSettings,
@@ -99,6 +99,7 @@ export class DistributedLockModule
     @Inject(LazyModuleLoader) private readonly lazyModules: LazyModuleLoader,
     @Inject(HttpAdapterHost) http: HttpAdapterHost,
     @Inject(ApplicationShutdown) shutdown: ApplicationShutdown,
+    @Inject(SchedulerObserver) private readonly scheduler: SchedulerObserver,
   ) {
     super();
     addResponseArguments(modules.values());
@@ -139,19 +140,17 @@ export class DistributedLockModule
     refuseSecondImport(lockModules(this.modules, this.name.value, false), importOf(this.name.value));
     this.bindNewModules();
     afterLazyLoad(this.lazyModules, () => this.startElections(this.bindNewModules()));
-    this.registry = this.manager && observeScheduler(this.modules.values(), this.manager.scheduledJobs, callLogger);
-    if (this.registry) warnOfSharedKeys(this.modules.values(), this.name.value);
+    if (this.scheduler.methods) warnOfSharedKeys(this.modules.values(), this.name.value);
   }
 
   /** @internal */
   async onApplicationBootstrap(): Promise<void> {
-    const { registry } = this;
-    const jobs = findScheduledJobs(this.modules.values(), this.name.value);
+    const [jobs, { methods }] = [this.manager?.scheduledJobs, this.scheduler];
     // Also without jobs, because this version of the application may have lost its last one by mistake.
-    if (registry)
-      this.manager?.scheduledJobs.monitor.start(() =>
-        jobs.map(({ name, handler }) => [name, findSchedule(registry, handler)]),
-      );
+    if (jobs && methods) {
+      jobs.context.log = callLogger;
+      jobs.monitor.start(findJobs(jobs, this.modules.values(), methods, this.name.value));
+    }
     // An application context without a server can call enableShutdownHooks() only after this hook.
     this.shutdownHooksTimer = setTimeout(() => this.checkShutdownHooks(), SHUTDOWN_HOOKS_CHECK_DELAY_MS).unref();
     await this.startElections(this.modules.values());

@@ -2,12 +2,14 @@ import type { Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
+import { modeOf } from './calls/job-call.js';
 import { logger } from './calls/locked-call.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
 import {
+  cronOptionsOf,
   hasCron,
   isBackgroundHandler,
   isScheduled,
@@ -92,6 +94,12 @@ function checkClass(classPrototype: object | null | undefined): void {
       if (onBusy === 'rerun' && (!oncePerTick || workOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
       }
+      if (locked.catchUp !== undefined && (modeOf(locked) || typeof cronOptionsOf(handler)?.cronTime !== 'string')) {
+        throw misuse(
+          locked,
+          '`catchUp` needs @Cron with an expression on the same method, and works neither with `once` nor with `oncePerTick: false`.',
+        );
+      }
       const option = parallelOption(locked.options);
       if (option !== undefined && (isScheduled(handler) || oncePerTick)) {
         const remedy = `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
@@ -109,8 +117,9 @@ function checkClass(classPrototype: object | null | undefined): void {
 export function warnOfSharedKeys(modules: Iterable<NestModule>, manager: string | undefined): void {
   const methodsByKey = new Map<string, Set<string>>();
   for (const { prototype } of classesOf(modules)) {
-    for (const { name, constantKeys } of scheduledMethods(prototype as object, manager)) {
+    for (const { name, key: keys } of scheduledMethods(prototype as object, manager)) {
       const method = describeMethod(prototype as object, name);
+      const constantKeys = typeof keys === 'function' ? [] : [keys].flat().filter((key) => !key.includes('{'));
       for (const key of constantKeys) methodsByKey.set(key, (methodsByKey.get(key) ?? new Set()).add(method));
     }
   }
@@ -144,9 +153,11 @@ export function checkStoreSupport(
   manager: string | undefined,
   store: Capabilities,
 ): void {
-  for (const { prototype, name, options, onBusy, retryFor } of methodsOf(modules, manager)) {
+  for (const { prototype, name, options, onBusy, retryFor, catchUp } of methodsOf(modules, manager)) {
     const method = describeMethod(prototype, name);
     if (options.mode === 'shared') store.require('shared', 'use of @WithLock on', method);
+    for (const needed of catchUp ? (['marks', 'logs', 'inspect'] as const) : [])
+      store.require(needed, 'lock store for `catchUp` of', method);
     if ((onBusy !== 'rerun' && retryFor === undefined) || store.find('marks')) continue;
     logger.warn(
       `\`onBusy: 'rerun'\` and \`retryFor\` have no effect on ${method}, because the lock store does not support \`once\`. Remove the option, or use another store.`,
@@ -160,21 +171,9 @@ function methodsOf(modules: Iterable<NestModule>, manager: string | undefined): 
     .filter((method) => method.manager === manager);
 }
 
-/** Returns the scheduled methods with a lock of this manager. */
-export function findScheduledJobs(
-  modules: Iterable<NestModule>,
-  manager: string | undefined,
-): { name: string; handler: object }[] {
-  return [...classesOf(modules)].flatMap(({ prototype }) =>
-    scheduledMethods(prototype as object, manager).map((locked) => ({
-      name: describeMethod(prototype as object, locked.name),
-      handler: decoratedMethod(locked.prototype, locked.name),
-    })),
-  );
-}
-
-export function hasLockedMethods(instance: object): boolean {
-  return prototypeChain(instance).some((prototype) => lockedMethods(prototype).size > 0);
+/** Returns the methods of an instance with `@WithLock`: those of its class first, and then the inherited ones. */
+export function lockedMethodsOf(instance: object): LockedMethod[] {
+  return prototypeChain(instance).flatMap(declaredLockedMethods);
 }
 
 function classesOf(modules: Iterable<NestModule>): Set<Type> {

@@ -15,8 +15,8 @@ export interface LockedMethod extends MethodSettings {
   readonly keysOf: (instance: unknown, args: unknown[]) => string | readonly string[];
   /** Returns the name of the work: the option `once`. */
   readonly workOf: ((instance: unknown, args: unknown[]) => string) | undefined;
-  /** The keys that are the same for all calls and instances. */
-  readonly constantKeys: readonly string[];
+  /** As the decorator has received it. */
+  readonly key: string | readonly string[] | ((...args: never) => unknown);
   readonly managerProperty: symbol;
   readonly options: Omit<WithLockOptions, 'signal'>;
   readonly responseArgument: ResponseArgument;

@@ -1,5 +1,5 @@
 import type { LossReason } from '../common/errors.js';
-import type { JobStatus } from '../jobs/job-history.js';
+import type { JobStatus } from '../jobs/job-status.js';
 import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
 import type { Attributes, Counter, Meter } from './opentelemetry-api.js';
 
@@ -139,6 +139,10 @@ export class LockMetrics {
     this.#observeJobs(meter, 'lock.job.overdue', {
       ...{ unit: '1', description: '1 if no run of a scheduled job has succeeded for two periods, otherwise 0' },
       valueOf: ({ overdue }) => Number(overdue),
+    });
+    this.#observeJobs(meter, 'lock.job.incomplete', {
+      ...{ unit: '1', description: '1 if the latest scheduled time of a job has no completed run, otherwise 0' },
+      valueOf: ({ incomplete }) => Number(incomplete !== undefined),
     });
   }
 

@@ -51,7 +51,7 @@ function terminus10Session(key: string): HealthSession {
  *
  * - `down`: no locks can be acquired.
  * - `degraded`: locks work, but one of several nodes is unavailable or in quarantine, the fallback is in use, renewals
- *   are late, or a scheduled job is overdue. The check doesn't fail, because a restart of the application would not help.
+ *   are late, or a job is overdue or incomplete. The check doesn't fail, because a restart of the application would not help.
  *
  * The result contains nodes, states and latencies, but no keys, owners or passwords.
  */

@@ -1,6 +1,7 @@
 import { AssertionError } from 'node:assert';
 import type { Duration } from '../common/duration.js';
 import type { Runtime } from '../common/runtime.js';
+import { runWithTick, type Tick } from '../jobs/job.js';
 import { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
 import { managerProperty } from '../nest/decorators/inject-lock-manager.decorator.js';
@@ -39,6 +40,7 @@ export interface TestLocksSetup {
 /** Helpers for tests of an application with locks. Get them with `app.get(TestLocks)`. */
 export class TestLocks {
   private readonly elsewhere: LockManager;
+  private repeats = 0;
 
   constructor(private readonly setup: TestLocksSetup) {
     this.elsewhere = new LockManager(setup.store, { name: 'elsewhere' }, setup.runtime);
@@ -63,6 +65,19 @@ export class TestLocks {
     }
     if (!(await store.revoke(key)))
       throw failure(`Lock ${JSON.stringify(key)} can't be lost, because the key is free.`);
+  }
+
+  /**
+   * Makes a call as the scheduler does at this time, without waiting for it: `runScheduled(time, () => billing.bill())`.
+   * The method gets its `@ScheduledTime()`, and is skipped if its run for this time is done.
+   */
+  async runScheduled<T>(time: Date | string, call: () => Promise<T>): Promise<T | undefined> {
+    return runWithTick(tickAt(time), call);
+  }
+
+  /** Like `runScheduled`, but as another attempt, as after a crash. The method also runs if it has completed before. */
+  async repeatScheduled<T>(time: Date | string, call: () => Promise<T>): Promise<T | undefined> {
+    return runWithTick({ ...tickAt(time), repeat: { reason: 'test', afterToken: ++this.repeats } }, call);
   }
 
   /** @throws AssertionError if the key is free at the moment */
@@ -100,6 +115,13 @@ export function withLocks<T extends object>(
   manager?: string,
 ): T {
   return Object.assign(instance, { [managerProperty(manager)]: locks });
+}
+
+function tickAt(date: Date | string): Tick {
+  const time = new Date(date).getTime();
+  if (Number.isNaN(time))
+    throw failure("The scheduled time is invalid: give a Date, or text such as '2030-01-01T03:00Z'.");
+  return { time, nextTime: Infinity, schedule: { text: 'test' } };
 }
 
 function failure(message: string): AssertionError {

@@ -1,10 +1,11 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
-import type { LockRow } from '../protocol.js';
+import type { JobRequest, LockRow } from '../protocol.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
 import { formatEnd, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
+import { JobDialog } from './job-dialog.js';
 import { JobsCard } from './jobs-card.js';
 import { LockDetails } from './lock-details.js';
 import { LocksCard } from './locks-card.js';
@@ -31,6 +32,7 @@ export function App({ path }: { readonly path: string }) {
   const [opened, setOpened] = useState<{ readonly key: string }>();
   const [activeKey, setActiveKey] = useState<string>();
   const [lockToRelease, setLockToRelease] = useState<LockRow>();
+  const [jobRequest, setJobRequest] = useState<JobRequest>();
   const activeRow = useRef<HTMLDivElement>(null);
   const details = useRef<HTMLElement>(null);
 
@@ -60,12 +62,17 @@ export function App({ path }: { readonly path: string }) {
     announcer.announce(outcome);
   }
 
+  function onJobDialogClosed(outcome: string | undefined): void {
+    setJobRequest(undefined);
+    if (outcome !== undefined) announcer.announce(outcome);
+  }
+
   return (
     <>
       <PageHeader state={state} connection={connection} />
       <main>
         <Tiles state={state} seenAt={seenAt} lossCount={losses.length} />
-        <JobsCard jobs={state.jobs} now={now} />
+        <JobsCard jobs={state.jobs} now={now} onRequest={state.server?.release ? setJobRequest : undefined} />
         <div class="columns">
           <LocksCard
             {...{ state, keys, now, seenAt, activeKey, activeRow }}
@@ -93,6 +100,7 @@ export function App({ path }: { readonly path: string }) {
         </div>
       </main>
       {announcements}
+      {jobRequest && <JobDialog request={jobRequest} url={`${path}/jobs`} onClose={onJobDialogClosed} />}
       {lockToRelease && <ReleaseDialog lock={lockToRelease} url={`${path}/release`} onClose={onReleaseDialogClosed} />}
     </>
   );

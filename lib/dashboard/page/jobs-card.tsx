@@ -1,37 +1,41 @@
 import { useState } from 'preact/hooks';
-import type { JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
+import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
 import { formatCount, formatDateTime, formatDistance, formatDuration, formatProcess } from './format.js';
 import './jobs-card.css';
 
-/** More jobs are hidden behind a button, so that the locks stay in view. Overdue jobs are always visible. */
+/** More jobs are hidden behind a button, so that the locks stay in view. Jobs with a problem are always visible. */
 const MAX_JOBS = 5;
 
 export interface JobsCardProps {
   readonly jobs: readonly JobRow[];
   readonly now: number;
+  /** Undefined if this dashboard changes nothing. */
+  readonly onRequest: ((request: JobRequest) => void) | undefined;
 }
 
-/** The scheduled jobs of all instances, with their last runs. Overdue jobs come first. */
-export function JobsCard({ jobs, now }: JobsCardProps) {
+const hasProblem = ({ overdue, incomplete }: JobRow): boolean => (overdue ?? incomplete) !== undefined;
+
+/** The scheduled jobs of all instances, with their last runs. Jobs with a problem come first. */
+export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
   const [showsAll, setShowsAll] = useState(false);
   if (jobs.length === 0) return null;
-  const overdue = jobs.filter((job) => job.overdue !== undefined);
-  const sorted = [...overdue, ...jobs.filter((job) => job.overdue === undefined)];
-  const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, overdue.length));
+  const problems = jobs.filter(hasProblem);
+  const sorted = [...problems, ...jobs.filter((job) => !hasProblem(job))];
+  const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, problems.length));
   return (
     <section class="card jobs" aria-labelledby="jobs-title">
       <div class="card-head">
         <h2 id="jobs-title">Scheduled jobs</h2>
-        {overdue.length > 0 ? (
-          <span class="pill down">{overdue.length} overdue</span>
+        {problems.length > 0 ? (
+          <span class="pill down">{problems.length} with a problem</span>
         ) : (
-          <span class="dim">{formatCount(jobs.length, 'job')}, none is overdue</span>
+          <span class="dim">{formatCount(jobs.length, 'job')}, none has a problem</span>
         )}
         <ResultLegend jobs={shown} />
       </div>
       <ul id="jobs">
         {shown.map((job) => (
-          <JobItem key={job.name} job={job} now={now} />
+          <JobItem key={job.name} {...{ job, now, onRequest }} />
         ))}
       </ul>
       {sorted.length > shown.length && (
@@ -43,18 +47,19 @@ export function JobsCard({ jobs, now }: JobsCardProps) {
   );
 }
 
-function JobItem({ job, now }: { readonly job: JobRow; readonly now: number }) {
+function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, overdue, nextAt, lastSuccess, runs } = job;
+  const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
   return (
-    <li class={`job ${overdue === undefined ? '' : 'overdue'}`}>
+    <li class={`job ${hasProblem(job) ? 'problem' : ''}`}>
       <div class="job-name">
         <button type="button" class="link" aria-expanded={isOpen} onClick={() => setIsOpen(!isOpen)}>
           {name}
         </button>
         {overdue !== undefined && <span class="badge">overdue</span>}
+        {incomplete && <span class="badge">{incomplete.result}</span>}
         <span class="dim">{schedule}</span>
       </div>
       <HistoryStrip entries={entries} />
@@ -69,6 +74,24 @@ function JobItem({ job, now }: { readonly job: JobRow; readonly now: number }) {
         {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
       </p>
       {overdue !== undefined && <p class="reason">{overdue}</p>}
+      {incomplete && (
+        <p class="reason">
+          No run is completed for {formatDateTime(incomplete.scheduledAt)}: {incomplete.reason}
+        </p>
+      )}
+      {incomplete && onRequest && (
+        <div class="job-actions">
+          {(['retry', 'resolve'] as const).map((action) => (
+            <button
+              key={action}
+              type="button"
+              onClick={() => onRequest({ action, name, scheduledAt: incomplete.scheduledAt })}
+            >
+              {action === 'retry' ? 'Run again …' : 'Mark as resolved …'}
+            </button>
+          ))}
+        </div>
+      )}
       {isOpen && <HistoryTable entries={entries} />}
     </li>
   );

@@ -65,5 +65,5 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
 /** The health also depends on renewals and jobs. Then the store itself is up. */
 function describeHealth({ status, failoverState = 'REDIS', nodes }: NonNullable<DashboardState['health']>): string {
   const isStoreUp = failoverState === 'REDIS' && nodes.every(({ state }) => state === 'up');
-  return isStoreUp && status === 'degraded' ? 'jobs or renewals overdue' : `store ${status}`;
+  return isStoreUp && status === 'degraded' ? 'check jobs or renewals' : `store ${status}`;
 }

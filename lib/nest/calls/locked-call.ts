@@ -2,20 +2,20 @@ import { Logger } from '@nestjs/common';
 import { isObservable } from 'rxjs';
 import { toMs } from '../../common/duration.js';
 import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
-import { toKeys } from '../../common/lock-key.js';
+import { parallelOption, toKeys } from '../../common/lock-key.js';
 import { queueMicrotask } from '../../common/runtime.js';
-import type { JobCall, Tick } from '../../jobs/job.js';
+import type { Tick } from '../../jobs/job.js';
+import { currentTick } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { LockManager } from '../../locks/lock-manager.js';
+import { findScope } from '../../locks/lock-scope.js';
 import type { Lock } from '../../locks/lock.js';
-import type { WithLockOptions } from '../../locks/lock.options.js';
-import { toLockSettings } from '../../locks/lock.options.js';
 import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isBackgroundHandler, isRouteHandler, isScheduled } from '../internals/handler-metadata.js';
-import { takeTick } from '../internals/scheduler.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
+import { takeTick, toJobCall } from './job-call.js';
 
 export const logger = new Logger('WithLock');
 
@@ -48,7 +48,10 @@ export class LockedCall {
     const abort = controller ?? (waitingRequest && new AbortController());
     const stopWatchingClient = abort && waitingRequest?.abortOnDisconnect(abort);
     const jobs = this.#jobs;
-    const tick = jobs && takeTick(jobs, this.handler, this.method.oncePerTick === true);
+    const scope = currentTick.getStore();
+    const tick = jobs && scope && takeTick(scope, this.method, this.handler);
+    const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.isTaken && this.#mayBeMeantToRunOnce;
+    if (runsOnEachInstance) jobs?.warnOfEveryInstance(this.#instanceName);
     let isAcquired = false;
     const run = (lock: Lock): Promise<unknown> => {
       isAcquired = true;
@@ -61,37 +64,37 @@ export class LockedCall {
       const options = workOf ? { ...this.method.options, once: workOf(this.instance, this.args) } : this.method.options;
       const keys = keysOf(this.instance, this.args);
       const result = await (tick
-        ? jobs.run(this.#toJobCall(toKeys(keys), options, run), tick)
+        ? jobs.run(toJobCall(manager, this.method, this.instance as object, toKeys(keys), options, run), tick)
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
       if (isAcquired) return result;
       jobs?.outages.responded();
-      const reason = tick ? 'another instance has already run it' : 'its work is done';
+      const reason = tick?.isFalseStart
+        ? 'no run is due when the clocks change'
+        : tick
+          ? 'another instance has already run it'
+          : 'its work is done';
       logger.debug(`Skipped ${this.#instanceName}, because ${reason}.`);
       onSkip?.();
       return result;
     } catch (error) {
       // Errors of the method itself are never skipped.
       if (isAcquired) throw error;
-      this.#skipOrThrow(error, tick);
+      this.#skipOrThrow(runsOnEachInstance ? removeAdvice(error) : error, tick);
       return void onSkip?.();
     } finally {
       stopWatchingClient?.();
     }
   }
 
-  #toJobCall(keys: JobCall['keys'], options: WithLockOptions, work: (lock: Lock) => Promise<unknown>): JobCall {
-    const manager = this.#manager;
-    const settings = toLockSettings(options, manager.context.defaults);
-    const { once, waitMs, minHoldMs, rememberForMs } = settings;
-    const minHold = (options.minHold ?? manager.defaults.minHold) !== undefined && { minHoldMs };
-    const rememberFor = options.rememberFor !== undefined && { rememberForMs };
-    return {
-      name: this.#instanceName,
-      keys,
-      settings: { ...this.method, once, waitMs, ...minHold, ...rememberFor },
-      withLock: (changes, run) =>
-        manager.withSettings(keys, { ...settings, ...changes }, (lock) => run(lock, () => work(lock))),
-    };
+  get #mayBeMeantToRunOnce(): boolean {
+    const { oncePerTick, workOf, options } = this.method;
+    return (
+      oncePerTick === undefined &&
+      !workOf &&
+      !parallelOption(options) &&
+      !isBackgroundHandler(this.handler) &&
+      !findScope(() => true)
+    );
   }
 
   /** Logs that this call is skipped, or throws `error` if the caller must know about it. */

@@ -1,8 +1,11 @@
+import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../../common/errors.js';
+import { currentTick } from '../../jobs/job.js';
 import type { Lock } from '../../locks/lock.js';
 import { describeMethod, type MethodName } from '../locked-method.js';
 
 export const FENCING_TOKEN = '@FencingToken()';
+const SCHEDULED_TIME = '@ScheduledTime()';
 
 type LockParameterDecorator = (target: object, name: string | symbol | undefined, index: number) => void;
 
@@ -49,6 +52,24 @@ export function CurrentLock(): LockParameterDecorator {
   return lockParameter('@CurrentLock()', (lock) => lock);
 }
 
+/**
+ * Passes the scheduled time of a cron job to a parameter of a `@WithLock` method. It is the same on all instances and in
+ * each attempt, so use it as the period that the run covers, and as its idempotency key.
+ *
+ * ```ts
+ * async bill(@ScheduledTime() time = new Date()) { … }
+ * ```
+ *
+ * It is undefined if no cron job has made the call. Your own code can pass a date instead.
+ * @throws LockOptionsError as `@FencingToken()` does.
+ */
+export function ScheduledTime(): LockParameterDecorator {
+  return lockParameter(SCHEDULED_TIME, () => {
+    const time = currentTick.getStore()?.tick.time;
+    return time === undefined ? undefined : new Date(time);
+  });
+}
+
 export interface LockParameter {
   readonly index: number;
   /** As it is written in the source code, for messages. */
@@ -89,6 +110,7 @@ export function fillLockParameters(
   const filled = [...args];
   for (const parameter of parameters) {
     const { index, read } = parameter;
+    if (parameter.decorator === SCHEDULED_TIME && isDate(filled[index])) continue;
     if (filled[index] !== undefined) throw argumentConflict(method, parameter);
     while (filled.length < index) filled.push(undefined);
     filled[index] = read(lock);

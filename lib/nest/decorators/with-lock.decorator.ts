@@ -94,7 +94,7 @@ export function WithLock<A extends any[], I extends object = object>(
       returnsObservable,
       keysOf: valueOfCall(readKeys),
       workOf: readWork && valueOfCall(readWork),
-      constantKeys: typeof key === 'function' ? [] : [key].flat().filter((template) => !template.includes('{')),
+      key,
       managerProperty: managerProperty(settings.manager),
       options: { label: labelOf(key, describeMethod(prototype, name)), ...lockOptions },
       ...settings,

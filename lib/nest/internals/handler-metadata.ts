@@ -2,6 +2,7 @@
 const SCHEDULER_TYPE = 'SCHEDULER_TYPE';
 const SCHEDULE_CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
 const SCHEDULE_INTERVAL_OPTIONS = 'SCHEDULE_INTERVAL_OPTIONS';
+const SCHEDULER_NAME = 'SCHEDULER_NAME';
 const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
 const PATTERN_HANDLER_METADATA = 'microservices:handler_type';
 const MESSAGE_METADATA = 'message';
@@ -40,8 +41,14 @@ export function hasCron(handler: object): boolean {
   return Reflect.hasOwnMetadata(SCHEDULE_CRON_OPTIONS, handler);
 }
 
-export function cronOptionsOf(handler: object): Readonly<Record<string, unknown>> | undefined {
+export function cronOptionsOf(
+  handler: object,
+): { cronTime: string | Date; timeZone?: string; utcOffset?: number } | undefined {
   return Reflect.getOwnMetadata(SCHEDULE_CRON_OPTIONS, handler);
+}
+
+export function schedulerNameOf(handler: object): string | undefined {
+  return Reflect.getOwnMetadata(SCHEDULER_NAME, handler);
 }
 
 export function intervalOf(handler: object): number | undefined {

@@ -1,173 +1,118 @@
-import { executionAsyncId } from 'node:async_hooks';
-import { currentTick, intervalSchedule, type JobContext, type JobSchedule, type Tick } from '../../jobs/job.js';
-import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
-import type { NestModule } from './container.js';
-import { cronOptionsOf, hasCron, intervalOf } from './handler-metadata.js';
+import { Inject, Injectable, Logger } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { intervalSchedule, runWithTick, type JobTrigger } from '../../jobs/job.js';
+import { instancesOf } from './container.js';
+import { observeCronJob, type CronJob } from './cron-job.js';
 
-/** The methods of the `SchedulerRegistry` that are used here. Its package, `@nestjs/schedule`, is optional. */
-export interface SchedulerRegistry {
+// The parts of `@nestjs/schedule` that are used here. The package is optional, so it isn't imported.
+interface Registry {
   getCronJobs(): ReadonlyMap<string, CronJob>;
   addCronJob(name: string, job: CronJob): void;
   getIntervals(): readonly string[];
-  getInterval(name: string): NodeJS.Timeout;
 }
 
-interface CronJob {
-  readonly cronTime: CronTime;
-  start(): void;
-  fireOnTick(...args: unknown[]): unknown;
-  /** When the scheduler has started the last run, by the clock of this process. */
-  lastDate(): Date | null;
-  nextDate(): { toMillis(): number };
+interface Explorer {
+  lookupSchedulers(instance: object, method: string): unknown;
 }
 
-export interface CronTime {
-  /** An expression, or the date of a job that runs once. */
-  readonly source: unknown;
-  readonly realDate?: boolean;
-  readonly timeZone?: string | undefined;
-  readonly utcOffset?: number | undefined;
-  /** Returns the first scheduled time after the second of `start`. */
-  getNextDateFrom(start: Date, timeZone: string): { toMillis(): number };
+/** Has the scheduled methods by their names in the registry, from their discovery until it starts them. */
+interface Orchestrator {
+  readonly cronJobs: Record<string, { readonly options: { readonly disabled?: boolean } }>;
+  readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
 }
 
-/** Timers usually start a run within this time. */
-const USUAL_DELAY_MS = 1000;
-const REGISTRY_METHODS = ['getCronJobs', 'addCronJob', 'getIntervals', 'getInterval'];
-/** An application can have several lock managers, and its registry is patched once. */
-const observedRegistries = new WeakSet<SchedulerRegistry>();
-const registries = new WeakMap<ScheduledJobs, SchedulerRegistry>();
+/** A `@Cron` or `@Interval` method that the scheduler runs on this instance. */
+export interface ScheduledMethod {
+  readonly instance: object;
+  readonly method: string;
+  readonly trigger: JobTrigger;
+}
 
-/** Lets locked methods know their ticks. Returns undefined if the application has no `ScheduleModule`. */
-export function observeScheduler(
-  modules: Iterable<NestModule>,
-  jobs: ScheduledJobs,
-  log: JobContext['log'],
-): SchedulerRegistry | undefined {
-  // Recognizes the class by its methods, because a minifier may change its name.
-  const registry = [...modules]
-    .flatMap(({ providers }) => [...providers.values()])
-    .find(({ metatype }) => REGISTRY_METHODS.every((name) => name in (metatype?.prototype ?? {})))?.instance as
-    SchedulerRegistry | undefined;
-  if (!registry) return undefined;
-  if (!observedRegistries.has(registry)) observeCronJobs(registry, log);
-  observedRegistries.add(registry);
-  registries.set(jobs, registry);
-  jobs.context.log = log;
-  return registry;
+/** Whether this provider only stops the timers of the scheduler at a shutdown. */
+export function isOrchestrator(instance: object): boolean {
+  return 'closeCronJobs' in instance && 'mountCron' in instance;
 }
 
 /**
- * Returns the tick for which the scheduler has started the running code, but only to the first call of a locked method.
- * @param withoutCron whether a method without `@Cron` can have a tick, because a job of the application may call it
+ * Patches the scheduler of an application, which tells a method neither that it has called it, nor for which time, and
+ * whose jobs don't tell their methods. Recognizes its classes by their methods, because a minifier may rename them.
  */
-export function takeTick(jobs: ScheduledJobs, handler: object, withoutCron: boolean): Tick | undefined {
-  const [registry, current] = [registries.get(jobs), currentTick.getStore()];
-  const intervalMs = registry && intervalOf(handler);
-  if (intervalMs !== undefined && isCalledByInterval(registry!)) {
-    return { time: undefined, nextTime: Date.now() + intervalMs, schedule: intervalSchedule(intervalMs, Date.now()) };
+@Injectable()
+export class SchedulerObserver {
+  /** Complete when the application has been initialized. Undefined if it has no `ScheduleModule`. */
+  methods: ScheduledMethod[] | undefined;
+  private readonly triggers = new WeakMap<CronJob, JobTrigger | undefined>();
+  private hasWarned = false;
+
+  constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {}
+
+  /** Must run before this hook of the scheduler. */
+  onModuleInit(): void {
+    for (const module of this.modules.values()) {
+      const instances = instancesOf([module]);
+      const having = (...methods: string[]): unknown => instances.find((each) => methods.every((name) => name in each));
+      const registry = having('getCronJobs', 'addCronJob', 'getIntervals') as Registry | undefined;
+      if (!registry) continue;
+      this.methods ??= [];
+      this.observeRegistry(registry);
+      const explorer = having('lookupSchedulers') as Explorer | undefined;
+      const orchestrator = instances.find(isOrchestrator) as Orchestrator | undefined;
+      if (explorer && orchestrator) this.observeDiscovery(explorer, orchestrator, registry);
+    }
   }
-  if (!current || !(withoutCron || hasCron(handler))) return undefined;
-  const { tick } = current;
-  current.tick = undefined;
-  return tick;
-}
 
-/** Returns undefined for a job that doesn't repeat or is disabled. */
-export function findSchedule(registry: SchedulerRegistry, handler: object): JobSchedule | undefined {
-  const [intervalMs, options] = [intervalOf(handler), cronOptionsOf(handler)];
-  if (intervalMs !== undefined) return intervalSchedule(intervalMs, Date.now());
-  if (!options || options.disabled) return undefined;
-  // The jobs don't tell their methods. Any job with the same times will do.
-  const isSame = ({ source, timeZone }: CronTime): boolean =>
-    source === options.cronTime && (options.timeZone ?? timeZone) === timeZone;
-  const job = [...registry.getCronJobs().values()].find(({ cronTime }) => cronTime && isSame(cronTime));
-  return job && cronSchedule(job.cronTime);
-}
-
-function cronSchedule(cronTime: CronTime): JobSchedule {
-  if (cronTime.realDate) return { text: 'once' };
-  return { text: String(cronTime.source), timeAfter: (time) => nextTimeAfter(cronTime, time) };
-}
-
-function observeCronJobs(registry: SchedulerRegistry, logger: JobContext['log']): void {
-  let hasWarned = false;
-  const observe = (name: string, job: CronJob): void => {
-    if (observeTicks(job) || hasWarned) return;
-    hasWarned = true;
-    logger.warn(
-      `The scheduled times of the cron job ${JSON.stringify(name)} are unknown, because this version of \`cron\` is not supported. ` +
-        'Locked jobs keep their keys for a part of the time until their next run instead (`minHold`).',
-    );
-  };
-  for (const [name, job] of registry.getCronJobs()) observe(name, job);
-  // The scheduler adds the jobs of `@Cron` methods only when the application has started.
-  const addCronJob = registry.addCronJob.bind(registry);
-  registry.addCronJob = (name, job) => {
-    addCronJob(name, job);
-    observe(name, job);
-  };
-}
-
-/** Returns false if the scheduled times of the job can't be known. */
-function observeTicks(job: CronJob): boolean {
-  if (typeof job.nextDate !== 'function') return false;
-  const fireOnTick = job.fireOnTick.bind(job);
-  const isSupported = typeof job.lastDate === 'function' && typeof job.cronTime?.getNextDateFrom === 'function';
-  let lastDate = isSupported ? job.lastDate() : undefined;
-  let overtaken: Date | null | undefined;
-  if (isSupported) {
-    const start = job.start.bind(job);
-    // Before each run, the scheduler prepares the next one. If that one is already due, it runs first.
-    job.start = () => {
-      const startedAt = job.lastDate();
-      const isBeforeRun = startedAt !== lastDate;
-      start();
-      if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
+  private observeRegistry(registry: Registry): void {
+    const observe = (job: CronJob, name: string): void => {
+      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job));
+      if (this.triggers.get(job) || this.hasWarned) return;
+      this.hasWarned = true;
+      new Logger('WithLock').warn(
+        `The scheduled times of the cron job ${JSON.stringify(name)} are unknown, because this version of \`cron\` is not supported. ` +
+          'Locked jobs keep their keys for a part of the time until their next run instead (`minHold`).',
+      );
+    };
+    registry.getCronJobs().forEach(observe);
+    // The scheduler adds the jobs of `@Cron` methods only when the application has started.
+    const addCronJob = registry.addCronJob.bind(registry);
+    registry.addCronJob = (name, job) => {
+      addCronJob(name, job);
+      observe(registry.getCronJobs().get(name) ?? job, name);
     };
   }
-  job.fireOnTick = (...args) => {
-    const startedAt = overtaken ?? (isSupported ? job.lastDate() : new Date());
-    overtaken = undefined;
-    // The application can also call `fireOnTick()`. Only the scheduler changes the date before.
-    const isScheduled = startedAt !== lastDate;
-    lastDate = startedAt;
-    const tick = isScheduled && startedAt ? tickOf(job, startedAt.getTime(), isSupported) : undefined;
-    return currentTick.run({ tick }, () => fireOnTick(...args));
-  };
-  return isSupported;
+
+  private observeDiscovery(explorer: Explorer, { cronJobs, intervals }: Orchestrator, registry: Registry): void {
+    const lookupSchedulers = explorer.lookupSchedulers.bind(explorer);
+    const seen = new Set<object>();
+    const findNew = <T extends object>(entries: Record<string, T>): [string, T][] =>
+      Object.entries(entries).filter(([, entry]) => !seen.has(entry) && seen.add(entry));
+    explorer.lookupSchedulers = (instance, method) => {
+      const result = lookupSchedulers(instance, method);
+      const triggers = [
+        ...findNew(cronJobs).map(([name, { options }]) => this.cronTrigger(registry, name, options.disabled)),
+        ...findNew(intervals).map(([, interval]) => observeInterval(interval)),
+      ];
+      for (const trigger of triggers) this.methods!.push({ instance, method, trigger });
+      return result;
+    };
+  }
+
+  /** Looks the job up each time, because the application can stop or delete it. */
+  private cronTrigger(registry: Registry, name: string, isDisabled = false): JobTrigger {
+    const find = (): JobTrigger | undefined => this.triggers.get(registry.getCronJobs().get(name)!);
+    const isActive = (): boolean => find()?.isActive() ?? false;
+    return {
+      isActive,
+      schedule: () => (isDisabled && !isActive() ? undefined : find()?.schedule()),
+      fire: (tick) => find()?.fire(tick),
+    };
+  }
 }
 
-function tickOf(job: CronJob, startedAt: number, isSupported: boolean): Tick {
-  return {
-    time: isSupported ? scheduledTime(job.cronTime, startedAt) : undefined,
-    // For a date in the past, `nextDate()` throws.
-    nextTime: job.cronTime?.realDate ? Number.POSITIVE_INFINITY : job.nextDate().toMillis(),
-    schedule: isSupported ? cronSchedule(job.cronTime) : { text: 'unknown' },
-  };
-}
-
-/** Returns the last scheduled time that is not after `startedAt`, both in ms since 1970. */
-export function scheduledTime(cronTime: CronTime, startedAt: number): number {
-  if (cronTime.realDate) return Number(cronTime.source);
-  const timeAfter = (start: number): number => nextTimeAfter(cronTime, start);
-  // A run starts late if the process was busy.
-  let delayMs = USUAL_DELAY_MS;
-  while (timeAfter(startedAt - delayMs) > startedAt) delayMs *= 2;
-  let time = timeAfter(startedAt - delayMs);
-  for (let next = timeAfter(time); next > time && next <= startedAt; next = timeAfter(time)) time = next;
-  return time;
-}
-
-function nextTimeAfter(cronTime: CronTime, start: number): number {
-  // The method also takes an offset in minutes, but treats 0 like none.
-  const zone = cronTime.timeZone ?? ((cronTime.utcOffset || 'UTC') as string);
-  return cronTime.getNextDateFrom(new Date(start), zone).toMillis();
-}
-
-/** Whether the timer of an `@Interval` method has called the running code. */
-function isCalledByInterval(registry: SchedulerRegistry): boolean {
-  const current = executionAsyncId();
-  // Converted to a number, a timer is its async id.
-  return registry.getIntervals().some((name) => Number(registry.getInterval(name)) === current);
+/** The async context carries the tick through other decorators that await something. */
+function observeInterval(interval: Orchestrator['intervals'][string]): JobTrigger {
+  const { target, timeout } = interval;
+  const schedule = () => intervalSchedule(timeout, Date.now());
+  const fire: JobTrigger['fire'] = (tick) => void runWithTick(tick, target);
+  interval.target = () => fire({ time: undefined, nextTime: Date.now() + timeout, schedule: schedule() });
+  return { schedule, fire, isActive: () => true };
 }

@@ -1,6 +1,6 @@
 /** @module-tag slow */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { JobEventType } from '../../../lib/jobs/job-history.js';
+import type { JobEventType } from '../../../lib/jobs/job-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { TestBrowser } from '../../support/browser.js';
@@ -35,7 +35,7 @@ describe('The dashboard', () => {
     const now = Date.now();
     const record = (job: string, type: JobEventType, token: number, at: number, overdueAt: number): void => {
       const run = { token, key: '', pod: 'report', pid: 7, startedAt: at - 3000, durationMs: 3000 };
-      history.record(job, type, { at, schedule: '* * * * *', nextAt: at + 60_000, overdueAt, run });
+      void history.record(job, type, { at, schedule: '* * * * *', nextAt: at + 600_000, overdueAt, run });
     };
     record('Alerts.check', 'done', 1, now, now + 3_600_000);
     record('Reports.send', 'done', 1, now - 7_200_000, now - 3_600_000);
@@ -47,20 +47,32 @@ describe('The dashboard', () => {
       viewport: { width: 1280, height: 720 },
     });
     const jobs = page.getByRole('region', { name: 'Scheduled jobs' });
-    await jobs.getByText('1 overdue').waitFor();
+    await jobs.getByText('1 with a problem').waitFor();
     const items = jobs.locator('#jobs > li');
-    expect(await items.getByRole('button').allTextContents()).toEqual(['Reports.send', 'Alerts.check']);
+    expect(await items.locator('.job-name button').allTextContents()).toEqual(['Reports.send', 'Alerts.check']);
     const overdue = items.first();
     await overdue.getByText('no run has succeeded since').waitFor();
     await overdue.getByRole('img', { name: 'The last runs: 1 done, 1 failed' }).waitFor();
     const box = (await overdue.boundingBox())!;
     expect(box.y + box.height).toBeLessThan(720); // visible without scrolling
 
-    await overdue.getByRole('button').press('Enter');
+    await overdue.getByRole('button', { name: 'Reports.send' }).press('Enter');
     const run = overdue.getByRole('row').filter({ hasText: 'failed' });
     expect(await run.getByRole('cell').allTextContents()).toEqual(['failed', '3 s', 'report (7)']);
-    await page.getByText('jobs or renewals overdue').waitFor();
+    await page.getByText('check jobs or renewals').waitFor();
     expect(await contrastFaults(page)).toEqual([]);
+
+    const confirm = async (name: string) => {
+      await overdue.getByRole('button', { name }).click();
+      await page.getByRole('dialog').getByRole('button', { name }).click();
+    };
+    await confirm('Run again');
+    await overdue.getByText('(on request)').waitFor();
+    await confirm('Mark as resolved');
+    await overdue.getByText('No run is completed').waitFor({ state: 'detached' });
+    const fromElsewhere = { method: 'POST', headers: { origin: 'https://example.com' } };
+    expect((await fetch(`${page.url()}/jobs`, fromElsewhere)).status).toBe(403);
+    expect((await page.locator('.viewport').boundingBox())?.height ?? 0).toBeLessThan(200);
     expect(dashboard.faults.list).toEqual([]);
   });
 });

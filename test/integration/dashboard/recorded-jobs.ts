@@ -1,5 +1,5 @@
 import type { LockManager } from 'nestjs-fenced-lock';
-import type { JobEventType } from '../../../lib/jobs/job-history.js';
+import type { JobEventType } from '../../../lib/jobs/job-events.js';
 
 const MINUTE_MS = 60_000;
 const PODS = ['billing-7c9f8d5b6-x2x9k', 'billing-7c9f8d5b6-qq7wn', 'billing-7c9f8d5b6-m4t2p'];
@@ -40,7 +40,7 @@ export async function recordJobs(locks: LockManager): Promise<void> {
         ...(type === 'failed' ? { error: 'TimeoutError' } : {}),
       };
       const nextAt = scheduledAt + periodMs;
-      history.record(name, type, { at, schedule, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run });
+      void history.record(name, type, { at, schedule, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run });
     };
     for (let period = PERIODS - 1; period >= 0; period--) {
       const result = results[period] ?? 'done';

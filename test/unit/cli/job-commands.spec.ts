@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { formatRuns, jobs } from '../../../lib/cli/job-commands.js';
 import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
-import type { JobEvent } from '../../../lib/jobs/job-history.js';
+import type { JobEvent } from '../../../lib/jobs/job-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { eventually } from '../../support/eventually.js';
@@ -11,17 +11,17 @@ const OVERDUE =
   /^The scheduled job Jobs\.late .* is overdue: no run has succeeded since .* on pod\\u\{1b\} \(pid 7\), and failed \(RangeError\)\. The log/;
 const HINT = 'If the application has a namespace, give --namespace.\n';
 
-async function setUp() {
+async function setUp(isMissed = false) {
   const locks = new LockManager(new MemoryStore());
   const history = locks.scheduledJobs.history;
   const now = Date.now();
   const event = { at: now - 2.5 * HOUR_MS, schedule: '0 * * * *', nextAt: now + 0.5 * HOUR_MS } as const;
   const startedAt = Date.UTC(2020, 0, 1);
   const run = { token: 1, key: '', pod: 'pod\u001b', pid: 7, scheduledAt: startedAt, startedAt, durationMs: 1200 };
-  const record = (...args: [string, 'scheduled' | 'done' | 'failed', JobEvent]): void => history.record(...args);
+  const record = (...args: [string, 'scheduled' | 'done' | 'failed', JobEvent]): void => void history.record(...args);
   record('Jobs.late', 'done', { ...event, overdueAt: now - HOUR_MS, run });
   record('Jobs.late', 'failed', { ...event, at: now - HOUR_MS, run: { ...run, token: 2, error: 'RangeError' } });
-  record('Jobs.added', 'scheduled', event);
+  record('Jobs.added', 'scheduled', { ...event, nextAt: isMissed ? now - HOUR_MS : event.nextAt });
   await eventually(async () => expect(await locks.jobs()).toHaveLength(2));
   const runCommand = async (line: string): Promise<{ code: number; said: string }> => {
     let said = '';
@@ -92,6 +92,17 @@ describe('The command jobs', () => {
       { name: 'Jobs.added', overdue: false, runs: [] },
       { name: 'Jobs.late', overdue: true, runs: [{ result: 'failed', pod: 'pod\u001b' }, { result: 'done' }] },
     ]);
+  });
+
+  it('explains a missed run, and asks for another attempt or resolves it', async () => {
+    const run = await setUp(true);
+    expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*jobs "Jobs.added" --retry/s);
+    expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.ok });
+    expect((await run('jobs Jobs.added')).said).toContain('(on request)');
+    expect(await run('jobs Jobs.added --resolve')).toEqual({ code: EXIT.ok, said: 'Resolved.\n' });
+    expect((await run('jobs Jobs.added')).said).toContain(' resolved ');
+    expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.notFound });
+    await expect(run('jobs Jobs.added --retry --resolve')).rejects.toThrow('only one of');
   });
 
   it('removes a job, and says if there is none', async () => {

@@ -195,19 +195,20 @@ describe('LockMonitor', () => {
     const run = { token: 1, key: '', pod: 'pod', pid: 7, startedAt: at, scheduledAt: at };
     const event = { at, schedule: '* * * * *', nextAt: at + 60_000, overdueAt: at + 120_000, run };
     const history = world.locks.scheduledJobs.history;
-    history.record('Jobs.report', 'running', event);
-    history.record('Jobs.report', 'done', event);
-    await world.runtime.advance(100_000);
+    void history.record('Jobs.report', 'running', event);
+    void history.record('Jobs.report', 'done', event);
+    await world.runtime.advance(50_000);
     const viewer = await watch();
     const sent = (): JobRow[] => viewer.updates.flatMap((update) => (update.jobs as JobRow[] | undefined) ?? []);
     await world.runtime.advance(1000);
     const runs = [{ result: 'done', startedAt: at, pod: 'pod', pid: 7 }];
     const job = { name: 'Jobs.report', schedule: '* * * * *', nextAt: at + 60_000, lastSuccess: at, runs, missed: [] };
     expect(sent()).toEqual([job]);
-    await world.runtime.advance(30_000);
+    await world.runtime.advance(80_000);
+    const incomplete = { result: 'missed', scheduledAt: at + 60_000, reason: expect.stringContaining('it was missed') };
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
     const overdue = expect.stringContaining('no run has succeeded since');
-    expect(sent()).toEqual([job, { ...job, missed }, { ...job, missed, overdue }]);
+    expect(sent()).toEqual([job, { ...job, missed, incomplete }, { ...job, missed, incomplete, overdue }]);
   });
 
   it('continues if the health check fails', async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import type { JobEvent, RecordedRun } from '../../../lib/jobs/job-history.js';
+import type { JobEvent } from '../../../lib/jobs/job-events.js';
+import type { RecordedRun } from '../../../lib/jobs/job-events.js';
 import { podName } from '../../../lib/stores/owner.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
 
@@ -18,7 +19,7 @@ function setUp(...args: Parameters<typeof manualLocks>) {
     return { ...times, schedule: '0 * * * *', ...(run ? { run: { ...started, ...run } } : {}), ...changes };
   };
   const record = async (...args: Parameters<Awaited<typeof locks.scheduledJobs.history>['record']>): Promise<void> => {
-    locks.scheduledJobs.history.record(...args);
+    void locks.scheduledJobs.history.record(...args);
     await runtime.advance(0);
   };
   return { ...setup, event, record };
@@ -114,12 +115,12 @@ describe('LockManager.jobs', () => {
       ]);
     });
 
-    it('reports the last one as missed after a minute', async () => {
+    it('reports the last one as missed after a few seconds', async () => {
       const { goTo, run, missed } = setUpRuns();
       await run(0);
-      await goTo(1 + 0.9 / 60);
+      await goTo(1 + 2 / 3600);
       expect(await missed()).toEqual([]);
-      await goTo(1 + 1 / 60);
+      await goTo(1 + 4 / 3600);
       expect(await missed()).toEqual([['missed', 1, undefined]]);
     });
 
@@ -236,7 +237,7 @@ describe('The history of scheduled jobs', () => {
       const { runtime, locks, store, event } = setUp();
       if (fault) store.fail('appendToLog', fault);
       const history = locks.scheduledJobs.history;
-      history.record('job', 'done', event({}));
+      void history.record('job', 'done', event({}));
       const shutdown = watch(locks.shutdown(5000));
       await runtime.advance(1000);
       expect([store.calls.appendToLog, shutdown.outcome]).toEqual([1, fault ? 'pending' : { value: undefined }]);

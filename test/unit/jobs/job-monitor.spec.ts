@@ -143,11 +143,11 @@ describe('Scheduled jobs with a lock', () => {
     await pass(5000);
     Object.assign(store.calls, { appendToLog: 0, readLogs: 0 });
     await pass(10 * MINUTE_MS);
-    expect(store.calls).toMatchObject({ appendToLog: 2, readLogs: 10 * 10 });
+    // One run of the cron job, and two of the interval.
+    expect(store.calls).toMatchObject({ appendToLog: 2 * 3, readLogs: 10 * 10 });
   });
 
   it('record the class of an error, but not its message', async () => {
-    // A fake timer doesn't show that it has called an @Interval method.
     vi.useRealTimers();
     class Frequent {
       @Interval(50)

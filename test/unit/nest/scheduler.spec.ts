@@ -4,7 +4,7 @@ import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nes
 import { Test } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
-import { scheduledTime } from '../../../lib/nest/internals/scheduler.js';
+import { tickAt } from '../../../lib/nest/internals/cron-job.js';
 import { withMethods } from '../../support/manual-locks.js';
 
 const START = Date.UTC(2030, 0, 1);
@@ -174,7 +174,7 @@ describe('The default minHold, with a store that does not remember completed wor
   });
 });
 
-describe('scheduledTime', () => {
+describe('The time of a tick', () => {
   afterEach(() => void vi.useRealTimers());
 
   it.each([
@@ -209,7 +209,7 @@ describe('scheduledTime', () => {
     for (const name of expected) {
       const time = cronTime.sendAt().toMillis();
       for (const delayMs of [0, 5, 999, 1500, 9000]) {
-        const scheduled = new Date(scheduledTime(cronTime, time + delayMs));
+        const scheduled = new Date(tickAt(cronTime, time + delayMs).time!);
         expect(scheduled.toISOString()).toBe(`2030-${name}.000Z`);
       }
       vi.setSystemTime(time + 5);
@@ -217,6 +217,6 @@ describe('scheduledTime', () => {
   });
 
   it('is the date of a job with a date', () => {
-    expect(scheduledTime(new CronTime(new Date(START)), START + 5)).toBe(START);
+    expect(tickAt(new CronTime(new Date(START)), START + 5).time).toBe(START);
   });
 });

@@ -188,8 +188,8 @@ describe('LockMetrics', () => {
     const history = locks.scheduledJobs.history;
     const at = runtime.clock.wall();
     const event = { at, schedule: '* * * * *', overdueAt: at + 60_000 };
-    history.record('Jobs.done', 'done', event);
-    history.record('Jobs.new', 'scheduled', { ...event, overdueAt: at + 1e9 });
+    void history.record('Jobs.done', 'done', event);
+    void history.record('Jobs.new', 'scheduled', { ...event, overdueAt: at + 1e9 });
     await runtime.advance(90_000);
     const found = await read();
     expect(values(found.get('lock.job.last_success'))).toEqual({ 'Jobs.done': at / 1000 });

@@ -88,7 +88,11 @@ describe('LockHealthIndicator', () => {
 
   it('names overdue jobs, and does not fail the check because of them', async () => {
     const { status, body } = await ask({ status: 'up', nodes: [] }, async (locks) => {
-      locks.scheduledJobs.history.record('Jobs.report', 'scheduled', { at: 0, schedule: '* * * * *', overdueAt: 1 });
+      void locks.scheduledJobs.history.record('Jobs.report', 'scheduled', {
+        at: 0,
+        schedule: '* * * * *',
+        overdueAt: 1,
+      });
       await eventually(async () => expect(await locks.jobs()).toHaveLength(1));
     });
     expect(status).toBe(200);

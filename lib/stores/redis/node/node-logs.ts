@@ -8,8 +8,8 @@ import type { NodeLogs } from './lock-node.js';
 import { toText, unexpectedReply } from './reply-parser.js';
 
 const TIMEOUT_MS = 1000;
-/** In each of the parts. */
-const MAX_LOGS = 32;
+/** In each of the parts: enough for 2,000 jobs with all their logs. */
+const MAX_LOGS = 320;
 
 /*
  * Each part is a JSON object with the logs by name. A log is an array: the time at which it expires, in ms since 1970,

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { connectRedis } from '../../../../../lib/stores/redis/connect-redis.js';
 import type { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
@@ -47,13 +48,12 @@ describe('Logs on Redis', () => {
 
   it('are limited in number, and expire in Redis', async () => {
     const store = await open(1);
-    for (let next = 0; next < 3000; next += 100) {
-      const names = Array.from({ length: 100 }, (_, index) => `log ${next + index}`);
-      await Promise.all(names.map((name) => store.appendToLog!(name, 'entry', HOUR_MS + next)));
-    }
-    const { size } = await store.readLogs!();
-    expect(size).toBeGreaterThan(1500);
-    expect(size).toBeLessThanOrEqual(2048);
+    // These names are all in one of the 64 parts.
+    const names = Array.from({ length: 30_000 }, (_, index) => `many ${index}`).filter(
+      (name) => hash('sha256', name, 'buffer')[3]! % 64 === 0,
+    );
+    for (const [index, name] of names.entries()) await store.appendToLog!(name, 'entry', HOUR_MS + index);
+    expect([...(await store.readLogs!()).keys()].filter((name) => name.startsWith('many'))).toHaveLength(320);
     const keys = await on(servers[0], (redis) => redis.keys('lock:{%log}:*'));
     const ttls = await Promise.all(keys.map((key) => on(servers[0], (redis) => redis.pttl(key))));
     expect(Math.min(...ttls)).toBeGreaterThan(HOUR_MS / 2);

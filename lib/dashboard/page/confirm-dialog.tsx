@@ -1,0 +1,90 @@
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import type { ComponentChildren } from 'preact';
+import { RELEASE_HEADER } from '../protocol.js';
+import './confirm-dialog.css';
+
+const REASONS: ConfirmDialogProps['reasons'] = {
+  401: 'you are not signed in',
+  503: 'the store is unavailable; check its nodes and try again',
+};
+
+export interface ConfirmDialogProps {
+  readonly title: string;
+  readonly children: ComponentChildren;
+  /** The text of the button. */
+  readonly action: string;
+  readonly url: string;
+  readonly body: object;
+  readonly progress: string;
+  /** Begins the message if the request fails. The reason for its status follows. */
+  readonly failure: string;
+  readonly reasons: Readonly<Record<number, string>>;
+  /** Returns a sentence for the outcome that the server has sent. */
+  readonly describe: (outcome: string) => string;
+  /** Called when the dialog is closed, with that sentence if there is one. */
+  readonly onClose: (outcome?: string) => void;
+}
+
+async function send({ url, body, reasons }: ConfirmDialogProps): Promise<string> {
+  const response = await fetch(url, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json', [RELEASE_HEADER.name]: RELEASE_HEADER.value },
+    body: JSON.stringify(body),
+    redirect: 'error',
+  });
+  const { ok, status } = response;
+  if (!ok) throw new Error(reasons[status] ?? REASONS[status] ?? `the server responded with ${status}`);
+  return ((await response.json()) as { outcome: string }).outcome;
+}
+
+/** Sends a change to the server after a confirmation. */
+export function ConfirmDialog(props: ConfirmDialogProps) {
+  const { title, children, action, progress, failure, describe, onClose } = props;
+  const dialog = useRef<HTMLDialogElement>(null);
+  const cancelButton = useRef<HTMLButtonElement>(null);
+  const outcome = useRef<string | undefined>(undefined);
+  const [isSending, setIsSending] = useState(false);
+  const [message, setMessage] = useState('');
+
+  useLayoutEffect(() => {
+    dialog.current!.showModal();
+    cancelButton.current!.focus();
+  }, []);
+
+  async function confirm(): Promise<void> {
+    setIsSending(true);
+    setMessage(progress);
+    try {
+      outcome.current = describe(await send(props));
+      dialog.current?.close();
+    } catch (error) {
+      // The dialog stays open, so that the operator sees the error and can try again.
+      setMessage(`${failure}: ${(error as Error).message}.`);
+      setIsSending(false);
+    }
+  }
+
+  return (
+    <dialog
+      ref={dialog}
+      id="confirm"
+      aria-labelledby="confirm-title"
+      aria-describedby="confirm-text"
+      onClose={() => onClose(outcome.current)}
+    >
+      <h2 id="confirm-title">{title}</h2>
+      <p id="confirm-text">{children}</p>
+      <p id="confirm-message" role="status">
+        {message}
+      </p>
+      <div class="actions">
+        <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => dialog.current!.close()}>
+          Cancel
+        </button>
+        <button type="button" id="confirm-go" class="danger" disabled={isSending} onClick={() => void confirm()}>
+          {action}
+        </button>
+      </div>
+    </dialog>
+  );
+}

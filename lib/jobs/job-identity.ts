@@ -1,0 +1,48 @@
+import { hash } from 'node:crypto';
+
+/** What the code of an application says about a job. */
+export interface JobDescription {
+  /** The class and the method. */
+  readonly method: string;
+  /** The `name` in `@Cron` or `@Interval`. */
+  readonly givenName: string | undefined;
+  /** The keys, or their templates if they differ between calls. */
+  readonly keys: readonly string[];
+  readonly schedule: string | undefined;
+}
+
+export interface JobIdentity {
+  /** Stays the same if a deployment renames the class or the method. */
+  readonly id: string;
+  readonly name: string;
+}
+
+/** Gives the jobs of an application different ids, from as few of their properties as possible. */
+export class JobIdentities {
+  readonly #byKeys = new Map<string, Map<string, JobDescription>>();
+
+  add(job: JobDescription): void {
+    const keys = JSON.stringify(job.keys);
+    this.#byKeys.set(keys, (this.#byKeys.get(keys) ?? new Map<string, JobDescription>()).set(JSON.stringify(job), job));
+  }
+
+  /** Also adds the job, because a lazy module can bring further ones. */
+  identify(job: JobDescription): JobIdentity {
+    this.add(job);
+    const { method, givenName, keys, schedule } = job;
+    const withSameKeys = [...this.#byKeys.get(JSON.stringify(keys))!.values()];
+    const isShared = (field: keyof JobDescription): boolean =>
+      withSameKeys.filter((each) => each[field] === job[field]).length > 1;
+    const name = isShared('method') ? `${method} (${givenName ?? schedule})` : method;
+    return { id: shortHash([keys, givenName, isShared('givenName') && name]), name };
+  }
+}
+
+export function shortHash(value: unknown): string {
+  return hash('sha256', JSON.stringify(value)).slice(0, 12);
+}
+
+/** Returns the name of the mark for the run of a job, by its id or its name, at this scheduled time. */
+export function workName(job: string, time: number): string {
+  return `${job} at ${new Date(time).toISOString()}`;
+}

@@ -1,0 +1,155 @@
+import {
+  findDueTime,
+  findIncompleteRun,
+  runsOf,
+  START_GRACE_MS,
+  type IncompleteRun,
+  type RunEvent,
+} from './incomplete-run.js';
+import { keyOf, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
+
+/** One run of a scheduled job. */
+export interface JobRun {
+  /** `lost`: the lock was lost during the run, for example because the process was killed, or a shutdown has interrupted the run. */
+  readonly result: 'running' | 'done' | 'failed' | 'lost';
+  /** The scheduled time of a `@Cron` method. */
+  readonly scheduledAt?: Date;
+  readonly startedAt: Date;
+  /** The host name of the process. On Kubernetes this is the name of the pod. */
+  readonly pod: string;
+  readonly pid: number;
+  /** Unknown while the job runs, and if its process was killed. */
+  readonly durationMs?: number;
+  /** The class of the error that a failed run has thrown. */
+  readonly error?: string;
+  /** Counts the runs for one scheduled time, from 1. Only with `catchUp`, and after `retryJob()`. */
+  readonly attempt?: number;
+  /** The run has passed its lock to another process with `lock.transfer()`. */
+  readonly transferred?: true;
+}
+
+/** One or more successive scheduled times of a `@Cron` method at which no instance started a run. */
+export interface MissedTimes {
+  /**
+   * - `skipped`: the previous run had not ended.
+   * - `missed`: no instance was running, the lock store was unavailable, or the lock was not free again after a crash.
+   */
+  readonly result: 'skipped' | 'missed';
+  /** The first of these times. */
+  readonly scheduledAt: Date;
+  /** The first scheduled time after them. Undefined if no run has started since. */
+  readonly until?: Date;
+}
+
+/** A `@Cron` or `@Interval` method with `@WithLock`, with its runs on all instances. */
+export interface JobStatus {
+  /** The class and the method. If several jobs have the same ones, the key follows in parentheses. */
+  readonly name: string;
+  /** The cron expression, or the interval. */
+  readonly schedule: string;
+  /** The next scheduled time. If it is in the past, no run has started then. */
+  readonly nextAt?: Date;
+  /** No run has succeeded for two periods and a minute. */
+  readonly overdue: boolean;
+  /** Set if the latest scheduled time has no completed run, and none is running. */
+  readonly incomplete?: IncompleteRun;
+  /** An operator has marked the run for the latest scheduled time as resolved. */
+  readonly resolved?: true;
+  /** When the last successful run has ended. */
+  readonly lastSuccess?: Date;
+  /** The last runs, latest first. */
+  readonly runs: readonly JobRun[];
+  /** The scheduled times without a run among the last 20 runs, latest first. Always empty for an `@Interval` method. */
+  readonly missed: readonly MissedTimes[];
+}
+
+export interface JobRecord {
+  readonly status: JobStatus;
+  readonly events: JobEvents;
+}
+
+/** Returns the jobs sorted by their names, which are unique. */
+export function toJobRecords(jobs: readonly JobEvents[], now: number): JobRecord[] {
+  const choices = jobs.map((events) => {
+    const { name, id = 'earlier release' } = events.findLast((event) => event.id) ?? events.at(-1)!;
+    return [name, `${name} (${events.map(keyOf).findLast(Boolean) ?? id})`, `${name} #${id}`];
+  });
+  const uses = new Map<string, number>();
+  for (const name of choices.flat()) uses.set(name, (uses.get(name) ?? 0) + 1);
+  return jobs
+    .map((events, index) => ({
+      events,
+      status: toStatus(choices[index]!.find((name) => uses.get(name) === 1) ?? events[0]!.name, events, now),
+    }))
+    .sort((one, other) => (one.status.name < other.status.name ? -1 : 1));
+}
+
+function toStatus(name: string, events: JobEvents, now: number): JobStatus {
+  const { schedule, nextAt } = events.findLast(({ note }) => !note) ?? events.at(-1)!;
+  const runs = runsOf(events);
+  const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
+  const dueAt = findDueTime(events, now);
+  const incomplete = dueAt !== undefined && findIncompleteRun(events, dueAt, now);
+  const isResolved = events.some(({ note }) => note?.kind === 'resolved' && note.scheduledAt === dueAt);
+  return {
+    name,
+    schedule,
+    ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
+    overdue: now > findOverdueTime(events, success),
+    ...(incomplete ? { incomplete } : {}),
+    ...(isResolved ? { resolved: true } : {}),
+    ...(success ? { lastSuccess: new Date(success.at) } : {}),
+    runs: runs.map(toRun).reverse(),
+    missed: findMissedTimes(events, now),
+  };
+}
+
+function toRun({ type, run }: RunEvent): JobRun {
+  const { pod, pid, scheduledAt, startedAt, durationMs, error, attempt, transferred } = run;
+  return {
+    result: type as JobRun['result'],
+    ...(scheduledAt === undefined ? {} : { scheduledAt: new Date(scheduledAt) }),
+    ...{ startedAt: new Date(startedAt), pod, pid },
+    ...(durationMs === undefined ? {} : { durationMs }),
+    ...(error === undefined ? {} : { error }),
+    ...(attempt === undefined ? {} : { attempt }),
+    ...(transferred ? { transferred } : {}),
+  };
+}
+
+/** The last success decides, or a later change of the schedule. */
+function findOverdueTime(events: JobEvents, success: StoredEvent | undefined): number {
+  const change = events.findLast(({ type }) => type === 'scheduled');
+  const overdueAt = ({ overdueAt = Number.POSITIVE_INFINITY }: JobEvent): number => overdueAt;
+  if (!success || !change) return overdueAt(success ?? change ?? events[0]!);
+  // During a deployment, an instance with the previous schedule can run the job after the change.
+  return change.at > success.at ? overdueAt(change) : Math.max(overdueAt(change), overdueAt(success));
+}
+
+/** Compares the scheduled time of each run with the next times that the run before it has recorded. */
+function findMissedTimes(events: JobEvents, now: number): readonly MissedTimes[] {
+  // The store has deleted the starts before that, so runs would seem to be missing.
+  const firstStart = events.findIndex(({ type }) => type === 'running');
+  const runs = new Map<number, StoredEvent[]>();
+  for (const event of firstStart < 0 ? [] : events.slice(firstStart)) {
+    const time = event.run?.scheduledAt;
+    if (time !== undefined) runs.set(time, [...(runs.get(time) ?? []), event]);
+  }
+  const missed: MissedTimes[] = [];
+  const add = (result: MissedTimes['result'], from: number, until: number): void => {
+    if (from >= until) return;
+    missed.unshift({ result, scheduledAt: new Date(from), ...(until === Infinity ? {} : { until: new Date(until) }) });
+  };
+  const times = [...runs.keys()].sort((one, other) => one - other);
+  for (const [index, time] of times.entries()) {
+    const [start, end] = [runs.get(time)![0]!, runs.get(time)!.at(-1)!];
+    const nextRun = times[index + 1] ?? Infinity;
+    const hasNewSchedule = runs.get(nextRun)?.[0]!.schedule !== end.schedule;
+    if (nextRun === Infinity ? end.type === 'running' || now < end.nextAt! + START_GRACE_MS : hasNewSchedule) continue;
+    const { nextAt: afterStart = Infinity } = start;
+    const afterEnd = Math.min(end.nextAt ?? Infinity, nextRun);
+    add('skipped', afterStart, afterEnd);
+    add('missed', afterEnd, nextRun);
+  }
+  return missed;
+}

@@ -1,0 +1,76 @@
+/** Returns the first scheduled time after `time`. */
+export type TimeAfter = (time: number) => number;
+
+const SECOND_MS = 1000;
+const HOUR_MS = 3_600_000;
+/** No time zone moves its clocks further. */
+const LONGEST_SHIFT_MS = 3 * HOUR_MS;
+/** No time zone moves its clocks less than half an hour. */
+const LONGEST_DELAY_MS = 20 * 60_000;
+
+/** Returns the last scheduled time that is not after `time`. */
+export function latestTime(timeAfter: TimeAfter, time: number): number {
+  let spanMs = SECOND_MS;
+  while (timeAfter(time - spanMs) > time) spanMs *= 2;
+  let before = time - spanMs;
+  for (spanMs /= 2; spanMs >= SECOND_MS; spanMs /= 2) if (timeAfter(before + spanMs) <= time) before += spanMs;
+  return timeAfter(before);
+}
+
+/** A cron expression, which knows only the times that a clock on the wall shows. */
+export interface WallSchedule {
+  /** Takes and returns wall times as if they were in UTC. */
+  readonly wallTimeAfter: TimeAfter;
+  /** Whether it means "every hour" or "every few minutes", and so also applies in an hour that repeats. */
+  readonly isPeriodic: boolean;
+  /** Returns when the scheduler starts the job instead, if the next wall time after `time` does not exist. */
+  readonly timeAfterGap: TimeAfter;
+}
+
+/** The scheduled times of an expression in a time zone. A time of day that exists twice counts the first time. */
+export class ZonedSchedule {
+  readonly #format: Intl.DateTimeFormat;
+
+  /** @throws RangeError for a time zone that Node.js does not know */
+  constructor(
+    private readonly schedule: WallSchedule,
+    timeZone: string,
+  ) {
+    this.#format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+  }
+
+  readonly timeAfter: TimeAfter = (time) => {
+    const offsetMs = this.#offsetMs(time);
+    const next = this.#firstAfter(time, time + offsetMs);
+    if (!this.schedule.isPeriodic) return next;
+    // If the clocks go back before that, they show earlier wall times again.
+    const laterOffsetMs = this.#offsetMs(Math.min(next, time + LONGEST_SHIFT_MS));
+    return laterOffsetMs < offsetMs ? Math.min(next, this.#firstAfter(time, time + laterOffsetMs)) : next;
+  };
+
+  /** Whether a scheduler that starts the job at `startedAt`, so long after its last scheduled time, is not just late. */
+  isFalseStart(scheduledAt: number, startedAt: number): boolean {
+    if (startedAt - scheduledAt < LONGEST_DELAY_MS) return false;
+    return this.#offsetMs(startedAt - LONGEST_SHIFT_MS) !== this.#offsetMs(startedAt + LONGEST_SHIFT_MS);
+  }
+
+  #firstAfter(time: number, wallTime: number): number {
+    const { wallTimeAfter, isPeriodic, timeAfterGap } = this.schedule;
+    for (let wall = wallTimeAfter(wallTime); ; wall = wallTimeAfter(wall)) {
+      const offsets = new Set([this.#offsetMs(wall - 24 * HOUR_MS), this.#offsetMs(wall + 24 * HOUR_MS)]);
+      const times = [...offsets].map((offset) => wall - offset).filter((each) => each + this.#offsetMs(each) === wall);
+      if (times.length === 0) {
+        const start = timeAfterGap(time);
+        // The scheduler can also name a time before the gap.
+        return start + this.#offsetMs(start) > wall ? start : timeAfterGap(start);
+      }
+      const next = (isPeriodic ? times : times.slice(0, 1)).find((each) => each > time);
+      if (next !== undefined) return next;
+    }
+  }
+
+  #offsetMs(time: number): number {
+    const [, sign, hours = 0, minutes = 0] = /GMT(.)(\d+):(\d+)/.exec(this.#format.format(time)) ?? [];
+    return (sign === '+' ? 1 : -1) * (Number(hours) * HOUR_MS + Number(minutes) * 60_000);
+  }
+}

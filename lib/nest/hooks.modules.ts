@@ -1,0 +1,41 @@
+import { Inject, Module } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { ApplicationShutdown } from './application-shutdown.js';
+import { moveToEnd } from './internals/container.js';
+import { SchedulerObserver } from './internals/scheduler.js';
+
+/**
+ * An application has two modules whose hooks run before and after all others. Both have the same shutdown hooks, because
+ * their order depends on the version of Nest.
+ */
+abstract class ShutdownHooks {
+  constructor(
+    @Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown,
+    @Inject(ModulesContainer) modules: ModulesContainer,
+  ) {
+    moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
+    moveToEnd(modules, LockLastHooksModule, 'startsLast');
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.shutdown.begin();
+  }
+
+  onApplicationShutdown(): Promise<void> {
+    return this.shutdown.continue();
+  }
+}
+
+@Module({ providers: [ApplicationShutdown, SchedulerObserver], exports: [ApplicationShutdown, SchedulerObserver] })
+class LockFirstHooksModule extends ShutdownHooks {
+  onModuleInit(): void {
+    this.shutdown.setStartingUp(true);
+  }
+}
+
+@Module({ imports: [LockFirstHooksModule], exports: [LockFirstHooksModule] })
+export class LockLastHooksModule extends ShutdownHooks {
+  onApplicationBootstrap(): void {
+    this.shutdown.setStartingUp(false);
+  }
+}

@@ -1,0 +1,104 @@
+import { runWithTick, type JobSchedule, type JobTrigger, type Tick } from '../../jobs/job.js';
+import { latestTime, ZonedSchedule, type TimeAfter } from '../../jobs/scheduled-times.js';
+
+/** The parts of a job of the package `cron` that are used here. */
+export interface CronJob {
+  readonly cronTime: CronTime;
+  readonly isActive?: boolean;
+  /** The name of `isActive` in version 3. */
+  readonly running?: boolean;
+  start(): void;
+  fireOnTick(...args: unknown[]): unknown;
+  /** When the scheduler has started the last run, by the clock of this process. */
+  lastDate(): Date | null;
+  nextDate(): { toMillis(): number };
+}
+
+export interface CronTime {
+  /** An expression, or the date of a job that runs once. */
+  readonly source: unknown;
+  readonly realDate?: boolean;
+  readonly timeZone?: string | undefined;
+  readonly utcOffset?: number | undefined;
+  /** Returns the first scheduled time after the second of `start`. Wrong around the end of summer time. */
+  getNextDateFrom(start: Date, timeZone: string): { toMillis(): number };
+  /** Returns the six fields, each as `*` or a list of numbers. */
+  toJSON(): readonly string[];
+}
+
+type CronSchedule = JobSchedule & { readonly zoned?: ZonedSchedule | undefined };
+
+/** Runs each tick of the job in its context. Returns undefined if its scheduled times can't be known. */
+export function observeCronJob(job: CronJob): JobTrigger | undefined {
+  if (typeof job.nextDate !== 'function') return undefined;
+  const fireOnTick = job.fireOnTick.bind(job);
+  if (typeof job.lastDate !== 'function' || typeof job.cronTime?.getNextDateFrom !== 'function') {
+    // For a date in the past, `nextDate()` throws.
+    const nextTime = (): number => (job.cronTime?.realDate ? Infinity : job.nextDate().toMillis());
+    job.fireOnTick = () =>
+      runWithTick({ time: undefined, nextTime: nextTime(), schedule: { text: 'unknown' } }, fireOnTick);
+    return undefined;
+  }
+  // The application can replace the times of a job.
+  let cached: readonly [CronTime, CronSchedule] | undefined;
+  const schedule = (): CronSchedule =>
+    (cached = cached?.[0] === job.cronTime ? cached : [job.cronTime, toSchedule(job.cronTime)])[1];
+  let lastDate = job.lastDate();
+  let overtaken: Date | null | undefined;
+  const start = job.start.bind(job);
+  // Before each run, the scheduler prepares the next one. If that one is already due, it runs first.
+  job.start = () => {
+    const startedAt = job.lastDate();
+    const isBeforeRun = startedAt !== lastDate;
+    start();
+    if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
+  };
+  job.fireOnTick = (...args) => {
+    const startedAt = overtaken ?? job.lastDate();
+    overtaken = undefined;
+    // The application can also call `fireOnTick()`. Only the scheduler changes the date before.
+    const isScheduled = startedAt !== lastDate;
+    lastDate = startedAt;
+    const tick = isScheduled && startedAt ? tickAt(job.cronTime, startedAt.getTime(), schedule()) : undefined;
+    return runWithTick(tick, () => fireOnTick(...args));
+  };
+  return {
+    schedule,
+    isActive: () => job.isActive ?? job.running ?? false,
+    fire: (tick) => void runWithTick(tick, fireOnTick),
+  };
+}
+
+/** Returns the tick for which the scheduler starts a job at this time. A run starts late if the process was busy. */
+export function tickAt(cronTime: CronTime, startedAt: number, schedule = toSchedule(cronTime)): Tick {
+  const { timeAfter, zoned } = schedule;
+  if (!timeAfter) return { time: Number(cronTime.source), nextTime: Infinity, schedule };
+  const time = latestTime(timeAfter, startedAt);
+  return {
+    time,
+    nextTime: timeAfter(startedAt),
+    schedule,
+    isFalseStart: zoned?.isFalseStart(time, startedAt) ?? false,
+  };
+}
+
+export function toSchedule(cronTime: CronTime): CronSchedule {
+  if (cronTime.realDate) return { text: 'once' };
+  const text = String(cronTime.source);
+  const inZone =
+    (zone: unknown): TimeAfter =>
+    (time) =>
+      cronTime.getNextDateFrom(new Date(time), zone as string).toMillis();
+  // The method also takes an offset in minutes, but treats 0 like none.
+  const zone = (cronTime.timeZone ?? cronTime.utcOffset ?? Intl.DateTimeFormat().resolvedOptions().timeZone) || 'UTC';
+  const fixed = { text, zone: String(zone), timeAfter: inZone(zone) };
+  if (typeof zone === 'number' || zone === 'UTC') return fixed;
+  const isPeriodic = cronTime.toJSON()[2] === '*' || text.trim().split(/\s+/).at(-5)?.startsWith('*') === true;
+  try {
+    const zoned = new ZonedSchedule({ wallTimeAfter: inZone('UTC'), timeAfterGap: inZone(zone), isPeriodic }, zone);
+    return { ...fixed, timeAfter: zoned.timeAfter, zoned };
+  } catch {
+    // The scheduler also accepts names for fixed offsets, such as `UTC+2`.
+    return fixed;
+  }
+}

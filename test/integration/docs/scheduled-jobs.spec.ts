@@ -1,0 +1,33 @@
+import { Test } from '@nestjs/testing';
+import { fencingSchemaSql } from 'nestjs-fenced-lock';
+import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import pg from 'pg';
+import { expect, it, onTestFinished } from 'vitest';
+import { PostgresServer } from '../../support/postgres-server.js';
+import { Snippets } from './snippets.js';
+
+it('The page on scheduled jobs shows a job that can be repeated, and its test', async () => {
+  const snippets = new Snippets('docs/scheduled-jobs.md');
+  const [server] = await Promise.all([PostgresServer.start(), snippets.write()]);
+  const pool = new pg.Pool({ connectionString: (process.env.DATABASE_URL = server.url) });
+  await pool.query(
+    `${fencingSchemaSql()} CREATE TABLE customers AS SELECT 1 AS id; CREATE TABLE invoices (customer int, period timestamptz)`,
+  );
+  const { BillingService } = await snippets.claim('class BillingService').load<any>();
+  const { billTwice } = await snippets.claim('billTwice').load<any>();
+  const app = await Test.createTestingModule({
+    imports: [LockingTestingModule.forRoot()],
+    providers: [BillingService],
+  }).compile();
+  onTestFinished(() => Promise.all([app.close(), pool.end(), snippets.remove()]).then(() => server.stop()));
+  const [locks, billing, period] = [app.get(TestLocks), app.get(BillingService), new Date('2027-01-01T03:00Z')];
+  const invoices = async () => (await pool.query('SELECT * FROM invoices ORDER BY 1')).rows;
+
+  await billTwice(locks, billing);
+  await pool.query('INSERT INTO customers VALUES (2)');
+  await locks.runScheduled(period, () => billing.bill());
+  expect(await invoices()).toEqual([{ customer: 1, period }]);
+  await locks.repeatScheduled(period, () => billing.bill());
+  await billing.bill(period);
+  expect(await invoices()).toEqual([1, 2].map((customer) => ({ customer, period })));
+});

@@ -1,0 +1,234 @@
+import { Cron, Interval, SchedulerRegistry } from '@nestjs/schedule';
+import {
+  LockManager,
+  LockSignal,
+  MemoryStore,
+  ScheduledTime,
+  WithLock,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
+import { beforeEach, describe, expect, it } from 'vitest';
+import { withMethods } from '../../support/manual-locks.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+
+const world = setUpApplications();
+const { start, linesWith } = world;
+const CATCH_UP = { catchUp: '3d' };
+const NAME = 'Billing.bill';
+let starts: Date[];
+let ends: number;
+let error: Error | undefined;
+
+beforeEach(() => void ([starts, ends, error] = [[], 0, undefined]));
+
+/** A job of 10 s. */
+function billing(options: WithLockDecoratorOptions = CATCH_UP, schedule = MONTHLY, ...others: unknown[]) {
+  const bill = async (time: Date, signal: AbortSignal) => {
+    starts.push(time);
+    for (let step = 0; step < 100; step++) {
+      await sleep(100);
+      signal.throwIfAborted();
+      if (error) throw error;
+    }
+    ends++;
+  };
+  return jobClass(
+    NAME,
+    [Cron(schedule, { name: 'billing', ...UTC }), ...others, WithLock('job:billing', options)],
+    bill,
+    [ScheduledTime(), LockSignal()],
+  );
+}
+
+const incomplete = async () => (await world.operator.jobs())[0]!.incomplete;
+
+/** Stops the only instance before the scheduled time, and waits until `lateMs` after it. */
+async function miss(job = billing(), lateMs = 60_000) {
+  const instance = await start(job);
+  await pass(2000);
+  await instance.stop();
+  await pass(5000 + lateMs);
+}
+
+describe('Without `catchUp`', () => {
+  it('another instance reports a crashed run once, seconds after its key is free', async () => {
+    const [holder, other] = [await start(billing({})), await start(billing({}))];
+    await pass(11_000);
+    holder.crash();
+    await pass(8000);
+    expect(await other.health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
+    await pass(120_000);
+    expect(linesWith('No run of')).toEqual([expect.stringMatching(/03:00:00 UTC: it was interrupted.*--retry/)]);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('the next instance reports that the first run was missed', async () => {
+    await miss(billing({}), 500);
+    await start(billing({}));
+    await pass(3000);
+    expect([starts, linesWith('it was missed').length]).toEqual([[], 1]);
+  });
+
+  it('a frequent job that keeps failing is reported once', async () => {
+    error = new RangeError();
+    await start(billing({}, '*/5 * * * * *'));
+    await pass(300_000);
+    expect(linesWith('No run of')).toHaveLength(1);
+  });
+
+  it('a run that throws during a shutdown is lost, and a waiting instance repeats it', async () => {
+    const holder = await start(billing({ onBusy: 'rerun' }));
+    await start(billing({ onBusy: 'rerun' }));
+    await pass(11_050);
+    error = new Error('The pool is closed.');
+    setTimeout(() => (error = undefined), 100);
+    await holder.stop();
+    await pass(15_000);
+    expect((await world.operator.jobs())[0]!.runs.map(({ result }) => result)).toEqual(['done', 'lost']);
+  });
+});
+
+describe('`catchUp`', () => {
+  it.each([
+    ['crash', 5000],
+    ['stop', 0],
+  ] as const)('completes a run within 5 s after a %s has freed the key', async (end, untilFreeMs) => {
+    const holder = await start(billing());
+    await pass(10_500);
+    const [other] = [await start(billing()), await start(billing())];
+    await pass(500);
+    await holder[end]();
+    await pass(untilFreeMs + 2500);
+    expect(starts).toEqual([DUE, DUE]);
+    await pass(120_000);
+    expect([starts.length, ends, (await other.health()).status]).toEqual([2, 1, 'up']);
+  });
+
+  it('starts only the latest of the missed runs, through the other decorators', async () => {
+    let wrapped = 0;
+    const Counted = (_: object, __: string, descriptor: PropertyDescriptor) => {
+      descriptor.value = new Proxy(descriptor.value, { apply: (...call) => ++wrapped && Reflect.apply(...call) });
+    };
+    await miss(billing(CATCH_UP, '0 * * * *'), 2.5 * 3_600_000);
+    await start(billing(CATCH_UP, '0 * * * *', Counted));
+    await pass(60_000);
+    expect([starts, wrapped]).toEqual([[new Date('2030-01-01T05:00Z')], 1]);
+  });
+
+  it.each([
+    ['a new job', () => pass(70_000), 0],
+    ['a changed schedule', () => miss(billing(CATCH_UP, '0 3 2 * *')), 0],
+    ['a new `catchUp`', () => miss(billing({})), 1],
+    ['a longer `catchUp`', () => miss(billing({ catchUp: '30s' })), 1],
+    ['a window that is over', () => miss(billing(), 4 * 86_400_000), 1],
+    ['a store that has lost its data', () => miss().then(() => (world.memory = new MemoryStore())), 0],
+    ['a resolved run', () => miss().then(() => world.operator.resolveJob(NAME)), 0],
+  ])('starts nothing for %s', async (_, before, warnings) => {
+    await before();
+    await start(billing());
+    await pass(130_000);
+    expect([starts, linesWith('No run of').length]).toEqual([[], warnings]);
+  });
+
+  it('starts nothing if only the mark shows that the run is done', async () => {
+    const holder = await start(billing());
+    await pass(5000);
+    holder.store.fail('appendToLog', 'reject');
+    await pass(20_000);
+    holder.crash();
+    await start(billing());
+    await pass(60_000);
+    expect([starts, await incomplete()]).toEqual([[DUE], undefined]);
+  });
+
+  it('waits for an instance whose job is started', async () => {
+    await miss();
+    await start(billing(), { cronJobs: false });
+    const job = (await start(billing())).app.get(SchedulerRegistry).getCronJob('billing');
+    await job.stop();
+    await pass(30_000);
+    expect(starts).toEqual([]);
+    job.start();
+    await pass(5000);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('stops after three attempts, until an operator asks for another one', async () => {
+    await miss();
+    for (let count = 0; count < 5; count++) {
+      const instance = await start(billing());
+      await pass(2000);
+      instance.crash();
+      await pass(8000);
+    }
+    expect([starts.length, await incomplete()]).toEqual([3, { scheduledAt: DUE, result: 'lost', attempts: 3 }]);
+    expect(linesWith('not repeated after 3 attempts')).not.toEqual([]);
+    await world.operator.retryJob(NAME);
+    await start(billing());
+    await pass(60_000);
+    expect([starts.length, ends, await incomplete()]).toEqual([4, 1, undefined]);
+  });
+
+  it('is refused at startup where it can’t work', async () => {
+    const store = withMethods(new MemoryStore(), { markDone: undefined });
+    await expect(start(billing(), { store })).rejects.toThrow(/`catchUp` of "Billing.bill".*does not support `once`/);
+    await expect(start(billing({ ...CATCH_UP, once: 'x' }))).rejects.toThrow('`catchUp` needs @Cron');
+    await expect(start(jobClass(NAME, [Interval(5), WithLock('a', CATCH_UP)], () => 0))).rejects.toThrow(
+      '`catchUp` needs @Cron',
+    );
+    await start(billing({ onBusy: 'rerun' }), { store });
+    expect(linesWith('have no effect on Billing.bill')).toHaveLength(1);
+  });
+
+  it('costs an idle instance one request a minute', async () => {
+    const { store } = await start(billing());
+    await pass(100_000);
+    const requests = () => Object.values(store.calls).reduce((sum, count) => sum + count);
+    const before = requests();
+    await pass(600_000);
+    expect(requests() - before).toBe(10);
+  });
+});
+
+describe('A run that has failed', () => {
+  it.each([{}, CATCH_UP])('is final, and runs once for each request of an operator: %j', async (options) => {
+    error = new RangeError();
+    for (let count = 0; count < 3; count++) await start(billing(options));
+    await pass(100_000);
+    expect([starts.length, await incomplete()]).toEqual([1, { scheduledAt: DUE, result: 'failed', attempts: 1 }]);
+    expect(await world.operator.retryJob(NAME, new Date(5))).toBe(false);
+    for (const attempts of [2, 3]) {
+      await Promise.all([world.operator.retryJob(NAME), world.operator.retryJob(NAME, DUE)]);
+      await pass(30_000);
+      expect(starts).toHaveLength(attempts);
+      error = undefined;
+    }
+    expect([ends, await world.operator.retryJob(NAME)]).toEqual([1, false]);
+  });
+});
+
+describe('The history', () => {
+  it('is restored after the store has lost it', async () => {
+    await start(billing());
+    await pass(30_000);
+    world.memory = new MemoryStore();
+    await pass(130_000);
+    expect([starts.length, await world.operator.jobs()]).toMatchObject([1, [{ runs: [{ result: 'done' }] }]]);
+  });
+
+  it('skips entries that it can’t read', async () => {
+    for (const entry of ['text', 'null', '{}', '{"at":1,"schedule":"","run":5}'])
+      await world.memory.appendToLog(`${NAME} done`, entry, 1e9);
+    await start(billing());
+    await pass(30_000);
+    expect(await world.operator.jobs()).toMatchObject([{ runs: [{ result: 'done' }] }]);
+  });
+
+  it('shows a transferred run as done, and no instance repeats it', async () => {
+    const transfer = () => LockManager.current()!.transfer({ within: 1 });
+    for (const _ of [1, 2])
+      await start(jobClass(NAME, [Cron(MONTHLY, UTC), WithLock('a', { ...CATCH_UP, wait: 9 })], transfer));
+    await pass(100_000);
+    expect(await world.operator.jobs()).toMatchObject([{ runs: [{ result: 'done', transferred: true }] }]);
+  });
+});

@@ -1,0 +1,90 @@
+import { Logger, type INestApplicationContext, type Type } from '@nestjs/common';
+import { ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
+import { FaultyStore, type StoreMethod } from 'nestjs-fenced-lock/testing';
+import { afterEach, beforeEach, vi } from 'vitest';
+
+/** Each test begins 10 s before this time. */
+export const DUE = new Date('2030-01-01T03:00Z');
+export const MONTHLY = '0 3 1 * *';
+export const UTC = { timeZone: 'UTC' };
+
+export const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Returns a class with one decorated method, such as `Billing.bill`. */
+export function jobClass(
+  fullName: string,
+  decorators: readonly any[],
+  body: (...args: any[]) => unknown,
+  parameters: readonly any[] = [],
+): Type {
+  const [name, method] = fullName.split('.') as [string, string];
+  const Class = { [name]: class {} }[name]!;
+  parameters.forEach((decorate, index) => decorate(Class.prototype, method, index));
+  const descriptor = { value: async (...args: unknown[]) => body(...args), configurable: true, writable: true };
+  Object.defineProperty(
+    Class.prototype,
+    method,
+    Reflect.decorate([...decorators], Class.prototype, method, descriptor),
+  );
+  return Class;
+}
+
+interface InstanceOptions {
+  readonly cronJobs?: boolean;
+  readonly defaults?: LockDefaults;
+  readonly store?: LockStore;
+  readonly module?: typeof DistributedLockModule;
+}
+
+/** Runs instances of an application with fake timers, on one store. */
+export function setUpApplications() {
+  const apps = new Set<INestApplicationContext>();
+  const stop = async (app: INestApplicationContext) => {
+    apps.delete(app);
+    await Promise.all([app.close(), pass(3000)]);
+  };
+  const shared = new Proxy({} as LockStore, {
+    get: (_, name: 'isDone') =>
+      typeof world.memory[name] === 'function' ? (...args: [string, string]) => world.memory[name](...args) : undefined,
+  });
+  const world = {
+    /** Replace it to lose all data. */
+    memory: new MemoryStore(),
+    lines: [] as string[],
+    linesWith: (text: string) => world.lines.filter((line) => line.includes(text)),
+    operator: new LockManager({} as LockStore),
+    async start(
+      providers: Type | Type[],
+      { cronJobs = true, defaults = {}, store: inner = shared, module = DistributedLockModule }: InstanceOptions = {},
+    ) {
+      const store = new FaultyStore(inner);
+      const imports = [
+        ScheduleModule.forRoot({ cronJobs }),
+        module.forRoot({ store, defaults: { ttl: 6, ...defaults }, shutdownTimeout: 1 }),
+      ];
+      const app = await (await Test.createTestingModule({ imports, providers: [providers].flat() }).compile()).init();
+      apps.add(app);
+      const crash = () => Object.keys(store.calls).forEach((method) => store.fail(method as StoreMethod, 'hang'));
+      return { app, store, crash, stop: () => stop(app), health: () => app.get(LockManager).health() };
+    },
+  };
+  beforeEach(() => {
+    vi.useFakeTimers({
+      now: Number(DUE) - 10_000,
+      toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+    });
+    Object.assign(world, { memory: new MemoryStore(), lines: [], operator: new LockManager(shared) });
+    vi.spyOn(Logger.prototype, 'debug').mockReturnValue();
+    for (const level of ['error', 'warn'] as const)
+      vi.spyOn(Logger.prototype, level).mockImplementation((line) => void world.lines.push(String(line)));
+  });
+  afterEach(async () => {
+    for (const app of [...apps]) await stop(app);
+    vi.useRealTimers();
+    vi.restoreAllMocks();
+  });
+  return world;
+}
