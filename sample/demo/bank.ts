@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { json } from 'node:stream/consumers';
 import type { AddressInfo } from 'node:net';
-import { BankService } from '../shop/bank.service.js';
+import { BankService, type ChargeOptions } from '../shop/bank.service.js';
 
 type Operation = 'charge' | 'fraud check' | 'exchange rate' | 'long job' | 'short job';
 
@@ -11,6 +11,7 @@ export interface BankRequest {
   /** The name of the instance that sent the request. */
   readonly instance: string;
   readonly customer?: string;
+  readonly idempotencyKey?: string;
   readonly token?: number;
 }
 
@@ -68,8 +69,8 @@ export class BankClient extends BankService {
     super();
   }
 
-  override async charge(customer: string): Promise<void> {
-    await this.send({ operation: 'charge', customer });
+  override async charge(customer: string, _amount: number, { signal, ...options }: ChargeOptions = {}): Promise<void> {
+    await this.send({ operation: 'charge', customer, ...options }, signal);
   }
 
   override async checkForFraud(): Promise<void> {
@@ -84,8 +85,8 @@ export class BankClient extends BankService {
     await this.send({ operation, token });
   }
 
-  private async send(request: Omit<BankRequest, 'instance'>): Promise<unknown> {
+  private async send(request: Omit<BankRequest, 'instance'>, signal: AbortSignal | null = null): Promise<unknown> {
     const body = JSON.stringify({ ...request, instance: this.instance });
-    return (await fetch(this.url, { method: 'POST', body })).json();
+    return (await fetch(this.url, { method: 'POST', body, signal })).json();
   }
 }

@@ -1,20 +1,24 @@
-import type { AcquireResult, LockStore } from 'nestjs-fenced-lock';
+import { MemoryStore, type AcquireResult } from 'nestjs-fenced-lock';
 
 /** Grants every lock to everyone, always with the same token. */
-export class BrokenStore implements LockStore {
-  async acquire(): Promise<AcquireResult> {
+export class BrokenStore extends MemoryStore {
+  override async acquire(): Promise<AcquireResult> {
     return { acquired: true, fencingToken: 1 };
   }
 
-  async renew(): Promise<boolean> {
+  override async renew(): Promise<boolean> {
     return true;
   }
 
-  async release(): Promise<boolean> {
+  override async release(): Promise<boolean> {
     return true;
   }
 
-  async raiseFence(): Promise<boolean> {
+  override async markDone(): Promise<boolean> {
+    return true;
+  }
+
+  override async raiseFence(): Promise<boolean> {
     return true;
   }
 }

@@ -1,4 +1,5 @@
 import {
+  Body,
   Controller,
   Get,
   Inject,
@@ -9,6 +10,7 @@ import {
   type ExecutionContext,
 } from '@nestjs/common';
 import { SchedulerRegistry } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import { fencedTransaction, FencingToken, LockManager, LockUnavailableError, WithLock } from 'nestjs-fenced-lock';
 import type { IncomingMessage } from 'node:http';
 import { Pool } from 'pg';
@@ -38,8 +40,10 @@ export class DemoController {
   }
 
   @Post('billing')
-  startBilling(): void {
-    this.scheduler.getCronJob('billing').start();
+  startBilling(@Body('schedule') schedule: string): void {
+    const job = this.scheduler.getCronJob('billing');
+    job.setTime(new CronTime(schedule, 'UTC'));
+    job.start();
   }
 
   @Post('long-job')

@@ -1,10 +1,13 @@
+import { MemoryStore } from 'nestjs-fenced-lock';
 import { BankServer } from './bank.js';
+import { BrokenStore } from './broken-store.js';
 import { openDatabase } from './database.js';
-import { startInstances, waitUntilReady, type Instance, type InstanceOptions } from './instances.js';
+import { startInstance, startInstances, waitUntilReady, type Instance, type InstanceOptions } from './instances.js';
 import { startPostgres, startRedisServers, type LocalRedis } from './local-servers.js';
 import { Report, type Check } from './report.js';
 import { billing } from './scenarios/billing.js';
 import { frozenInstance } from './scenarios/frozen-instance.js';
+import { interruptedBilling } from './scenarios/interrupted-billing.js';
 import { redisOutage, skippedRedisOutage } from './scenarios/redis-outage.js';
 import type { Scenario, ScenarioContext } from './scenarios/scenario.js';
 import { tickets } from './scenarios/tickets.js';
@@ -50,7 +53,7 @@ export class Demo {
   }
 
   private get scenarios(): readonly Scenario[] {
-    const scenarios = [tickets, transfers, frozenInstance];
+    const scenarios = [tickets, transfers, frozenInstance, ...(this.settings.breakLock ? [] : [interruptedBilling])];
     if (this.ownRedis.length > 0) return [...scenarios, redisOutage(this.ownRedis)];
     return this.settings.redisNodes.length > 0 ? [...scenarios, skippedRedisOutage] : scenarios;
   }
@@ -80,6 +83,7 @@ export class Demo {
     );
     const options: InstanceOptions = {
       ...{ redisNodes, breakLock, database, databaseUrl, signal },
+      memoryStore: breakLock ? new BrokenStore() : new MemoryStore(),
       bankUrl: bank.url,
       onLog: (instance, message) => report.log(instance, message),
       onStart: (instance) => started.push(instance),
@@ -87,7 +91,13 @@ export class Demo {
     const instances = await startInstances(['shop-1', 'shop-2', 'shop-3'], options);
     report.note(`Every lock, live: ${instances[0].url}/locks`);
     return {
-      ...{ instances, database, bank, report },
+      ...{ instances, database, bank, report, signal },
+      restart: async (instance) => {
+        await instance.close();
+        started.splice(started.indexOf(instance), 1);
+        signal.throwIfAborted();
+        Object.assign(instance, await startInstance(instance.name, options));
+      },
       startInstances: (names, onFailover) => startInstances(names, { ...options, onFailover }),
       waitUntilReady: () => waitUntilReady(instances, signal),
     };

@@ -2,12 +2,11 @@ import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { MemoryStore, type FailoverStateChange, type LockStore } from 'nestjs-fenced-lock';
+import { type FailoverStateChange, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import type { Database } from './database.js';
 import type { InstanceMessage, InstanceSettings } from './instance-process.js';
 import { LOCK_DEFAULTS, startShop, type LogListener } from './shop-application.js';
-import { BrokenStore } from './broken-store.js';
 
 /** A running instance of the shop. */
 export interface Instance {
@@ -27,6 +26,7 @@ export interface InstanceOptions {
    * Each instance is a process if there are nodes. Otherwise all run in this process, and share locks in its memory.
    */
   readonly redisNodes: readonly string[];
+  readonly memoryStore: LockStore;
   readonly breakLock: boolean;
   readonly database: Database;
   readonly databaseUrl: string | undefined;
@@ -45,19 +45,20 @@ const READY_TIMEOUT_MS = 20_000;
 
 /** Resolves when all three instances can lock. */
 export async function startInstances(names: InstanceNames, options: InstanceOptions): Promise<Instances> {
-  const store = options.breakLock ? new BrokenStore() : new MemoryStore();
-  const start = async (name: string): Promise<Instance> => {
-    const instance = await (options.redisNodes.length > 0
-      ? startProcess(name, options)
-      : startInThisProcess(name, store, options));
-    options.onStart(instance);
-    return instance;
-  };
+  const start = (name: string): Promise<Instance> => startInstance(name, options);
   const starting = [start(names[0]), start(names[1]), start(names[2])] as const;
   await Promise.allSettled(starting);
   const instances = await Promise.all(starting);
   await waitUntilReady(instances, options.signal);
   return instances;
+}
+
+export async function startInstance(name: string, options: InstanceOptions): Promise<Instance> {
+  const instance = await (options.redisNodes.length > 0
+    ? startProcess(name, options)
+    : startInThisProcess(name, options.memoryStore, options));
+  options.onStart(instance);
+  return instance;
 }
 
 /** Polls, because a Redis node doesn't announce the end of its quarantine. */

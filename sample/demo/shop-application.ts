@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { ConsoleLogger, type DynamicModule, type INestApplication } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, type DistributedLockModuleOptions } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockLostError, type DistributedLockModuleOptions } from 'nestjs-fenced-lock';
 import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';
 import { Pool } from 'pg';
 import { AppModule } from '../shop/app.module.js';
@@ -44,13 +44,13 @@ export async function startShop({ name, locks, database, bankUrl, onLog }: ShopO
     providers: [Pool, BankService],
   })
     .overrideModule(lockModule)
-    .useModule(DistributedLockModule.forRoot(locks))
+    .useModule(DistributedLockModule.forRoot({ ...locks, shutdownTimeout: '3s' }))
     .overrideProvider(Pool)
     .useValue(database)
     .overrideProvider(BankService)
     .useValue(new BankClient(bankUrl, name))
     .overrideProvider(BillingService)
-    .useClass(FrequentBillingService)
+    .useClass(DemoBillingService)
     .compile();
   const app = testingModule.createNestApplication({ logger: new DemoLogger(onLog), forceCloseConnections: true });
   app.use((_request: unknown, _response: unknown, next: () => void) => currentInstance.run(name, next));
@@ -58,9 +58,9 @@ export async function startShop({ name, locks, database, bankUrl, onLog }: ShopO
   return app;
 }
 
-/** The job starts when the scenario starts it. With `threshold`, a busy instance runs it up to 0.9 s late. */
-class FrequentBillingService extends BillingService {
-  @Cron('*/2 * * * * *', { name: 'billing', disabled: true, threshold: 900 })
+/** The scenarios set the schedule, and start the job. With `threshold`, a busy instance runs it up to 0.9 s late. */
+class DemoBillingService extends BillingService {
+  @Cron('0 6 1 * *', { name: 'billing', disabled: true, threshold: 900 })
   override bill(): Promise<void> {
     return super.bill();
   }
@@ -86,6 +86,11 @@ class DemoLogger extends ConsoleLogger {
 
   override warn(message: unknown): void {
     this.pass(message);
+  }
+
+  override error(message: unknown, ...details: unknown[]): void {
+    // A warning has already named the lost lock.
+    if (!(message instanceof LockLostError)) super.error(message, ...details);
   }
 
   private pass(message: unknown): void {

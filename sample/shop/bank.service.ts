@@ -1,12 +1,18 @@
 import { Injectable, Logger } from '@nestjs/common';
 import { WithLock } from 'nestjs-fenced-lock';
 
+export interface ChargeOptions {
+  /** The bank ignores a second charge with the same key. */
+  readonly idempotencyKey?: string;
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** Stands for the client of a bank's API. */
 @Injectable()
 export class BankService {
   private readonly logger = new Logger(BankService.name);
 
-  async charge(customer: string, amount: number): Promise<void> {
+  async charge(customer: string, amount: number, _options?: ChargeOptions): Promise<void> {
     this.logger.log(`Charged ${customer} ${amount} €`);
   }
 

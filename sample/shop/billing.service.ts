@@ -1,6 +1,6 @@
 import { Injectable, Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
-import { fencedTransaction, FencingToken, LockSignal, WithLock } from 'nestjs-fenced-lock';
+import { fencedTransaction, FencingToken, LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
@@ -15,10 +15,14 @@ export class BillingService {
     private readonly bank: BankService,
   ) {}
 
-  /** The schedule starts this job on every instance, and the lock lets one of them run it. */
-  @Cron('0 6 1 * *', { name: 'billing' })
-  @WithLock('job:billing', { ttl: 30, autoRenew: true })
-  async bill(@FencingToken() token?: number, @LockSignal() signal?: AbortSignal): Promise<void> {
+  /** The schedule starts this job on every instance, and the lock lets one of them run it. `catchUp` repeats an interrupted run. */
+  @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
+  @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: '3d' })
+  async bill(
+    @ScheduledTime() month = new Date(),
+    @FencingToken() token?: number,
+    @LockSignal() signal?: AbortSignal,
+  ): Promise<void> {
     // With the token, the database refuses this run if a later one has already begun.
     const { rows } = await fencedTransaction(this.pool, { resource: 'job:billing', token: token! }, (tx) =>
       tx.query<{ id: string }>('SELECT id FROM accounts'),
@@ -26,7 +30,8 @@ export class BillingService {
     for (const { id } of rows) {
       // Stops if the lock is lost, because another instance can run the job then.
       signal?.throwIfAborted();
-      await this.bank.charge(id, MONTHLY_FEE);
+      // A repeated run starts from the beginning. The key keeps the bank from charging twice.
+      await this.bank.charge(id, MONTHLY_FEE, { idempotencyKey: `${id} ${month.toISOString()}`, signal });
     }
     this.logger.log(`Billed ${rows.length} accounts`);
   }

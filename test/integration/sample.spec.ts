@@ -21,6 +21,7 @@ const CHECKS = [
   'balances, none overdrawn',
   'work taken over',
   'late write of the frozen instance',
+  'interrupted billing completed',
   '(billing at|billed exactly once)',
 ];
 

@@ -29,7 +29,11 @@ export async function billing(
   );
   const charges: Charge[] = [];
   bank.on('charge', ({ customer, instance }) => void charges.push({ tick: tickAt(Date.now()), customer, instance }));
-  await Promise.all(instances.map((instance) => post(instance, '/demo/billing')));
+  await Promise.all(
+    instances.map((instance) =>
+      post(instance, '/demo/billing', { schedule: `*/${BILLING_INTERVAL_MS / 1000} * * * * *` }),
+    ),
+  );
 
   const first = tickAt(Date.now() + MARGIN_MS) + 1;
   await (interrupted ?? setTimeout((first + RUNS - 1) * BILLING_INTERVAL_MS + 1.2 * MARGIN_MS - Date.now()));

@@ -15,6 +15,10 @@ export interface ScenarioContext {
     names: InstanceNames,
     onFailover: (change: FailoverStateChange) => void,
   ) => Promise<Instances>;
+  /** Shuts the instance down, and starts a new one in its place. */
+  readonly restart: (instance: Instance) => Promise<void>;
+  /** Aborts at Ctrl-C. */
+  readonly signal: AbortSignal;
   /** Resolves when `instances` can lock again. */
   readonly waitUntilReady: () => Promise<void>;
 }
