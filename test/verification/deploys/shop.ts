@@ -5,7 +5,7 @@ import { NestFactory } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import type { Job } from 'bullmq';
-import { DistributedLockModule, WithLock } from 'nestjs-fenced-lock';
+import { DistributedLockModule, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import type { ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
@@ -35,8 +35,8 @@ class Billing {
 
   @Cron('* * * * * *')
   @WithLock('job:billing', { wait: '1m' })
-  async bill() {
-    const run = Date.now();
+  async bill(@ScheduledTime() time?: Date) {
+    const run = Number(time);
     await this.ledger.write('run', run);
     for (let customer = 0; customer < 5; customer++) await this.invoice(customer, run);
   }

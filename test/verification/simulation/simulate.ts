@@ -7,6 +7,8 @@ import { parseArgs } from 'node:util';
 import { campaign, explainFailure, type Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
+import * as jobs from './jobs/scenarios.js';
+import { simulate as simulateJobs } from './jobs/simulation.js';
 import * as manager from './manager/scenarios.js';
 import { simulate as simulateManager } from './manager/simulation.js';
 import * as tokens from './tokens/scenarios.js';
@@ -49,6 +51,7 @@ const selected = [
   ...entries('tokens', simulateTokens, tokens),
   ...entries('manager', simulateManager, manager),
   ...entries('failover', simulateFailover, failover),
+  ...entries('jobs', simulateJobs, jobs),
 ].filter(({ scenario }) => scenario.includes(values.scenario));
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
@@ -59,9 +62,10 @@ async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
 }
 
 /** Returns whether the result is as expected: violations only in mutations. */
-async function check({ scenario, isMutation, simulate }: Entry): Promise<boolean> {
+async function check({ campaign: name, scenario, isMutation, simulate }: Entry): Promise<boolean> {
   const startedAt = performance.now();
-  const result = await campaign(simulate, seed, Number(values.runs ?? 2000));
+  // A year of jobs takes as long as a thousand other runs.
+  const result = await campaign(simulate, seed, Math.ceil(Number(values.runs ?? 2000) / (name === 'jobs' ? 1000 : 1)));
   const { runs, grants, failed } = result;
   const perMinute = Math.round((runs.length / (performance.now() - startedAt)) * 60_000);
   console.log(

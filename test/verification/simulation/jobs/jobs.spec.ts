@@ -1,0 +1,16 @@
+/** @module-tag slow */
+import { describe, expect, it } from 'vitest';
+import { MUTATIONS, SCENARIOS } from './scenarios.js';
+import { simulate } from './simulation.js';
+
+describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', { timeout: 400_000 }, () => {
+  it.each(SCENARIOS)('violates no invariant: $name', async (scenario) => {
+    const { violations, grants } = await simulate(1, scenario);
+    expect(violations).toEqual([]);
+    expect(grants).toBeGreaterThan(2 * 365);
+  });
+
+  it.each(MUTATIONS)('detects the mutation: $name', async (scenario) => {
+    expect((await simulate(1, scenario)).violations).not.toEqual([]);
+  });
+});
