@@ -39,9 +39,7 @@ const timeout = '10s';
 /** Returns the stores of a release, with the features that it had on each. */
 export function storesOf(release: Release): readonly StoreKind[] {
   if (release !== 'cc0ad99') return [...FIRST_STORES, ...LATER_STORES];
-  // On a single Redis, cc0ad99 has another format of the queue, which today's scripts can't read.
-  const stores = FIRST_STORES.filter(({ name }) => name !== 'one Redis' && name !== 'Redis with a fallback');
-  return stores.map((store) => ({ ...store, features: store.features.filter((each) => each === 'failover') }));
+  return FIRST_STORES.map((store) => ({ ...store, features: store.features.filter((each) => each === 'failover') }));
 }
 
 const FIRST_STORES: readonly StoreKind[] = [

@@ -110,6 +110,19 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       expect(new Set(seen).size).toBe(16);
     });
 
+    if (store.name === 'one Redis') {
+      it.each(DIRECTIONS)('hands a key from %s to a caller of %s that is in the queue', async (from, to) => {
+        // Several rounds, because a misread entry fails depending on its random secret.
+        for (let round = 0; round < 10; round++) {
+          const first = await locks[from].acquire('queue', WAIT);
+          const next = locks[to].withLock('queue', WAIT, (lock) => lock.fencingToken);
+          await eventually(async () => expect(await locks.new.inspect('queue')).toMatchObject({ waiters: 1 }), PATIENT);
+          expect(await first.release()).toBe(true);
+          expect(await next).toBeGreaterThan(first.fencingToken);
+        }
+      });
+    }
+
     it('lets the release start again, as in a rollback', async () => {
       const again = await start(versions.old);
       await expectHandOver(locks.new, again.locks, 'rollback');

@@ -74,7 +74,7 @@ const FREE = `
  *
  * The queue of a key is text, stored under the name of the channel of the key. It contains the waiting attempts in
  * order, each as `<owner>/<ms>/<secret>`: `ms` is how long the attempt gets the key at first. An empty queue means that
- * callers listen to the channel who can't join the queue.
+ * callers listen to the channel who can't join the queue. Instances without a protocol version write no `/<secret>`.
  *
  * The process gets the message `<owner> <token> <hash>`. Without a fence there is no token, and the attempt has to ask
  * for one. The hash includes the secret of the attempt, so only users who may read the queue can make a valid message.
@@ -87,11 +87,12 @@ const HAND_TO_FIRST = `
     local newHolder, handOffMs, secret, rest, receivers
     repeat
       newHolder, handOffMs, secret, rest = string.match(entries, '^(%S+)/(%d+)/(%S*) ?()')
+      if not newHolder then newHolder, handOffMs, rest = string.match(entries, '^(%S+)/(%d+) ?()') end
       entries = string.sub(entries, rest)
       redis.call('SET', lock, newHolder, 'PX', handOffMs)
       local channel = root .. 'turn:' .. string.match(newHolder, '^[^/]*')
       local message = newHolder .. ' ' .. (newToken or '') .. ' '
-      receivers = redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. secret))
+      receivers = redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. (secret or '')))
     until receivers ~= noReceivers or entries == ''
     if receivers == noReceivers then
       newHolder = nil${FREE}
@@ -112,10 +113,14 @@ const HAND_OVER = `
     redis.call('DEL', lock)${HAND_TO_FIRST}
   end`;
 
-/** Finds the place of the previous attempt in `entries`. */
+/**
+ * Finds the place of the previous attempt in `entries`. If an instance without a protocol version has handed the key
+ * to that attempt, `holder` also contains a part of its entry.
+ */
 const FIND_PREVIOUS = `
   local from, to = nil, nil
-  if previous ~= '' then from, to = string.find(entries, previous .. '/', 1, true) end`;
+  if previous ~= '' then from, to = string.find(entries, previous .. '/', 1, true) end
+  if holder and previous ~= '' and string.find(holder, previous .. '/', 1, true) == 1 then holder = previous end`;
 
 /** Adds a refused attempt to the queue, if it has a `position`. */
 const JOIN_QUEUE = `
@@ -275,9 +280,9 @@ export const BODIES: Record<NodeVerb, string> = {
   // The first reader wakes those in the queue. Their next attempts get the key as well, also before a waiting writer.
   // Without a token, the request repairs the lock of a reader that a majority of the nodes still has.
   share: `
-  local previous, holder, entries = string.sub(position, 2), redis.call('GET', lock), redis.call('GET', queue) or ''
+  local previous, holder, entries = string.sub(position, 2), redis.call('GET', lock), redis.call('GET', queue) or ''${FIND_PREVIOUS}
   local isShared, isHandedOver = holder == '${READERS}', holder == previous
-  local isRefused = token ~= '0' and redis.call('GET', writer) == (redis.call('GET', fence) or '')${FIND_PREVIOUS}
+  local isRefused = token ~= '0' and redis.call('GET', writer) == (redis.call('GET', fence) or '')
   if not isHandedOver and (isRefused or holder and not isShared) then${JOIN_QUEUE}
     if holder and not isShared then return { 0, { holder, redis.call('PTTL', lock) } } end
     return { 0, { '${READERS}', redis.call('PTTL', writer) } }

@@ -18,6 +18,8 @@ interface QueuedAttempt {
 
 /** `<owner> <token> <hash>`. The token can be missing. */
 const MESSAGE = /^((\S+) (\d*) )([0-9a-f]{40})$/;
+/** `<owner>/<ms>/<secret> …`, from an instance without a protocol version, which takes all of that for the owner. */
+const UNVERSIONED_MESSAGE = /^(\S+)\/(\d+)\/([^\s/]+) /;
 /** Many more than a short outage abandons. If a forgotten attempt gets the key, the next ones wait 2 s longer. */
 const MAX_ABANDONED = 4096;
 /** A token in a message must not be further ahead of the clock, or the attempt has to ask the server for the lock. */
@@ -70,8 +72,9 @@ export class HandOffs implements HandOffListener {
   ): string | undefined {
     if (entry.previousOwner !== undefined) this.abandon(entry.previousOwner);
     if (!this.subscriptions.isConfirmed(this.#channelOf(owner))) return undefined;
-    const secret = secretPrefix + randomUUID();
     const leaseMs = Math.min(ttlMs, HAND_OFF_MS);
+    // Instances without a protocol version read the lease from the end of an entry.
+    const secret = `${secretPrefix}${randomUUID()}/${leaseMs}`;
     this.#queued.set(owner, { key, secret, sentAt, leaseMs, entry, fencingToken: undefined });
     return secret;
   }
@@ -114,12 +117,23 @@ export class HandOffs implements HandOffListener {
     return this.#channel;
   }
 
+  /** Such a message reveals the secret, so the attempt accepts no hand-off any more, and asks the server for the lock. */
+  #wakeForUnversioned(message: string): boolean {
+    const [, owner = '', leaseMs, secret] = UNVERSIONED_MESSAGE.exec(message) ?? [];
+    const attempt = this.#queued.get(owner);
+    if (attempt?.secret !== `${secret}/${leaseMs}`) return false;
+    this.abandon(owner);
+    attempt.entry.wake?.();
+    return true;
+  }
+
   #onMessage(message: string | undefined): void {
     if (message === undefined) {
       for (const wake of [...this.#waitingToQueue]) wake();
       for (const { entry } of [...this.#queued.values()]) entry.wake?.();
       return;
     }
+    if (this.#wakeForUnversioned(message)) return;
     const [, signedPart, owner = '', token, signature] = MESSAGE.exec(message) ?? [];
     const attempt = this.#queued.get(owner) ?? this.#abandoned.get(owner);
     if (!attempt || hash('sha1', signedPart + attempt.secret) !== signature) return;
