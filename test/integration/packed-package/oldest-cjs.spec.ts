@@ -19,10 +19,10 @@ describe('a CommonJS application with the oldest supported versions', () => {
 
   it('locks with iovalkey', () => app.node('peers.cjs', 'iovalkey', app.redisUrl));
 
-  it('locks on PostgreSQL', async () => {
+  it.each(['session', 'transaction'])('locks on PostgreSQL in %s mode', async (mode) => {
     const server = await PostgresServer.start();
     onTestFinished(() => server.stop());
-    await app.node('peers.cjs', 'session', server.url);
+    await app.node('peers.cjs', mode, server.url);
   });
 
   it('locks on etcd', async () => {

@@ -12,6 +12,7 @@ export type Row = Readonly<Record<string, string | null>>;
 export interface PgQuery {
   readonly name?: string | undefined;
   readonly text: string;
+  readonly types?: object;
   readonly values?: readonly unknown[];
 }
 
@@ -36,7 +37,7 @@ export class NotSentError extends Error {}
 
 export type ClientFactory = () => PgClient;
 
-const TEXT_ONLY = { getTypeParser: () => (text: string) => text };
+export const TEXT_ONLY = { getTypeParser: () => (text: string) => text };
 
 /** @throws LockOptionsError if `pg` is not installed or does not accept the options. */
 export async function clientFactory(connection: PostgresConnectionOptions): Promise<ClientFactory> {

@@ -2,7 +2,7 @@ import { systemRuntime, type Runtime } from '../../../common/runtime.js';
 import type { ServerClock } from '../../server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { LockBudget } from './lock-budget.js';
-import { closeClient, destroyClient, NotSentError, rowsOf, type PgClient, type Row } from './pg-client.js';
+import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
 
 /** A SQL statement. One with a name is prepared once per connection. */
 export interface Statement {
@@ -113,7 +113,13 @@ export class Session {
   query(statement: Statement, values: readonly unknown[] = [], options: QueryOptions = {}): Promise<readonly Row[]> {
     const { limitMs = this.settings.timeoutMs, neededMs = Number.POSITIVE_INFINITY } = options;
     const text = this.#textOf(statement);
-    const query = { text, values, name: this.settings.prepare === false ? undefined : statement.name };
+    // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
+    const query = {
+      text,
+      values,
+      types: TEXT_ONLY,
+      name: this.settings.prepare === false ? undefined : statement.name,
+    };
     const run = (): Promise<readonly Row[]> => this.client.query(query).then(rowsOf);
     const send = statement.lockTable === 'takes' ? () => this.#budget.take(run) : run;
     if (statement.lockTable === 'frees') this.#budget.released();
