@@ -50,7 +50,7 @@ describe('The queue of a key on a single Redis', () => {
     ((await redis.get(releaseChannel(key))) ?? '')
       .split(' ')
       .filter(Boolean)
-      .map((entry) => entry.replace(/\/\d+\/[^/]*$/, ''));
+      .map((entry) => entry.replace(/^(\S+)\/\d+\/\S*$/, '$1'));
 
   /** Waits for the key, and resolves when the call is in the queue. */
   async function joinQueue(of: LockManager, key: string, wait = '60s'): Promise<{ readonly lock: Promise<Lock> }> {
