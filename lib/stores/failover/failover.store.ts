@@ -2,14 +2,25 @@ import { withClockDrift } from '../../common/deadline.js';
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { allTrue, anyResults } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
+import { Capabilities } from '../capabilities.js';
 import type { FallbackStore, PrimaryStore } from '../fallback-store.js';
-import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, LockStore } from '../lock-store.js';
-import type { QueueEntry, RenewalRequest, StoreHealth, StoreObserver } from '../lock-store.js';
+import type {
+  AcquireResult,
+  FailoverState,
+  KeyPage,
+  KeyQuery,
+  LockState,
+  LockStore,
+  QueueEntry,
+  RenewalRequest,
+  StoreHealth,
+  StoreObserver,
+} from '../lock-store.js';
 import { answerRenewal } from '../lock-store.js';
 import { mergeLogs, type SharedLogs } from '../shared-logs.js';
 import type { DescribedStore } from '../support/describe-store.js';
-import { type FailoverLock, FailoverLocks, type KeptKey } from './failover-lock.js';
-import { type FailoverLease, failoverError } from './failover-state.js';
+import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
+import { failoverError, type FailoverLease } from './failover-state.js';
 
 /** The failover state rarely changes. An attempt that finds it changed this often fails. */
 const MAX_STATE_CHANGES = 3;
@@ -22,6 +33,8 @@ const CURSOR = /^([pr])(.*)$/s;
 export class FailoverStore implements LockStore {
   // Has no `takeHandOff`: Redis chooses its token alone, so it may be below one that PostgreSQL granted.
   readonly #locks: FailoverLocks;
+  readonly #ofRedis: Capabilities;
+  readonly #ofPostgres: Capabilities;
   readonly leaveQueue?: (key: string, owner: string) => void;
   readonly markDone?: NonNullable<LockStore['markDone']>;
   readonly isDone?: NonNullable<LockStore['isDone']>;
@@ -36,9 +49,10 @@ export class FailoverStore implements LockStore {
     private readonly lease: FailoverLease,
     private readonly runtime: Runtime,
   ) {
+    [this.#ofRedis, this.#ofPostgres] = [new Capabilities(redis), new Capabilities(postgres)];
     this.#locks = new FailoverLocks(runtime.clock);
     lease.reserveLocks = (epoch) => this.#reserveLocks(epoch);
-    if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue!(key, owner);
+    if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
       this.markDone = (...args) => this.#markDone(...args);
       this.isDone = (key, work) => this.#isDone(key, work);
@@ -47,9 +61,10 @@ export class FailoverStore implements LockStore {
     if (redis.forceRelease && postgres.forceRelease) {
       this.forceRelease = (key, owner) => this.#forceRelease(key, owner);
     }
-    if (redis.appendToLog && postgres.appendToLog) {
-      this.appendToLog = (...args) => postgres.appendToLog!(...args).catch(() => redis.appendToLog!(...args));
-      this.readLogs = async () => mergeLogs(await anyResults([postgres.readLogs!(), redis.readLogs!()]));
+    const [logs, spareLogs] = [this.#ofPostgres.find('logs'), this.#ofRedis.find('logs')];
+    if (logs && spareLogs) {
+      this.appendToLog = (...args) => logs.appendToLog(...args).catch(() => spareLogs.appendToLog(...args));
+      this.readLogs = async () => mergeLogs(await anyResults([logs.readLogs(), spareLogs.readLogs()]));
     }
   }
 
@@ -88,7 +103,7 @@ export class FailoverStore implements LockStore {
         answerRenewal(request, this.renew(key, owner, ttlMs));
       }
     }
-    if (onRedis.length > 0) this.redis.renewMany!(onRedis, ttlMs);
+    if (onRedis.length > 0) this.redis.renewMany?.(onRedis, ttlMs);
   }
 
   async release(key: string, owner: string, keepForMs?: number): Promise<boolean> {
@@ -123,9 +138,9 @@ export class FailoverStore implements LockStore {
 
   async inspect(key: string): Promise<LockState> {
     const state = this.lease.record?.state ?? (await this.lease.readState(key));
-    if (state === 'REDIS') return this.redis.inspect!(key);
-    const onPostgres = await this.postgres.inspect!(key);
-    return state === 'DRAINING' && !onPostgres.locked ? this.redis.inspect!(key) : onPostgres;
+    if (state === 'REDIS') return this.#ofRedis.require('inspect').inspect(key);
+    const onPostgres = await this.#ofPostgres.require('inspect').inspect(key);
+    return state === 'DRAINING' && !onPostgres.locked ? this.#ofRedis.require('inspect').inspect(key) : onPostgres;
   }
 
   onRelease(key: string, wake: () => void, owner?: string): () => void {
@@ -363,16 +378,19 @@ export class FailoverStore implements LockStore {
     const lock = this.#locks.find(key, owner);
     if (!lock) return false;
     if (lock.location !== 'redis') return this.postgres.markDone(key, owner, work, rememberForMs);
-    const isOwner = await this.redis.markDone!(key, lock.redisOwner!, work, rememberForMs).catch((error: unknown) => {
-      throw asTemporary(error);
-    });
+    const isOwner = await this.#ofRedis
+      .require('marks')
+      .markDone(key, lock.redisOwner!, work, rememberForMs)
+      .catch((error: unknown) => {
+        throw asTemporary(error);
+      });
     if (isOwner) await this.#unlessIgnored(key, this.postgres.rememberDone(key, work, rememberForMs));
     return isOwner;
   }
 
   /** Also asks Redis, which has the marks that PostgreSQL could not get with the policy 'available'. */
   async #isDone(key: string, work: string): Promise<boolean> {
-    const onRedis = this.redis.isDone!(key, work);
+    const onRedis = this.#ofRedis.require('marks').isDone(key, work);
     onRedis.catch(() => undefined); // the answer of PostgreSQL may be enough
     const onPostgres = await this.#unlessIgnored(key, this.postgres.isDone(key, work));
     if (onPostgres === undefined) return onRedis;
@@ -401,14 +419,14 @@ export class FailoverStore implements LockStore {
     const [, store, storeCursor = ''] = cursor === undefined ? [] : parseCursor(cursor);
     const continued = storeCursor === '' ? query : { ...query, cursor: storeCursor };
     if (usesPostgres && !(store === 'r' && usesRedis)) {
-      const page = await this.postgres.list!(store === 'p' ? continued : query);
+      const page = await this.#ofPostgres.require('list').list(store === 'p' ? continued : query);
       if (page.cursor !== undefined) return { keys: page.keys, cursor: `p${page.cursor}` };
       return usesRedis ? { keys: page.keys, cursor: 'r' } : page;
     }
-    const page = await this.redis.list!(store === 'r' ? continued : query);
+    const page = await this.#ofRedis.require('list').list(store === 'r' ? continued : query);
     const next = page.cursor === undefined ? {} : { cursor: `r${page.cursor}` };
     if (!usesPostgres) return { keys: page.keys, ...next };
-    const onPostgres = await Promise.all(page.keys.map(({ key }) => this.postgres.inspect!(key)));
+    const onPostgres = await Promise.all(page.keys.map(({ key }) => this.#ofPostgres.require('inspect').inspect(key)));
     return { keys: page.keys.filter((_, index) => !onPostgres[index]!.locked), ...next };
   }
 
@@ -416,7 +434,7 @@ export class FailoverStore implements LockStore {
     const state = this.lease.record?.state ?? (await this.lease.readState(key));
     const releases: Promise<boolean>[] = [];
     if (state !== 'POSTGRES') releases.push(this.#forceReleaseOnRedis(key, owner));
-    if (state !== 'REDIS') releases.push(this.postgres.forceRelease!(key, owner));
+    if (state !== 'REDIS') releases.push(this.#ofPostgres.require('forceRelease').forceRelease(key, owner));
     const outcomes = await Promise.allSettled(releases);
     const failed = outcomes.find((outcome) => outcome.status === 'rejected');
     if (failed) throw failed.reason;
@@ -424,10 +442,12 @@ export class FailoverStore implements LockStore {
   }
 
   async #forceReleaseOnRedis(key: string, owner: string | undefined): Promise<boolean> {
-    if (owner === undefined) return this.redis.forceRelease!(key);
+    if (owner === undefined) return this.#ofRedis.require('forceRelease').forceRelease(key);
     // The owner id of a lock that returned from PostgreSQL is longer on Redis: see `#takeOnRedis`.
-    const { owner: redisOwner } = await this.redis.inspect!(key);
-    return this.redis.forceRelease!(key, redisOwner?.startsWith(`${owner}/`) ? redisOwner : owner);
+    const { owner: redisOwner } = await this.#ofRedis.require('inspect').inspect(key);
+    return this.#ofRedis
+      .require('forceRelease')
+      .forceRelease(key, redisOwner?.startsWith(`${owner}/`) ? redisOwner : owner);
   }
 }
 

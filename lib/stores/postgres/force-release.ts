@@ -1,3 +1,5 @@
+import { Backoff } from '../../common/backoff.js';
+import { pause } from '../../common/promises.js';
 import type { HeldKey } from '../held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
@@ -90,14 +92,15 @@ export async function forceRelease(
   const wasLocked = (await sender.query(key, END_LOCK, [id.lock, id.waiters, expectedOwner])).length > 0;
   if (!wasLocked && expectedOwner !== undefined) return false;
   let pid: string | null | undefined;
-  for (let pauseMs = 10, waitedMs = 0; ; waitedMs += pauseMs, pauseMs *= 2) {
+  const backoff = new Backoff(10, Infinity);
+  for (let count = 0, waitedMs = 0; ; waitedMs += backoff.pauseMs(count++)) {
     const [holder] = await sender.query(key, NOTIFY_HOLDER, [id.lock, pid]);
     if (!holder) return wasLocked;
     pid = holder['pid'];
     if (waitedMs >= connection.settings.timeoutMs) {
       throw connection.toUnavailable(key, new Error(describeUnresponsive(holder)));
     }
-    await new Promise<void>((resolve) => connection.runtime.timers.start(resolve, pauseMs, true));
+    await pause(connection.runtime, backoff.pauseMs(count));
   }
 }
 

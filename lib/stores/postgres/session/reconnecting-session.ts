@@ -1,6 +1,7 @@
-import { messageOf, quote } from '../../../common/redact.js';
+import { RECONNECT_BACKOFF } from '../../../common/backoff.js';
 import { LockOptionsError, LockUnavailableError } from '../../../common/errors.js';
 import { withTimeout } from '../../../common/promises.js';
+import { messageOf, quote } from '../../../common/redact.js';
 import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
 import { Reachability } from '../../reachability.js';
@@ -23,8 +24,6 @@ export interface SessionListener {
   sessionLost(): void;
 }
 
-const FIRST_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 1000;
 /** Used after an error that another attempt doesn't change, such as a wrong password. */
 const REFUSED_PAUSE_MS = 10_000;
 /** How long closing a store waits for the server. */
@@ -258,10 +257,8 @@ export class ReconnectingSession {
       this.#loggedReason = reason.message;
     }
     this.reachability.down(reason.message);
-    const maxPauseMs = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * 2 ** Math.min(this.#failedAttempts++, 10));
-    // Random, so that the instances don't all connect to a restarted server at the same moment.
-    const pauseMs =
-      reason instanceof LockOptionsError ? REFUSED_PAUSE_MS : maxPauseMs * (0.5 + this.runtime.random.fraction() / 2);
+    const backoffMs = RECONNECT_BACKOFF.pauseMs(this.#failedAttempts++, this.runtime.random);
+    const pauseMs = reason instanceof LockOptionsError ? REFUSED_PAUSE_MS : backoffMs;
     this.#cancelRetry = this.runtime.timers.start(() => {
       this.open().catch(() => undefined); // callers get the reason with their next request
     }, pauseMs);

@@ -1,3 +1,4 @@
+import { Backoff } from '../../../common/backoff.js';
 import { LockOptionsError } from '../../../common/errors.js';
 import { isRedisClient, type RedisClient, type RedisNodeEntry, type RedisNodeOptions } from '../redis-client.js';
 import { reasonOf } from './node-errors.js';
@@ -16,7 +17,7 @@ interface ClientClasses {
 }
 
 /** Short, because the quarantine of a restarted node only begins when it is connected. */
-const MAX_RECONNECT_DELAY_MS = 300;
+const RECONNECT_BACKOFF = new Backoff(50, 300);
 
 /** Options that the application can't change. A lock command that the client sends later than requested does harm. */
 const REQUIRED = {
@@ -54,7 +55,7 @@ export function createRetryStrategy(): (attempt: number) => number {
       brokenAt.push(now);
       if (now - brokenAt.shift()! >= STABLE_MS) return 0;
     }
-    return Math.min(MAX_RECONNECT_DELAY_MS, 50 * 2 ** Math.min(attempt, 10));
+    return RECONNECT_BACKOFF.pauseMs(attempt);
   };
 }
 
