@@ -30,7 +30,9 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
   const exact = typeof value === 'number' ? value * 1000 : parse(value);
   if (Number.isNaN(exact)) throw new LockOptionsError(option, value, howToWrite(value));
   if (typeof value === 'number' && value >= AMBIGUOUS && value <= LONGEST_MS) {
-    throw new LockOptionsError(option, value, explainUnits(value));
+    // The first release accepts such numbers. Whole minutes such as 3600 are rarely meant as milliseconds.
+    if (value % 60 !== 0 || value % 500 === 0) throw new LockOptionsError(option, value, explainUnits(value));
+    warnOnce(option, `The ${option} ${value} has no unit: ${explainUnits(value)}`);
   }
   if (exact < leastMs || exact > LONGEST_MS) {
     throw new LockOptionsError(option, value, `it must be from ${leastMs} ms to ${LONGEST_MS / DAY_MS} days; ${HOW}.`);
@@ -44,13 +46,17 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
 const optionsWithWarning = new Set<string>();
 
 function warnOfCapitalM(option: string, text: string): void {
-  if (!text.endsWith('M') || optionsWithWarning.has(option)) return;
-  optionsWithWarning.add(option);
+  if (!text.endsWith('M')) return;
   const amount = Number.parseFloat(text);
-  process.emitWarning(
+  warnOnce(
+    option,
     `The ${option} '${text}' is in minutes. Write '${amount}m' for minutes, or '${amount * 30}d' for months.`,
-    'LockOptionsWarning',
   );
+}
+
+function warnOnce(option: string, message: string): void {
+  if (!optionsWithWarning.has(option)) process.emitWarning(message, 'LockOptionsWarning');
+  optionsWithWarning.add(option);
 }
 
 function parse(value: unknown): number {

@@ -62,6 +62,8 @@ const SHUTDOWN_HOOKS_CHECK_DELAY_MS = 1000;
 const applicationsWithWarning = new WeakSet<ModulesContainer>();
 
 const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<DistributedLockModuleOptions>({
+  // Otherwise Nest 10 merges two imports whose options look the same, although their stores differ.
+  alwaysTransient: true,
   optionsInjectionToken: MODULE_OPTIONS_TOKEN,
 })
   .setClassMethodName('forRoot')
