@@ -39,7 +39,7 @@ export const DEFAULTS = {
   // After a failover, the connection may still lead to the old primary, which is a replica now.
   reconnectOnError: (error: Error): boolean => reasonOf(error).startsWith('READONLY'),
   // How often the client checks whether a server has loaded its data.
-  maxLoadingRetryTime: MAX_RECONNECT_DELAY_MS,
+  maxLoadingRetryTime: RECONNECT_BACKOFF.longestMs,
 };
 
 /** A connection that breaks again within this time is not replaced at once, so that no busy loop arises. */
