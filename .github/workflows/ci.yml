@@ -68,6 +68,10 @@ jobs:
           "$POSTGRES_BIN/postgres" --version
       - name: Install ZooKeeper, which needs Java
         run: sudo apt-get install -y --no-install-recommends libzookeeper-java default-jre-headless
+      - name: Install micromamba, which installs further servers
+        run: |
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
+          sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
       - run: npm ci --no-audit --no-fund
       - run: npm run test:all
 
