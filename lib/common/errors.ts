@@ -17,6 +17,24 @@ export abstract class LockError extends Error {
   /** A literal in each class, because a minifier may rename the class. */
   abstract override readonly name: string;
   abstract readonly code: string;
+
+  static {
+    // A stand-in must also be an HttpException of Nest, so it can't extend the class of its original.
+    Object.defineProperty(this, Symbol.hasInstance, {
+      configurable: true,
+      value(this: unknown, value: unknown): boolean {
+        return Function.prototype[Symbol.hasInstance].call(this, originalOf(value));
+      },
+    });
+  }
+}
+
+/** Exception filters get a stand-in for a lock error, which has the original in this property. */
+export const ORIGINAL_ERROR = Symbol('nestjs-fenced-lock: original error');
+
+/** Returns the original of a stand-in, and all other values unchanged. */
+export function originalOf<T>(value: T): T {
+  return value instanceof Error && ORIGINAL_ERROR in value ? (value[ORIGINAL_ERROR] as T) : value;
 }
 
 /** The process that holds a key. */

@@ -7,12 +7,12 @@ import { isStoreSource, type LockStore } from '../stores/lock-store.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
 import { describeStore } from '../stores/support/describe-store.js';
 import { createTelemetry } from '../telemetry/telemetry.js';
+import { FallbackLockFilter } from './application-filters.js';
 import { bindMethods } from './bind-methods.js';
 import { checkManagerName, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { toSettings, type DistributedLockModuleOptions, type LockModuleSettings } from './distributed-lock.options.js';
 import { LockLastHooksModule } from './hooks.modules.js';
 import { type NestModule } from './internals/container.js';
-import { LockExceptionFilter } from './lock-exception.filter.js';
 import { lockLabels } from './lock-explorer.js';
 
 /** Options of `forRoot()` and `forRootAsync()`. With `forRootAsync()`, put them next to `useFactory`. */
@@ -59,7 +59,7 @@ export function addProviders(definition: DynamicModule, extras: DistributedLockM
       { provide: NAME, useValue: { value: name } satisfies ManagerName },
       { provide: token, useFactory: createManager, inject: [SETTINGS, NAME, ModulesContainer] },
       { provide: MANAGER, useExisting: token },
-      { provide: APP_FILTER, useClass: LockExceptionFilter },
+      { provide: APP_FILTER, useClass: FallbackLockFilter },
     ],
     exports: [token],
   };

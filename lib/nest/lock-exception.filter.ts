@@ -1,23 +1,9 @@
-import { Catch, HttpException, Logger, type ArgumentsHost } from '@nestjs/common';
+import { Catch, HttpException, Logger, type ArgumentsHost, type HttpServer } from '@nestjs/common';
 import { BaseExceptionFilter } from '@nestjs/core';
+import type { ServerResponse } from 'node:http';
 import { throwError } from 'rxjs';
-import {
-  LockBusyError,
-  LockDoneError,
-  LockError,
-  LockFieldError,
-  LockTicketError,
-  LockUnavailableError,
-  StaleTokenError,
-} from '../common/errors.js';
-
-/** The response to a client. It never contains keys, holders, tokens or nodes. */
-interface ErrorResponse {
-  readonly status: number;
-  readonly error: string;
-  readonly message: string;
-  readonly canRetry?: true;
-}
+import { LockBusyError, LockError, LockFieldError, LockUnavailableError, originalOf } from '../common/errors.js';
+import { toHttpException, toResponse, type ErrorResponse } from './error-response.js';
 
 /** The value of the `Retry-After` header. It is a guess, because a lock may be released at any time. */
 const RETRY_AFTER_SECONDS = 1;
@@ -38,7 +24,7 @@ const OUTAGE_WARNING_INTERVAL_MS = 60_000;
  *
  * `DistributedLockModule` registers this filter for HTTP and GraphQL. For gateways, add
  * `@UseFilters(LockExceptionFilter)`. For microservices of a hybrid application, set `inheritAppConfig`. If your
- * application has a filter for all exceptions, Nest uses that filter instead.
+ * application has a filter for all exceptions, that filter responds instead, and gets an error that is safe to send.
  */
 @Catch(LockError)
 export class LockExceptionFilter extends BaseExceptionFilter {
@@ -47,23 +33,32 @@ export class LockExceptionFilter extends BaseExceptionFilter {
   /** @internal */
   override catch(exception: LockError, host: ArgumentsHost): unknown {
     const response = toResponse(exception);
-    if (exception instanceof LockUnavailableError) this.logOutage(exception.message);
-    // Clients must not see the holder or the key, but developers need them.
-    if (exception instanceof LockBusyError) logger.debug(exception.situation);
-    if (exception instanceof LockFieldError) logger.debug(exception.message);
+    this.prepare(exception, host);
     switch (host.getType<string>()) {
       case 'http':
-        return this.sendHttp(exception, response, host);
+        return this.sendHttp(response, host);
       case 'rpc':
-        if (response.status === 500) logger.error(exception);
         return throwError(() => ({ status: 'error', message: response.message }));
       case 'ws':
-        if (response.status === 500) logger.error(exception);
         return sendToSocket(host.switchToWs().getClient(), { status: 'error', message: response.message });
       default:
         // Other contexts, such as GraphQL, convert an HttpException themselves.
         throw toHttpException(response);
     }
+  }
+
+  /**
+   * Logs the details that clients must not see, and sets the headers of the response.
+   * @internal
+   */
+  protected prepare(exception: LockError, host: ArgumentsHost): void {
+    const error = originalOf(exception);
+    const { status, canRetry } = toResponse(error);
+    if (error instanceof LockUnavailableError) this.logOutage(error.message);
+    if (error instanceof LockBusyError) logger.debug(error.situation);
+    if (error instanceof LockFieldError) logger.debug(error.message);
+    if (status === 500) logger.error(error);
+    if (canRetry && host.getType() === 'http') this.setRetryAfter(host.getArgByIndex(1));
   }
 
   /** Logs one warning a minute, because an outage can affect thousands of requests. */
@@ -74,39 +69,38 @@ export class LockExceptionFilter extends BaseExceptionFilter {
     logger.warn(`${message} Further requests that fail in the next minute are logged at debug level.`);
   }
 
-  private sendHttp(exception: LockError, { status, canRetry, ...body }: ErrorResponse, host: ArgumentsHost): void {
-    const adapter = this.applicationRef ?? this.httpAdapterHost?.httpAdapter;
-    if (status === 500 || !adapter) return super.catch(exception, host);
-    const response: unknown = host.getArgByIndex(1);
-    if (canRetry && !adapter.isHeadersSent(response)) {
-      adapter.setHeader(response, 'Retry-After', String(RETRY_AFTER_SECONDS));
+  private setRetryAfter(response: PlatformResponse): void {
+    const [name, value] = ['Retry-After', String(RETRY_AFTER_SECONDS)];
+    // With Fastify, middleware has the response of Node.js, on which the adapter can't set headers.
+    const raw = response.raw ?? response;
+    if (typeof raw.setHeader === 'function') {
+      if (!raw.headersSent) raw.setHeader(name, value);
+    } else if (!this.lockHttpAdapter?.isHeadersSent(response)) {
+      this.lockHttpAdapter?.setHeader(response, name, value);
     }
-    super.catch(toHttpException({ status, ...body }), host);
+  }
+
+  private sendHttp({ status, message, error }: ErrorResponse, host: ArgumentsHost): void {
+    const body = { statusCode: status, message, ...(status !== 500 && { error }) };
+    if (this.lockHttpAdapter) super.catch(new HttpException(body, status), host);
+    else sendWithoutAdapter(host.getArgByIndex(1), status, body);
+  }
+
+  private get lockHttpAdapter(): Pick<HttpServer, 'isHeadersSent' | 'setHeader'> | undefined {
+    return this.applicationRef ?? this.httpAdapterHost?.httpAdapter;
   }
 }
 
-const BUSY = 'This is in use by another request. Try again later.';
-const DONE = 'This has already been done.';
-const OUTDATED = 'A later request has replaced this one. Reload the data before you try again.';
-const RESUMED = 'This was already continued elsewhere, or too much time has passed.';
-const UNAVAILABLE = 'The service cannot do this at the moment. Try again later.';
+/** The response of Node.js or Express, or that of Fastify, which has the former in `raw`. */
+type PlatformResponse = ServerResponse & { raw?: ServerResponse; code?(status: number): { send(body: object): void } };
 
-function toResponse(exception: LockError): ErrorResponse {
-  if (exception instanceof LockBusyError) return { status: 409, error: 'Conflict', message: BUSY, canRetry: true };
-  if (exception instanceof LockUnavailableError) {
-    return { status: 503, error: 'Service Unavailable', message: UNAVAILABLE, canRetry: true };
-  }
-  if (exception instanceof LockDoneError) return { status: 409, error: 'Conflict', message: DONE };
-  if (exception instanceof StaleTokenError) return { status: 409, error: 'Conflict', message: OUTDATED };
-  if (exception instanceof LockTicketError) return { status: 409, error: 'Conflict', message: RESUMED };
-  if (exception instanceof LockFieldError) {
-    return { status: 400, error: 'Bad Request', message: `${exception.field} ${exception.problem}.` };
-  }
-  return { status: 500, error: 'Internal Server Error', message: 'Internal server error' };
-}
-
-function toHttpException({ status, error, message }: ErrorResponse): HttpException {
-  return new HttpException({ statusCode: status, message, error }, status);
+/** Nest gives no HTTP adapter to a filter that the application creates with `new`. */
+function sendWithoutAdapter(response: PlatformResponse, status: number, body: object): void {
+  const raw = response.raw ?? response;
+  if (raw.writableEnded) return;
+  if (raw.headersSent) raw.destroy();
+  else if (response.code) response.code(status).send(body);
+  else raw.writeHead(status, { 'Content-Type': 'application/json; charset=utf-8' }).end(JSON.stringify(body));
 }
 
 /** Sends an error in the same format as Nest, to a client of `ws` or socket.io. */

@@ -16,6 +16,7 @@ import { isBackgroundHandler, isRouteHandler, isScheduled } from '../internals/h
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
 import { takeTick, toJobCall } from './job-call.js';
+import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
 
 export const logger = new Logger('WithLock');
 
@@ -67,6 +68,7 @@ export class LockedCall {
         ? jobs.run(toJobCall(manager, this.method, this.instance as object, toKeys(keys), options, run), tick)
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
       if (isAcquired) return result;
+      if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
       jobs?.outages.responded();
       const reason = tick?.isFalseStart
         ? 'no run is due when the clocks change'
@@ -192,6 +194,7 @@ export class LockedCall {
   get #manager(): LockManager {
     const { manager } = this.method;
     const { [this.method.managerProperty]: found } = (this.instance ?? {}) as Record<symbol, LockManager | undefined>;
+    if (found && typeof found.withLock !== 'function') throw mockedManagerError(this.method);
     if (found) return found;
     const withLocksCall = `withLocks(instance${manager === undefined ? '' : `, undefined, ${JSON.stringify(manager)}`})`;
     throw new LockOptionsError(

@@ -9,6 +9,7 @@ import { callAsObservable } from '../calls/observable-call.js';
 import { callAsPromise } from '../calls/promise-call.js';
 import { requestField } from '../internals/handler-metadata.js';
 import { ResponseArgument } from '../internals/response-argument.js';
+import { makeOptionalInTests } from '../internals/testing-injector.js';
 import {
   addLockedMethod,
   decoratedMethod,
@@ -205,4 +206,5 @@ export function injectManager({
   if (Reflect.hasOwnMetadata(marker, prototype)) return;
   Reflect.defineMetadata(marker, true, prototype);
   Inject(lockManagerToken(manager))(prototype, property);
+  makeOptionalInTests(property);
 }

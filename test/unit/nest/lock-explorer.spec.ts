@@ -2,6 +2,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { Injectable, Logger, Module, Scope, SetMetadata, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { NestFactory } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { of, Observable } from 'rxjs';
 import {
@@ -147,10 +148,15 @@ describe('The application does not start', () => {
       @WithLock('key', { manager: 'billing' })
       async run(): Promise<void> {}
     }
-    await expect(Test.createTestingModule({ providers: [Service] }).compile()).rejects.toThrow(
+    const start = (provider: new () => object) =>
+      NestFactory.createApplicationContext(
+        { module: class App {}, providers: [provider] },
+        { logger: false, abortOnError: false },
+      );
+    await expect(start(Service)).rejects.toThrow(
       /in a test, import LockingTestingModule\.forRoot\(\).*in the application, import DistributedLockModule\.forRoot\(\)/,
     );
-    await expect(started([Named])).rejects.toThrow(
+    await expect(start(Named)).rejects.toThrow(
       /LockingTestingModule\.forRoot\(\{ name: "billing" \}\).*DistributedLockModule\.forRoot\(\{ name: "billing" \}\)/,
     );
   });

@@ -1,0 +1,18 @@
+import { LockOptionsError } from '../../common/errors.js';
+import type { LockManager } from '../../locks/lock-manager.js';
+import { testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
+import { describeMethod, type LockedMethod } from '../locked-method.js';
+
+/** Whether `result` comes from a mock without an implementation. Those return undefined, or another mock function. */
+export function isResultOfEmptyMock(manager: LockManager, result: unknown): boolean {
+  // Some mocks are instances of the class.
+  const isMock = typeof manager.context?.defaults?.ttlMs !== 'number';
+  return isMock && (result === undefined || typeof result === 'function');
+}
+
+export function mockedManagerError({ prototype, name, manager }: LockedMethod): LockOptionsError {
+  const remedy =
+    'its lock manager is a mock, such as from `useMocker`, which does not run the method. ' +
+    `Add ${testingImportOf(manager)} from nestjs-fenced-lock/testing to the imports of the test.`;
+  return new LockOptionsError('call of', describeMethod(prototype, name), remedy);
+}
