@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../common/errors.js';
+import { LockOptionsError, StaleTokenError } from '../common/errors.js';
 
 /** Identifies a guarded write: the resource that it changes, and the fencing token of its lock. */
 export interface Fence {
@@ -29,3 +29,20 @@ export function checkToken(token: number): void {
   const remedy = 'give `lock.fencingToken` or what `@FencingToken()` injects: a positive whole number, as a number.';
   throw new LockOptionsError('token', token, remedy);
 }
+
+/** The table or collection with the latest token of each resource. */
+export const TABLE = 'fencing_tokens';
+
+/**
+ * Whether the database has stored this token. Libraries return it as text, a number or a BigInt.
+ * @throws StaleTokenError if it has a higher one.
+ */
+export function isClaimed(stored: unknown, resource: string, token: number): boolean {
+  if (Number(String(stored)) > token) throw new StaleTokenError(resource, token);
+  return String(stored) === String(token);
+}
+
+export function hasMethods(value: unknown, ...names: string[]): boolean {
+  return names.every((name) => typeof (value as Record<string, unknown> | undefined)?.[name] === 'function');
+}
+

@@ -2,12 +2,18 @@ import { createHash } from 'node:crypto';
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { checkToken } from './fence.js';
+import { checkToken, hasMethods } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
 export interface ScriptingClient {
   evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
   eval(script: string, keyCount: number, ...args: string[]): Promise<unknown>;
+}
+
+/** A client of node-redis. */
+export interface NodeRedisScriptingClient {
+  evalSha(sha: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
+  eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
 }
 
 /** A value for `fencedSet`, and the fencing token of the lock that protects it. */
@@ -60,7 +66,7 @@ return { token, redis.call('GET', KEYS[1]) }`);
  * @throws LockOptionsError for invalid arguments.
  */
 export async function fencedSet(
-  redis: ScriptingClient,
+  redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
   { value, token, ttl }: FencedValue,
 ): Promise<void> {
@@ -78,7 +84,7 @@ export async function fencedSet(
  * @throws LockOptionsError for invalid arguments.
  */
 export async function fencedGet(
-  redis: ScriptingClient,
+  redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
   { token }: { readonly token: number },
 ): Promise<string | null> {
@@ -91,11 +97,8 @@ function script(text: string) {
   return { text, sha: createHash('sha1').update(text).digest('hex') };
 }
 
-async function run(redis: ScriptingClient, { sha, text }: typeof SET, key: string, token: number, ...args: string[]) {
-  const client = redis as ScriptingClient | undefined;
-  if (typeof client?.evalsha !== 'function' || typeof client.eval !== 'function') {
-    throw new LockOptionsError('redis', redis, 'give a client of ioredis or iovalkey.');
-  }
+async function run(redis: ScriptingClient | NodeRedisScriptingClient, { sha, text }: typeof SET, key: string, token: number, ...args: string[]) {
+  const client = toScriptingClient(redis);
   checkToken(token);
   const call = [2, key, tokenKey(key), String(token), ...args] as const;
   const reply = await client.evalsha(sha, ...call).catch((error: unknown) => {
@@ -106,6 +109,20 @@ async function run(redis: ScriptingClient, { sha, text }: typeof SET, key: strin
   // Only the token shows that this is the reply of the script.
   if (!Array.isArray(reply) || !isNumber(reply[0], token)) throw unexpectedReply(key);
   return reply as readonly unknown[];
+}
+
+function toScriptingClient(redis: ScriptingClient | NodeRedisScriptingClient): ScriptingClient {
+  if (hasMethods(redis, 'evalsha', 'eval')) return redis as ScriptingClient;
+  if (!hasMethods(redis, 'evalSha', 'eval')) {
+    throw new LockOptionsError('redis', redis, 'give a client of ioredis, iovalkey or node-redis.');
+  }
+  const send = (method: 'evalSha' | 'eval') => async (script: string, keyCount: number, ...args: string[]) => {
+    const options = { keys: args.slice(0, keyCount), arguments: args.slice(keyCount) };
+    const reply = await (redis as NodeRedisScriptingClient)[method](script, options);
+    // A type mapping of the client can turn text into buffers.
+    return Array.isArray(reply) ? reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each)) : reply;
+  };
+  return { evalsha: send('evalSha'), eval: send('eval') };
 }
 
 /** Some clients are configured to return numbers as text. */

@@ -1,7 +1,10 @@
 import { quote } from '../common/redact.js';
 import { LockOptionsError } from '../common/errors.js';
-import { claimFence, type SqlClient } from './claim-fence.js';
-import { checkToken, toResources, type Fence } from './fence.js';
+import { claimFence } from './claim-fence.js';
+import { checkToken, hasMethods, toResources, type Fence } from './fence.js';
+import { mysqlTransaction, type MysqlConnection, type MysqlPool } from './mysql-transaction.js';
+import type { SqlClient, SqliteDatabase } from './sql-session.js';
+import { sqliteTransaction } from './sqlite-transaction.js';
 
 /** A connection from a pool of pg. */
 export interface PooledClient extends SqlClient {
@@ -31,13 +34,26 @@ export type SqlPool<Client extends PooledClient = PooledClient> =
  * @throws StaleTokenError if a later holder has claimed the resource. `work` has not run.
  * @throws LockOptionsError for invalid arguments, and if the table of `fencingSchemaSql()` is missing.
  */
-export async function fencedTransaction<Client extends PooledClient, Result>(
+export function fencedTransaction<Client extends PooledClient, Result>(
   pool: SqlPool<Client>,
   fence: Fence,
   work: (tx: Client) => PromiseLike<Result> | Result,
-): Promise<Result> {
+): Promise<Result>;
+/** Runs `work` in a guarded transaction of MySQL or MariaDB. */
+export function fencedTransaction<Connection extends MysqlConnection, Result>(pool: MysqlPool<Connection>, fence: Fence, work: (tx: Connection) => PromiseLike<Result> | Result): Promise<Result>;
+/** Runs `work` in a guarded transaction of SQLite. All statements on `db` belong to it until it ends. */
+export function fencedTransaction<Database extends SqliteDatabase, Result>(db: Database, fence: Fence, work: (tx: Database) => PromiseLike<Result> | Result): Promise<Result>;
+export async function fencedTransaction(pool: any, fence: Fence, work: (tx: any) => unknown): Promise<unknown> {
   toResources(fence.resource);
   checkToken(fence.token);
+  if (hasMethods(pool, 'getConnection', 'escapeId')) {
+    return mysqlTransaction(hasMethods(pool, 'promise') ? pool.promise() : pool, fence, work);
+  }
+  if (hasMethods(pool, 'prepare', 'exec')) return sqliteTransaction(pool, fence, work);
+  return postgresTransaction(pool, fence, work);
+}
+
+async function postgresTransaction(pool: SqlPool, fence: Fence, work: (tx: PooledClient) => unknown): Promise<unknown> {
   const client = await checkOut(pool);
   // If the connection fails between two queries, pg emits an error event, which would end the process without a
   // listener. The next query rejects.
@@ -62,7 +78,7 @@ export async function fencedTransaction<Client extends PooledClient, Result>(
 const ignore = (): void => undefined;
 
 async function checkOut<Client extends PooledClient>(pool: SqlPool<Client>): Promise<Client> {
-  const remedy = 'give a pool of pg. With other libraries, call `claimFence` at the start of their transaction.';
+  const remedy = 'give a pool of pg or mysql2, or a database of better-sqlite3. With other libraries, call `claimFence` at the start of their transaction.';
   const { connect } = (pool ?? {}) as { connect?: () => Promise<Client> };
   if (typeof connect !== 'function') throw new LockOptionsError('pool', pool, remedy);
   const client = await connect.call(pool);

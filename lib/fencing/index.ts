@@ -1,4 +1,8 @@
 export type { Fence } from './fence.js';
-export { claimFence, fencingSchemaSql, type SqlClient } from './claim-fence.js';
+export { claimFence, fencingSchemaSql } from './claim-fence.js';
 export { fencedTransaction, type PooledClient, type SqlPool } from './fenced-transaction.js';
-export { fencedGet, fencedSet, type FencedValue, type ScriptingClient } from './fenced-set.js';
+export { fencedGet, fencedSet, type FencedValue, type NodeRedisScriptingClient, type ScriptingClient } from './fenced-set.js';
+export { fencedFindOne, fencedUpdateOne, type DocumentCollection } from './fenced-document.js';
+export type { MongoTransaction } from './mongo-claim.js';
+export type { MysqlConnection, MysqlPool } from './mysql-transaction.js';
+export type { SqlClient, SqlDialect, SqliteDatabase, SqlTransaction } from './sql-session.js';

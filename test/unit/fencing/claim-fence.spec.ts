@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { PoolClient } from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
-import { claimFence, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/claim-fence.js';
+import { claimFence, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/index.js';
 import { PostgresFixture } from './postgres-fixture.js';
 
 /** Of the size that real tokens have. */

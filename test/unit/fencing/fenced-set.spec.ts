@@ -2,6 +2,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { Redis as Valkey } from 'iovalkey';
+import { createClient, createCluster, RESP_TYPES } from 'redis';
+import { createClient as createClient5 } from 'redis5';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
 import { fencedGet, fencedSet, type ScriptingClient } from '../../../lib/fencing/fenced-set.js';
 import { RedisServer } from '../../support/redis-server.js';
@@ -33,6 +35,27 @@ beforeEach(() => {
 const set = (token: number, value: string, ttl?: string): Promise<void> =>
   fencedSet(redis, key, { value, token, ...(ttl !== undefined && { ttl }) });
 const get = (token: number): Promise<string | null> => fencedGet(redis, key, { token });
+
+describe('node-redis', () => {
+  it.each([
+    ['version 5', () => createClient5({ url: server.url })],
+    ['version 6', () => createClient({ url: server.url })],
+    ['buffers', () => createClient({ url: server.url, commandOptions: { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } } })],
+    ['a Cluster', () => createCluster({ rootNodes: [{ url: server.url }], nodeAddressMap: () => ({ host: '127.0.0.1', port: server.port }) })],
+  ])('refuses an earlier holder, with %s', async (_, create) => {
+    const client = create();
+    await client.connect();
+    try {
+      await redis.script('FLUSH');
+      expect(await fencedGet(client, key, { token: OLD })).toBeNull();
+      await fencedSet(client, key, { value: 'new', token: NEW });
+      await expect(fencedSet(client, key, { value: 'old', token: OLD })).rejects.toThrow(StaleTokenError);
+      expect(await fencedGet(client, key, { token: NEW })).toBe('new');
+    } finally {
+      client.destroy();
+    }
+  });
+});
 
 describe('fencedSet', () => {
   it('sets a value that GET reads, for the same and for later holders', async () => {
@@ -148,7 +171,7 @@ describe('fencedSet', () => {
 
   it.each([undefined, {}, { set: () => 1 }])('refuses %o as a client', async (client) => {
     const refusal = fencedSet(client as unknown as ScriptingClient, 'a', { value: 'a', token: 1 });
-    await expect(refusal).rejects.toThrow(/^Invalid redis .*: give a client of ioredis or iovalkey/);
+    await expect(refusal).rejects.toThrow(/^Invalid redis .*: give a client of ioredis, iovalkey or node-redis/);
   });
 
   it('sends its script once, and again when Redis has lost it', async () => {

@@ -1,0 +1,29 @@
+import { LockOptionsError } from '../common/errors.js';
+import { isClaimed, TABLE } from './fence.js';
+
+/** A transaction of MongoDB. A session alone doesn't say which database has the tokens. */
+export interface MongoTransaction {
+  /** A `Db` of the driver, or a `Connection` of Mongoose. */
+  readonly db: { collection(name: string): any };
+  readonly session: { inTransaction(): boolean };
+}
+
+export function isMongoTransaction(value: unknown): value is MongoTransaction {
+  return typeof (value as Partial<MongoTransaction> | undefined)?.db?.collection === 'function';
+}
+
+export async function claimInMongo({ db, session }: MongoTransaction, resources: readonly string[], token: number): Promise<void> {
+  if (typeof session?.inTransaction !== 'function' || !session.inTransaction()) {
+    const remedy =
+      'give `{ db, session }` inside of `session.withTransaction()`. On a server without transactions, use `fencedFindOne` and `fencedUpdateOne`.';
+    throw new LockOptionsError('session', 'without a transaction', remedy);
+  }
+  // Without `$inc`, a second claim of a token would change nothing, and so not conflict with other transactions.
+  const update = { $max: { token }, $inc: { claims: 1 } };
+  const options = { session, upsert: true, returnDocument: 'after', includeResultMetadata: true };
+  for (const name of resources) {
+    const reply = await db.collection(TABLE).findOneAndUpdate({ _id: name }, update, options);
+    if (isClaimed(reply?.value?.token, name, token)) continue;
+    throw new LockOptionsError('db', db, 'its reply lacks the token. Give a `Db` of mongodb or a `Connection` of Mongoose.');
+  }
+}

@@ -1,0 +1,97 @@
+import { LockOptionsError, StaleTokenError } from '../common/errors.js';
+import { isClaimed, TABLE } from './fence.js';
+import type { SqlDialect, SqlSession } from './sql-session.js';
+
+interface Dialect {
+  readonly schema: string;
+  /** Locks the rows of the resources until the end of the transaction. */
+  claim(session: SqlSession, resources: readonly string[], token: number): Promise<void>;
+}
+
+const postgres: Dialect = {
+  schema: `CREATE TABLE IF NOT EXISTS ${TABLE} (resource text PRIMARY KEY, token bigint NOT NULL);`,
+  async claim(session, resources, token) {
+    // Adapters of applications expect each parameter once and in order. The statement starts with `INSERT`, because
+    // TypeORM returns the rows of other statements in another format.
+    const upsert = `INSERT INTO ${TABLE} AS latest (resource, token) VALUES (?, ?)
+ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE latest.token <= excluded.token
+RETURNING token`;
+    for (const name of resources) {
+      const rows = await read(session, upsert, [name, token]);
+      if (rows.length === 0) throw new StaleTokenError(name, token);
+      checkClaim(rows, name, token);
+    }
+  },
+};
+
+const sqlite: Dialect = {
+  schema: postgres.schema,
+  async claim(session, resources, token) {
+    // Several libraries drop the rows of `INSERT … RETURNING`.
+    const upsert = `INSERT INTO ${TABLE} (resource, token) VALUES (?, ?)
+ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE token < excluded.token`;
+    const select = `SELECT CAST(token AS text) AS token FROM ${TABLE} WHERE resource = ?`;
+    for (const name of resources) {
+      await session.run(upsert, [name, token], false);
+      checkClaim(await read(session, select, [name]), name, token);
+    }
+  },
+};
+
+/** The longest key of InnoDB. Without strict mode, the server would cut a longer name. */
+const LONGEST_NAME_BYTES = 3072;
+
+const mysql: Dialect = {
+  // Collations of text would merge names that differ in case, accents or trailing spaces.
+  schema: `CREATE TABLE IF NOT EXISTS ${TABLE} (resource varbinary(${LONGEST_NAME_BYTES}) PRIMARY KEY, token bigint NOT NULL, claims bigint NOT NULL DEFAULT 0) ENGINE=InnoDB;`,
+  async claim(session, resources, token) {
+    const lock = `INSERT INTO ${TABLE} (resource, token) VALUES (UNHEX(?), 0) ON DUPLICATE KEY UPDATE token = token`;
+    const select = `SELECT token, claims FROM ${TABLE} WHERE resource = UNHEX(?)`;
+    const update = `UPDATE ${TABLE} SET token = ?, claims = claims + 1 WHERE resource = UNHEX(?) AND token <= ?`;
+    // The first read fixes the snapshot of the transaction, so all earlier holders must have committed by then.
+    for (const hex of resources.map(toHex)) await session.run(lock, [hex], false);
+    for (const name of resources) {
+      const hex = toHex(name);
+      const [inSnapshot] = await read(session, select, [hex]);
+      await session.run(update, [token, hex, token], false);
+      const rows = await read(session, `${select} FOR UPDATE`, [hex]);
+      checkClaim(rows, name, token);
+      if (Number(column(inSnapshot, 'claims')) + 1 === Number(column(rows[0], 'claims'))) continue;
+      const remedy =
+        'another transaction has claimed the resource since the first read of this one, so an update could be lost. ' +
+        'Roll back. Call `claimFence` once, with all resources, as the first statement of a transaction.';
+      throw new LockOptionsError('db', 'with an outdated snapshot', remedy);
+    }
+  },
+};
+
+export const DIALECTS: Readonly<Record<SqlDialect, Dialect>> = { postgres, mysql, mariadb: mysql, sqlite };
+
+/** Hexadecimal text doesn't depend on the character set of the connection, or on how the client escapes text. */
+function toHex(name: string): string {
+  if (Buffer.byteLength(name) <= LONGEST_NAME_BYTES) return Buffer.from(name).toString('hex');
+  throw new LockOptionsError('resource', name, `give at most ${LONGEST_NAME_BYTES} bytes, such as a hash of the name.`);
+}
+
+/** Libraries return the rows directly, in an object, or as `[rows, metadata]`. */
+async function read(session: SqlSession, sql: string, params: unknown[]): Promise<readonly unknown[]> {
+  const result = await session.run(sql, params, true);
+  const rows = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
+  if (!Array.isArray(rows)) throw unknownResult(result);
+  return rows.length === 2 && Array.isArray(rows[0]) ? rows[0] : rows;
+}
+
+/** Libraries return a row as an object or an array. */
+function column(row: unknown, name: 'token' | 'claims'): unknown {
+  return Array.isArray(row) ? row[name === 'token' ? 0 : 1] : (row as Record<string, unknown> | undefined)?.[name];
+}
+
+function checkClaim(rows: readonly unknown[], name: string, token: number): void {
+  if (rows.length !== 1 || !isClaimed(column(rows[0], 'token'), name, token)) throw unknownResult(rows);
+}
+
+/** An unknown result must not count as a claim, because outdated writes would then succeed. */
+function unknownResult(result: unknown): LockOptionsError {
+  const remedy = 'its `query` must return the rows of the statement: an array, or an object with `rows`.';
+  return new LockOptionsError('db', result, remedy);
+}

@@ -1,0 +1,125 @@
+/** @module-tag slow */
+import { randomUUID } from 'node:crypto';
+import { claimFence, fencedFindOne, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
+import { installLibraries, type Load } from './application.js';
+import { testPausedHolder } from './paused-holder.js';
+import { startMongo, type Database } from './servers.js';
+
+const OLD = 1_795_974_096_827_585;
+const NEW = OLD + 1;
+let load: Load;
+let standalone: Database;
+let replicaSet: Database;
+
+beforeAll(async () => {
+  [load, standalone] = await Promise.all([installLibraries(), startMongo()]);
+  replicaSet = await startMongo('--replSet=rs');
+  const client = new (load('mongodb').MongoClient)(replicaSet.url);
+  const admin = client.db('admin');
+  await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(replicaSet.url).host }] } });
+  await expect.poll(() => admin.command({ hello: 1 }), { timeout: 60_000 }).toMatchObject({ isWritablePrimary: true });
+  await client.close();
+}, INSTALL_LIMIT_MS);
+afterAll(() => Promise.all([standalone?.stop(), replicaSet?.stop()]));
+
+describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (library) => {
+  let client: any;
+  let db: any;
+  let counters: any;
+  let _id: string;
+
+  const model = (fields: object) =>
+    db.model(randomUUID(), new (load('mongoose').Schema)({ _id: String, total: Number, ...fields }), 'counters');
+
+  function connect(server: () => Database): void {
+    beforeAll(async () => {
+      if (library === 'Mongoose') {
+        client = db = await load('mongoose').createConnection(server().url).asPromise();
+        counters = model({ fence: Number });
+      } else {
+        client = new (load('mongodb').MongoClient)(server().url);
+        db = client.db();
+        counters = db.collection('counters');
+      }
+    });
+    beforeEach(async () => {
+      _id = randomUUID();
+      await counters.insertOne({ _id, total: 0 });
+    });
+    afterAll(() => client.close());
+  }
+
+  describe('in a transaction', () => {
+    connect(() => replicaSet);
+
+    async function guarded(token: number | undefined, work: (session: any) => Promise<any>): Promise<any> {
+      const session = await client.startSession();
+      const run = async () => {
+        if (token) await claimFence({ db, session }, { resource: _id, token });
+        return work(session);
+      };
+      return session.withTransaction(run).finally(() => session.endSession());
+    }
+
+    testPausedHolder(async () => ({
+      read: (token) => guarded(token, async (session) => (await db.collection('counters').findOne({ _id }, { session })).total),
+      write: (total, token) => guarded(token, (session) => counters.updateOne({ _id }, { $set: { total } }, { session })),
+    }));
+
+    it('keeps a later holder out until the commit, also after a second claim of a token', async () => {
+      await guarded(OLD, async () => undefined);
+      await guarded(OLD, async () => {
+        const session = await client.startSession();
+        session.startTransaction();
+        await expect(claimFence({ db, session }, { resource: _id, token: NEW })).rejects.toMatchObject({ codeName: 'WriteConflict' });
+        await session.endSession();
+      });
+    });
+
+    it('refuses a session without a transaction or without its database', async () => {
+      const session = await client.startSession();
+      const fence = { resource: _id, token: OLD };
+      await expect(claimFence({ db, session }, fence)).rejects.toThrow('without a transaction');
+      await expect(claimFence(session, fence)).rejects.toThrow('give `{ db, session }`');
+      await session.endSession();
+    });
+  });
+
+  describe('on one document', () => {
+    connect(() => standalone);
+    const set = (total: number, token: number, on = counters) => fencedUpdateOne(on, { _id }, { $set: { total } }, { token });
+
+    testPausedHolder(async () => ({
+      read: async (token) => (await (token ? fencedFindOne(counters, { _id }, { token }) : counters.findOne({ _id }))).total,
+      write: (total, token) => (token ? set(total, token) : counters.updateOne({ _id }, { $set: { total } })),
+    }));
+
+    it('returns a plain document, also if nothing changes, and null for a missing one', async () => {
+      expect(await set(0, OLD)).toMatchObject({ total: 0, fence: OLD });
+      expect((await set(0, OLD))!['save']).toBeUndefined();
+      _id = 'missing';
+      expect(await set(1, OLD)).toBeNull();
+    });
+
+    it('refuses a holder that is overtaken between its claim and its update', async () => {
+      const findOneAndUpdate = async (...args: any[]) => {
+        if (args[1].$set) await set(5, NEW);
+        return counters.findOneAndUpdate(...args);
+      };
+      await expect(set(1, OLD, { schema: counters.schema, findOneAndUpdate })).rejects.toThrow(StaleTokenError);
+      expect((await counters.findOne({ _id })).total).toBe(5);
+    });
+
+    if (library !== 'Mongoose') return;
+
+    it.each([{}, { fence: String }, { fence: { type: Number, default: 0 } }, { fence: { type: Number, select: false } }, { fence: { type: Number, immutable: true } }])(
+      'refuses a schema that would defeat the guard (%#)',
+      async (fields) => {
+        await expect(set(1, OLD, model(fields))).rejects.toThrow(/^Invalid .*`fence/);
+        expect((await counters.findOne({ _id })).total).toBe(0);
+      },
+    );
+  });
+});
