@@ -3,6 +3,7 @@ export declare const postgresPackage: string;
 export declare function findRedisServer(): string | undefined;
 export declare function findPostgresBin(): string | undefined;
 export declare function findPgBouncer(): string | undefined;
+export declare function findMariaDb(): string | undefined;
 export declare function findEtcd(): string | undefined;
 export declare function findZooKeeper(): { readonly java: string; readonly classPath: string } | undefined;
 export declare function findChromium(): string | undefined;

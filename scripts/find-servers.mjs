@@ -30,6 +30,13 @@ export function findPgBouncer() {
   return findProgram('pgbouncer');
 }
 
+/** @returns {string | undefined} the path of a mariadbd binary */
+export function findMariaDb() {
+  const path = process.env.MARIADB_BIN;
+  if (path) return requireUsable(path, isExecutable(path), 'MARIADB_BIN', 'an executable file');
+  return findProgram('mariadbd');
+}
+
 /** @returns {string | undefined} the path of an etcd binary */
 export function findEtcd() {
   const path = process.env.ETCD_BIN;

@@ -5,6 +5,7 @@ import {
   findChromium,
   findEtcd,
   findFaketime,
+  findMariaDb,
   findOpenssl,
   findPgBouncer,
   findPostgresBin,
@@ -35,6 +36,12 @@ const servers = {
     debian: 'pgbouncer',
     homebrew: 'pgbouncer',
     variable: 'PGBOUNCER_BIN=/path/to/pgbouncer',
+  },
+  MariaDB: {
+    find: findMariaDb,
+    debian: 'mariadb-server-core',
+    homebrew: 'mariadb',
+    variable: 'MARIADB_BIN=/path/to/mariadbd',
   },
   etcd: {
     find: findEtcd,

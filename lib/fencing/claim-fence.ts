@@ -7,7 +7,11 @@ import { toSession, type SqlDialect, type SqlTransaction } from './sql-session.j
 /** Returns the SQL that creates the table for `claimFence` and `fencedTransaction`. Run it in a migration. */
 export function fencingSchemaSql(dialect: SqlDialect = 'postgres'): string {
   if (Object.hasOwn(DIALECTS, dialect)) return DIALECTS[dialect].schema;
-  throw new LockOptionsError('dialect', dialect, "give 'postgres', 'mysql', 'mariadb' or 'sqlite'. MongoDB needs no schema.");
+  throw new LockOptionsError(
+    'dialect',
+    dialect,
+    "give 'postgres', 'mysql', 'mariadb' or 'sqlite'. MongoDB needs no schema.",
+  );
 }
 
 /**

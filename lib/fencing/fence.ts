@@ -45,4 +45,3 @@ export function isClaimed(stored: unknown, resource: string, token: number): boo
 export function hasMethods(value: unknown, ...names: string[]): boolean {
   return names.every((name) => typeof (value as Record<string, unknown> | undefined)?.[name] === 'function');
 }
-

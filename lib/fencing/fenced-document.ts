@@ -49,7 +49,13 @@ export async function fencedUpdateOne<Document = Record<string, any>>(
   return updated as Document | null;
 }
 
-async function modify(collection: Fields, filter: object, update: object, token: number, modelOptions: object = {}): Promise<Fields | null> {
+async function modify(
+  collection: Fields,
+  filter: object,
+  update: object,
+  token: number,
+  modelOptions: object = {},
+): Promise<Fields | null> {
   const isModel = collection['schema'] !== undefined;
   // The default format of the reply depends on the version of the driver.
   const options = isModel ? { lean: true, ...modelOptions } : { includeResultMetadata: true };
@@ -58,7 +64,8 @@ async function modify(collection: Fields, filter: object, update: object, token:
   if (document === null) return null;
   const resource = `${collection['modelName'] ?? collection['collectionName']}:${document?._id}`;
   if (document?._id !== undefined && isClaimed(document.fence, resource, token)) return document;
-  const remedy = 'its reply lacks `_id` or the token. The field `fence` must be a number, and neither hidden nor immutable.';
+  const remedy =
+    'its reply lacks `_id` or the token. The field `fence` must be a number, and neither hidden nor immutable.';
   throw new LockOptionsError('collection', collection, remedy);
 }
 
@@ -77,7 +84,11 @@ function checkCollection(collection: Fields | undefined): void {
 function checkFilter(filter: object): void {
   const values = entriesOf(filter).map(([, value]) => value);
   if (values.length > 0 && !values.includes(undefined)) return;
-  throw new LockOptionsError('filter', filter, 'identify one document, such as with `{ _id: id }`, without undefined values.');
+  throw new LockOptionsError(
+    'filter',
+    filter,
+    'identify one document, such as with `{ _id: id }`, without undefined values.',
+  );
 }
 
 function checkUpdate(update: object): void {

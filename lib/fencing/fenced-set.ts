@@ -97,7 +97,13 @@ function script(text: string) {
   return { text, sha: createHash('sha1').update(text).digest('hex') };
 }
 
-async function run(redis: ScriptingClient | NodeRedisScriptingClient, { sha, text }: typeof SET, key: string, token: number, ...args: string[]) {
+async function run(
+  redis: ScriptingClient | NodeRedisScriptingClient,
+  { sha, text }: typeof SET,
+  key: string,
+  token: number,
+  ...args: string[]
+) {
   const client = toScriptingClient(redis);
   checkToken(token);
   const call = [2, key, tokenKey(key), String(token), ...args] as const;
@@ -116,12 +122,14 @@ function toScriptingClient(redis: ScriptingClient | NodeRedisScriptingClient): S
   if (!hasMethods(redis, 'evalSha', 'eval')) {
     throw new LockOptionsError('redis', redis, 'give a client of ioredis, iovalkey or node-redis.');
   }
-  const send = (method: 'evalSha' | 'eval') => async (script: string, keyCount: number, ...args: string[]) => {
-    const options = { keys: args.slice(0, keyCount), arguments: args.slice(keyCount) };
-    const reply = await (redis as NodeRedisScriptingClient)[method](script, options);
-    // A type mapping of the client can turn text into buffers.
-    return Array.isArray(reply) ? reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each)) : reply;
-  };
+  const send =
+    (method: 'evalSha' | 'eval') =>
+    async (script: string, keyCount: number, ...args: string[]) => {
+      const options = { keys: args.slice(0, keyCount), arguments: args.slice(keyCount) };
+      const reply = await (redis as NodeRedisScriptingClient)[method](script, options);
+      // A type mapping of the client can turn text into buffers.
+      return Array.isArray(reply) ? reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each)) : reply;
+    };
   return { evalsha: send('evalSha'), eval: send('eval') };
 }
 

@@ -40,9 +40,17 @@ export function fencedTransaction<Client extends PooledClient, Result>(
   work: (tx: Client) => PromiseLike<Result> | Result,
 ): Promise<Result>;
 /** Runs `work` in a guarded transaction of MySQL or MariaDB. */
-export function fencedTransaction<Connection extends MysqlConnection, Result>(pool: MysqlPool<Connection>, fence: Fence, work: (tx: Connection) => PromiseLike<Result> | Result): Promise<Result>;
+export function fencedTransaction<Connection extends MysqlConnection, Result>(
+  pool: MysqlPool<Connection>,
+  fence: Fence,
+  work: (tx: Connection) => PromiseLike<Result> | Result,
+): Promise<Result>;
 /** Runs `work` in a guarded transaction of SQLite. All statements on `db` belong to it until it ends. */
-export function fencedTransaction<Database extends SqliteDatabase, Result>(db: Database, fence: Fence, work: (tx: Database) => PromiseLike<Result> | Result): Promise<Result>;
+export function fencedTransaction<Database extends SqliteDatabase, Result>(
+  db: Database,
+  fence: Fence,
+  work: (tx: Database) => PromiseLike<Result> | Result,
+): Promise<Result>;
 export async function fencedTransaction(pool: any, fence: Fence, work: (tx: any) => unknown): Promise<unknown> {
   toResources(fence.resource);
   checkToken(fence.token);
@@ -78,7 +86,8 @@ async function postgresTransaction(pool: SqlPool, fence: Fence, work: (tx: Poole
 const ignore = (): void => undefined;
 
 async function checkOut<Client extends PooledClient>(pool: SqlPool<Client>): Promise<Client> {
-  const remedy = 'give a pool of pg or mysql2, or a database of better-sqlite3. With other libraries, call `claimFence` at the start of their transaction.';
+  const remedy =
+    'give a pool of pg or mysql2, or a database of better-sqlite3. With other libraries, call `claimFence` at the start of their transaction.';
   const { connect } = (pool ?? {}) as { connect?: () => Promise<Client> };
   if (typeof connect !== 'function') throw new LockOptionsError('pool', pool, remedy);
   const client = await connect.call(pool);

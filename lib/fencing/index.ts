@@ -1,7 +1,13 @@
 export type { Fence } from './fence.js';
 export { claimFence, fencingSchemaSql } from './claim-fence.js';
 export { fencedTransaction, type PooledClient, type SqlPool } from './fenced-transaction.js';
-export { fencedGet, fencedSet, type FencedValue, type NodeRedisScriptingClient, type ScriptingClient } from './fenced-set.js';
+export {
+  fencedGet,
+  fencedSet,
+  type FencedValue,
+  type NodeRedisScriptingClient,
+  type ScriptingClient,
+} from './fenced-set.js';
 export { fencedFindOne, fencedUpdateOne, type DocumentCollection } from './fenced-document.js';
 export type { MongoTransaction } from './mongo-claim.js';
 export type { MysqlConnection, MysqlPool } from './mysql-transaction.js';

@@ -12,7 +12,11 @@ export function isMongoTransaction(value: unknown): value is MongoTransaction {
   return typeof (value as Partial<MongoTransaction> | undefined)?.db?.collection === 'function';
 }
 
-export async function claimInMongo({ db, session }: MongoTransaction, resources: readonly string[], token: number): Promise<void> {
+export async function claimInMongo(
+  { db, session }: MongoTransaction,
+  resources: readonly string[],
+  token: number,
+): Promise<void> {
   if (typeof session?.inTransaction !== 'function' || !session.inTransaction()) {
     const remedy =
       'give `{ db, session }` inside of `session.withTransaction()`. On a server without transactions, use `fencedFindOne` and `fencedUpdateOne`.';
@@ -24,6 +28,10 @@ export async function claimInMongo({ db, session }: MongoTransaction, resources:
   for (const name of resources) {
     const reply = await db.collection(TABLE).findOneAndUpdate({ _id: name }, update, options);
     if (isClaimed(reply?.value?.token, name, token)) continue;
-    throw new LockOptionsError('db', db, 'its reply lacks the token. Give a `Db` of mongodb or a `Connection` of Mongoose.');
+    throw new LockOptionsError(
+      'db',
+      db,
+      'its reply lacks the token. Give a `Db` of mongodb or a `Connection` of Mongoose.',
+    );
   }
 }

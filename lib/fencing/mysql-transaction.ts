@@ -17,7 +17,11 @@ const ER_LOCK_DEADLOCK = 1213;
 const ER_SP_DOES_NOT_EXIST = 1305;
 const CLAIM_ATTEMPTS = 5;
 
-export async function mysqlTransaction(pool: MysqlPool, fence: Fence, work: (tx: MysqlConnection) => unknown): Promise<unknown> {
+export async function mysqlTransaction(
+  pool: MysqlPool,
+  fence: Fence,
+  work: (tx: MysqlConnection) => unknown,
+): Promise<unknown> {
   const connection = await pool.getConnection();
   let isReusable = true;
   try {

@@ -65,7 +65,8 @@ function fromPrisma(tx: any): SqlSession {
   const dialect = dialectOf(tx._activeProvider);
   return {
     dialect,
-    run: (sql, params, reads) => tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
+    run: (sql, params, reads) =>
+      tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
   };
 }
 
@@ -114,7 +115,8 @@ function fromSequelize(transaction: any): SqlSession {
   const { sequelize } = transaction;
   return {
     dialect: dialectOf(sequelize.getDialect()),
-    run: (sql, bind, reads) => sequelize.query(numberParameters(sql), { bind, transaction, type: reads ? 'SELECT' : 'RAW' }),
+    run: (sql, bind, reads) =>
+      sequelize.query(numberParameters(sql), { bind, transaction, type: reads ? 'SELECT' : 'RAW' }),
   };
 }
 

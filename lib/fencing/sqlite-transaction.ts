@@ -8,13 +8,24 @@ import type { SqliteDatabase } from './sql-session.js';
 const lastTransactions = new WeakMap<SqliteDatabase, Promise<unknown>>();
 const enclosing = new AsyncLocalStorage<{ readonly db: SqliteDatabase; isOpen: boolean }>();
 
-export function sqliteTransaction(db: SqliteDatabase, fence: Fence, work: (tx: SqliteDatabase) => unknown): Promise<unknown> {
+export function sqliteTransaction(
+  db: SqliteDatabase,
+  fence: Fence,
+  work: (tx: SqliteDatabase) => unknown,
+): Promise<unknown> {
   const outer = enclosing.getStore();
   if (outer?.db === db && outer.isOpen) {
-    throw new LockOptionsError('pool', 'in a transaction', "SQLite can't nest transactions. Call `claimFence` instead.");
+    throw new LockOptionsError(
+      'pool',
+      'in a transaction',
+      "SQLite can't nest transactions. Call `claimFence` instead.",
+    );
   }
   const result = Promise.resolve(lastTransactions.get(db)).then(() => run(db, fence, work));
-  lastTransactions.set(db, result.catch(() => undefined));
+  lastTransactions.set(
+    db,
+    result.catch(() => undefined),
+  );
   return result;
 }
 

@@ -16,9 +16,6 @@ import { Snippets } from './snippets.js';
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
 
-/** The libraries without their own example on the page. */
-const WITHOUT_EXAMPLE = ['pg, a client', 'pg, a pool and its clients', 'TypeORM, a query runner'];
-
 const snippets = new Snippets('docs/guarded-writes.md');
 const { text } = snippets;
 const statements = codeBlocks(text, 'sql').map(({ code }) => code.trim());
@@ -86,7 +83,7 @@ describe('The page on guarded writes', () => {
       await expect(refusal).rejects.not.toThrow(LockOptionsError);
     });
 
-    if (!WITHOUT_EXAMPLE.includes(name)) {
+    if (name.startsWith('TypeORM, a data source')) {
       it('shows an update of an invoice that rejects a stale token', async () => {
         const { direct, addToInvoice } = library;
         await direct.query('CREATE TABLE invoices (id int PRIMARY KEY, total int)', []);
@@ -217,7 +214,8 @@ describe('The page on guarded writes', () => {
   });
 
   it('shows the current migration, and a statement that deletes claims older than a month', async () => {
-    const [schema, clear, another] = statements;
+    const [schema, mysql, clear, another] = statements;
+    expect(mysql).toBe(fencingSchemaSql('mysql'));
     expect(schema).toBe(fencingSchemaSql());
     expect(another).toBeUndefined();
     const ageing = { new: 29, old: 32 };

@@ -1,7 +1,7 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ModuleMetadata, Provider, Type } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { LockManager, MemoryStore, type Lock } from 'nestjs-fenced-lock';
+import { LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { cleanup } from './cleanup.js';
 import { Snippets } from './snippets.js';
@@ -93,73 +93,9 @@ describe('The page on migrating from another package', () => {
     });
   });
 
-  describe('for a release that uses the old and the new locks', () => {
-    type Work<T> = () => Promise<T>;
-    type Pod = (work: Work<void>) => Promise<unknown>;
-    let inside: number;
-    let most: number;
-    let entered: () => void;
-    let end: Promise<void>;
-    let finish: () => void;
-
-    beforeEach(() => {
-      [inside, most] = [0, 0];
-      end = new Promise((resolve) => (finish = resolve));
-    });
-    afterEach(() => finish());
-
-    async function pods(): Promise<Record<'before' | 'between' | 'after', Pod>> {
-      const { withBothLocks } = await snippets.claim('function withBothLocks').load<{
-        withBothLocks<T>(
-          old: (work: Work<T>) => Promise<T>,
-          locks: LockManager,
-          key: string,
-          work: (lock: Lock) => Promise<T>,
-        ): Promise<T>;
-      }>();
-      let taken = false;
-      const old = async <T>(work: Work<T>): Promise<T> => {
-        if (taken) throw new Error('busy');
-        taken = true;
-        return work().finally(() => (taken = false));
-      };
-      const store = new MemoryStore();
-      return {
-        before: (work) => old(work),
-        between: (work) => withBothLocks(old, new LockManager(store), 'a', work),
-        after: (work) => new LockManager(store).withLock('a', work),
-      };
-    }
-
-    const work = async (): Promise<void> => {
-      most = Math.max(most, ++inside);
-      entered();
-      await end;
-      inside--;
-    };
-
-    it('shows a function that excludes pods of the previous and the next release', async () => {
-      const { before, between, after } = await pods();
-      for (const [first, second] of [
-        [before, between],
-        [between, before],
-        [between, after],
-        [after, between],
-        [between, between],
-      ] as const) {
-        end = new Promise((resolve) => (finish = resolve));
-        const started = new Promise<void>((resolve) => (entered = resolve));
-        const running = first(work);
-        await started;
-        await expect(second(work)).rejects.toThrow(/busy|is held by/);
-        finish();
-        await running;
-      }
-      expect(most).toBe(1);
-    });
-  });
-
   it('has a test for each example', () => {
+    // libraries/rollout.spec.ts runs these with the real packages.
+    for (const text of ['function withBothLocks', 'class ReportJob']) snippets.claim(text);
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
   });
 });

@@ -1,8 +1,10 @@
 /** @module-tag slow */
 import { randomUUID } from 'node:crypto';
 import { claimFence, fencedFindOne, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
+import { codeBlocks } from '../docs/markdown.js';
+import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
 import { testPausedHolder } from './paused-holder.js';
 import { startMongo, type Database } from './servers.js';
@@ -19,7 +21,7 @@ beforeAll(async () => {
   const client = new (load('mongodb').MongoClient)(replicaSet.url);
   const admin = client.db('admin');
   await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(replicaSet.url).host }] } });
-  await expect.poll(() => admin.command({ hello: 1 }), { timeout: 60_000 }).toMatchObject({ isWritablePrimary: true });
+  await vi.waitUntil(async () => (await admin.command({ hello: 1 })).isWritablePrimary, 60_000);
   await client.close();
 }, INSTALL_LIMIT_MS);
 afterAll(() => Promise.all([standalone?.stop(), replicaSet?.stop()]));
@@ -64,8 +66,10 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
     }
 
     testPausedHolder(async () => ({
-      read: (token) => guarded(token, async (session) => (await db.collection('counters').findOne({ _id }, { session })).total),
-      write: (total, token) => guarded(token, (session) => counters.updateOne({ _id }, { $set: { total } }, { session })),
+      read: (token) =>
+        guarded(token, async (session) => (await db.collection('counters').findOne({ _id }, { session })).total),
+      write: (total, token) =>
+        guarded(token, (session) => counters.updateOne({ _id }, { $set: { total } }, { session })),
     }));
 
     it('keeps a later holder out until the commit, also after a second claim of a token', async () => {
@@ -73,10 +77,34 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
       await guarded(OLD, async () => {
         const session = await client.startSession();
         session.startTransaction();
-        await expect(claimFence({ db, session }, { resource: _id, token: NEW })).rejects.toMatchObject({ codeName: 'WriteConflict' });
+        await expect(claimFence({ db, session }, { resource: _id, token: NEW })).rejects.toMatchObject({
+          codeName: 'WriteConflict',
+        });
         await session.endSession();
       });
     });
+
+    if (library === 'Mongoose') {
+      it.each(codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js'))(
+        'runs the example of the docs in line $line',
+        async ({ code }) => {
+          const scope = {
+            claimFence,
+            fencedFindOne,
+            fencedUpdateOne,
+            connection: db,
+            invoices: counters,
+            id: _id,
+            amount: 5,
+          };
+          const AsyncFunction = guarded.constructor as FunctionConstructor;
+          const add = new AsyncFunction('token', ...Object.keys(scope), code);
+          await add(NEW, ...Object.values(scope));
+          await expect(add(OLD, ...Object.values(scope))).rejects.toThrow(StaleTokenError);
+          expect((await counters.findOne({ _id })).total).toBe(5);
+        },
+      );
+    }
 
     it('refuses a session without a transaction or without its database', async () => {
       const session = await client.startSession();
@@ -89,10 +117,12 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
 
   describe('on one document', () => {
     connect(() => standalone);
-    const set = (total: number, token: number, on = counters) => fencedUpdateOne(on, { _id }, { $set: { total } }, { token });
+    const set = (total: number, token: number, on = counters) =>
+      fencedUpdateOne(on, { _id }, { $set: { total } }, { token });
 
     testPausedHolder(async () => ({
-      read: async (token) => (await (token ? fencedFindOne(counters, { _id }, { token }) : counters.findOne({ _id }))).total,
+      read: async (token) =>
+        (await (token ? fencedFindOne(counters, { _id }, { token }) : counters.findOne({ _id }))).total,
       write: (total, token) => (token ? set(total, token) : counters.updateOne({ _id }, { $set: { total } })),
     }));
 
@@ -114,12 +144,15 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
 
     if (library !== 'Mongoose') return;
 
-    it.each([{}, { fence: String }, { fence: { type: Number, default: 0 } }, { fence: { type: Number, select: false } }, { fence: { type: Number, immutable: true } }])(
-      'refuses a schema that would defeat the guard (%#)',
-      async (fields) => {
-        await expect(set(1, OLD, model(fields))).rejects.toThrow(/^Invalid .*`fence/);
-        expect((await counters.findOne({ _id })).total).toBe(0);
-      },
-    );
+    it.each([
+      {},
+      { fence: String },
+      { fence: { type: Number, default: 0 } },
+      { fence: { type: Number, select: false } },
+      { fence: { type: Number, immutable: true } },
+    ])('refuses a schema that would defeat the guard (%#)', async (fields) => {
+      await expect(set(1, OLD, model(fields))).rejects.toThrow(/^Invalid .*`fence/);
+      expect((await counters.findOne({ _id })).total).toBe(0);
+    });
   });
 });

@@ -10,9 +10,12 @@ export interface Counter {
 
 /** Defines the tests that each library must pass. `create` returns a counter at 0 that has no claim. */
 export function testPausedHolder(create: () => Promise<Counter>): void {
-  it.each(['before', 'after'] as const)('refuses a paused holder that wakes up %s the next one writes', async (when) => {
-    expect(await incrementTwice(await create(), when, true)).toEqual({ confirmed: 1, total: 1 });
-  });
+  it.each(['before', 'after'] as const)(
+    'refuses a paused holder that wakes up %s the next one writes',
+    async (when) => {
+      expect(await incrementTwice(await create(), when, true)).toEqual({ confirmed: 1, total: 1 });
+    },
+  );
 
   it.each(['before', 'after'] as const)('loses an update without the guard (%s)', async (when) => {
     expect(await incrementTwice(await create(), when, false)).toEqual({ confirmed: 2, total: 1 });

@@ -42,18 +42,34 @@ export async function startMongo(...args: string[]): Promise<Database> {
 }
 
 function mysqlArguments(folder: string): string[] {
-  return ['--no-defaults', `--user=${userInfo().username}`, `--datadir=${folder}`, '--innodb-flush-log-at-trx-commit=0'];
+  return [
+    '--no-defaults',
+    `--user=${userInfo().username}`,
+    `--datadir=${folder}`,
+    '--innodb-flush-log-at-trx-commit=0',
+  ];
 }
 
 async function launchMysql(program: string, folder: string, option: string): Promise<Database> {
   const script = join(folder, 'init.sql');
   await writeFile(script, 'CREATE DATABASE IF NOT EXISTS app;\n');
-  const args = [...mysqlArguments(folder), option, '--bind-address=127.0.0.1', `--socket=${join(folder, 'socket')}`, `--init-file=${script}`];
+  const args = [
+    ...mysqlArguments(folder),
+    option,
+    '--bind-address=127.0.0.1',
+    `--socket=${join(folder, 'socket')}`,
+    `--init-file=${script}`,
+  ];
   const { port, stop } = await launch(program, args, folder, 'ready for connections');
   return { url: `mysql://root@127.0.0.1:${port}/app`, stop };
 }
 
-async function launch(program: string, args: string[], folder: string, ready: string): Promise<{ port: number; stop: Database['stop'] }> {
+async function launch(
+  program: string,
+  args: string[],
+  folder: string,
+  ready: string,
+): Promise<{ port: number; stop: Database['stop'] }> {
   for (let attemptsLeft = 5; ; attemptsLeft--) {
     const port = await freePort();
     const server = await ManagedProcess.start(program, [...args, `--port=${port}`], { ownFolder: folder });

@@ -22,7 +22,8 @@ function openDriver(load: Load, family: Family, url: string): any {
 export const LIBRARIES: Record<string, (load: Load, family: Family, url: string) => Promise<Library>> = {
   async driver(load, family, url) {
     const root = openDriver(load, family, url);
-    const query = (tx: any, sql: string) => family !== 'sqlite' ? tx.query(sql) : isRead(sql) ? tx.prepare(sql).all() : tx.exec(sql);
+    const query = (tx: any, sql: string) =>
+      family !== 'sqlite' ? tx.query(sql) : isRead(sql) ? tx.prepare(sql).all() : tx.exec(sql);
     const transaction: Library['transaction'] = async (work) => {
       const tx = await (root.getConnection?.() ?? root.connect?.() ?? root);
       await query(tx, 'BEGIN');
@@ -43,7 +44,12 @@ export const LIBRARIES: Record<string, (load: Load, family: Family, url: string)
   async TypeORM(load, family, url) {
     const options = family === 'sqlite' ? { type: 'better-sqlite3', database: url } : { type: family, url };
     const root = await new (load('typeorm').DataSource)(options).initialize();
-    return { root, transaction: (work) => root.transaction(work), query: (tx, sql) => tx.query(sql), close: () => root.destroy() };
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (tx, sql) => tx.query(sql),
+      close: () => root.destroy(),
+    };
   },
 
   async Prisma(load, family, url) {
@@ -51,13 +57,17 @@ export const LIBRARIES: Record<string, (load: Load, family: Family, url: string)
     const compiler = `@prisma/client/runtime/query_compiler_fast_bg.${provider}`;
     // This is what `prisma generate` writes for a schema without models.
     const Client = load('@prisma/client/runtime/client').getPrismaClient({
-      previewFeatures: [], clientVersion: '7.10.0', engineVersion: '', activeProvider: provider,
+      previewFeatures: [],
+      clientVersion: '7.10.0',
+      engineVersion: '',
+      activeProvider: provider,
       inlineSchema: `datasource db {\n  provider = "${provider}"\n}\n`,
       runtimeDataModel: { models: {}, enums: {}, types: {} },
       parameterizationSchema: { strings: [], graph: 'AAAA' },
       compilerWasm: {
         getRuntime: async () => load(`${compiler}.js`),
-        getQueryCompilerWasmModule: async () => new (globalThis as any).WebAssembly.Module(Buffer.from(load(`${compiler}.wasm-base64.js`).wasm, 'base64')),
+        getQueryCompilerWasmModule: async () =>
+          new (globalThis as any).WebAssembly.Module(Buffer.from(load(`${compiler}.wasm-base64.js`).wasm, 'base64')),
         importName: './query_compiler_fast_bg.js',
       },
     });
@@ -67,13 +77,27 @@ export const LIBRARIES: Record<string, (load: Load, family: Family, url: string)
       sqlite: () => new (load('@prisma/adapter-libsql').PrismaLibSql)({ url: `file:${url}` }),
     }[family]();
     const root = new Client({ adapter, transactionOptions: { maxWait: 60_000, timeout: 60_000 } }).$extends({});
-    return { root, transaction: (work) => root.$transaction(work), query: (tx, sql) => tx.$queryRawUnsafe(sql), close: () => root.$disconnect() };
+    return {
+      root,
+      transaction: (work) => root.$transaction(work),
+      query: (tx, sql) => tx.$queryRawUnsafe(sql),
+      close: () => root.$disconnect(),
+    };
   },
 
   async Knex(load, family, url) {
     const client = { postgres: 'pg', mysql: 'mysql2', sqlite: 'better-sqlite3' }[family];
-    const root = load('knex')({ client, connection: family === 'sqlite' ? { filename: url } : url, useNullAsDefault: true });
-    return { root, transaction: (work) => root.transaction(work), query: (tx, sql) => tx.raw(sql), close: () => root.destroy() };
+    const root = load('knex')({
+      client,
+      connection: family === 'sqlite' ? { filename: url } : url,
+      useNullAsDefault: true,
+    });
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (tx, sql) => tx.raw(sql),
+      close: () => root.destroy(),
+    };
   },
 
   async Drizzle(load, family, url) {
@@ -92,20 +116,36 @@ export const LIBRARIES: Record<string, (load: Load, family: Family, url: string)
     const Dialect = { postgres: PostgresDialect, mysql: MysqlDialect, sqlite: SqliteDialect }[family];
     const driver = openDriver(load, family, url);
     const root = new Kysely({ dialect: new Dialect({ pool: driver.pool ?? driver, database: driver }) });
-    return { root, transaction: (work) => root.transaction().execute(work), query: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)), close: () => root.destroy() };
+    return {
+      root,
+      transaction: (work) => root.transaction().execute(work),
+      query: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
+      close: () => root.destroy(),
+    };
   },
 
-  async Sequelize(load, family, url) {
+  async Sequelize(load, _family, url) {
     const { Sequelize } = load('sequelize');
-    const root = family === 'sqlite'
-      ? new Sequelize({ dialect: family, storage: `file:${url}`, dialectModule: load('@libsql/sqlite3'), dialectOptions: { mode: 2 }, logging: false })
-      : new Sequelize(url, { logging: false });
-    return { root, transaction: (work) => root.transaction(work), query: (transaction, sql) => root.query(sql, { transaction }), close: () => root.close() };
+    const root = new Sequelize(url, { logging: false });
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (transaction, sql) => root.query(sql, { transaction }),
+      close: () => root.close(),
+    };
   },
 
   async MikroORM(load, family, url) {
     const { MikroORM } = load(`@mikro-orm/${{ postgres: 'postgresql', mysql: 'mysql', sqlite: 'libsql' }[family]}`);
-    const orm = await MikroORM.init({ [family === 'sqlite' ? 'dbName' : 'clientUrl']: url, discovery: { warnWhenNoEntities: false } });
-    return { root: orm.em, transaction: (work) => orm.em.fork().transactional(work), query: (em, sql) => em.execute(sql, [], isRead(sql) ? 'all' : 'run'), close: () => orm.close() };
+    const orm = await MikroORM.init({
+      [family === 'sqlite' ? 'dbName' : 'clientUrl']: url,
+      discovery: { warnWhenNoEntities: false },
+    });
+    return {
+      root: orm.em,
+      transaction: (work) => orm.em.fork().transactional(work),
+      query: (em, sql) => em.execute(sql, [], isRead(sql) ? 'all' : 'run'),
+      close: () => orm.close(),
+    };
   },
 };

@@ -48,10 +48,14 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
     await database?.stop();
   });
   beforeEach(async () => {
-    for (const sql of [fencingSchemaSql(dialect), 'DELETE FROM fencing_tokens', 'UPDATE counter SET total = 0']) await run(sql);
+    for (const sql of [fencingSchemaSql(dialect), 'DELETE FROM fencing_tokens', 'UPDATE counter SET total = 0'])
+      await run(sql);
   });
 
-  describe.each(Object.entries(LIBRARIES))('with %s', (name, open) => {
+  // The SQLite driver of Sequelize needs a compiler, or a download from outside the registry.
+  const libraries = Object.entries(LIBRARIES).filter(([name]) => name !== 'Sequelize' || family !== 'sqlite');
+
+  describe.each(libraries)('with %s', (name, open) => {
     let library: Library;
     beforeAll(async () => {
       library = await open(load, family, database.url);
@@ -109,7 +113,9 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
 
     it('commits concurrent work, rolls back failed work, and refuses an earlier holder', async () => {
       await Promise.all([fenced(NEW), fenced(NEW), fenced(NEW)]);
-      await expect(fenced(NEW, (tx) => increment(driver, tx).then(() => Promise.reject(new Error('undo'))))).rejects.toThrow('undo');
+      await expect(
+        fenced(NEW, (tx) => increment(driver, tx).then(() => Promise.reject(new Error('undo')))),
+      ).rejects.toThrow('undo');
       await expect(fenced(OLD)).rejects.toThrow(StaleTokenError);
       expect(await total()).toBe(3);
     });

@@ -9,6 +9,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
+import { NestFactory } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
   DistributedLockModule,
@@ -211,7 +212,10 @@ describe('@LeaderElection', () => {
   });
 
   it('rejects an application without a lock module', async () => {
-    await expect(start([Other], [])).rejects.toThrow('import DistributedLockModule.forRoot() in the root module');
+    const app = { module: class App {}, providers: [Other] };
+    await expect(NestFactory.createApplicationContext(app, { logger: false, abortOnError: false })).rejects.toThrow(
+      'import DistributedLockModule.forRoot() in the root module',
+    );
   });
 
   it('rejects invalid keys and options when the class is declared', () => {

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { Injectable, Module, type DynamicModule, type INestApplicationContext } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import {
   DistributedLockModule,
@@ -33,6 +34,14 @@ class Service {
   async run(): Promise<string | undefined> {
     return LockManager.current()?.key;
   }
+}
+
+/** Unlike a testing module, an application requires the lock managers of its methods. */
+function startApplication(imports: any[], provider: new () => object = Service): Promise<INestApplicationContext> {
+  return NestFactory.createApplicationContext(
+    { module: class App {}, imports, providers: [provider] },
+    { logger: false, abortOnError: false },
+  );
 }
 
 @Injectable()
@@ -137,8 +146,8 @@ describe('DistributedLockModule', () => {
       class Feature {}
       return Feature;
     };
-    await expect(start([feature(true)] as never)).resolves.toBeDefined();
-    await expect(start([feature(false)] as never)).rejects.toThrow(/DistributedLockModule\.forRoot\(\)/);
+    await expect(startApplication([feature(true)]).then((app) => app.close())).resolves.toBeUndefined();
+    await expect(startApplication([feature(false)])).rejects.toThrow(/DistributedLockModule\.forRoot\(\)/);
   });
 
   it('refuses invalid options when the module is declared', async () => {
@@ -159,14 +168,16 @@ describe('DistributedLockModule', () => {
   });
 
   it('prevents the start if the manager of a method is missing, and the error names the import', async () => {
-    await expect(start([])).rejects.toThrow(/import DistributedLockModule\.forRoot\(\) in the root module/);
+    await expect(startApplication([])).rejects.toThrow(/import DistributedLockModule\.forRoot\(\) in the root module/);
     const unnamed = DistributedLockModule.forRoot({ store: new MemoryStore() });
     @Injectable()
     class Typo {
       @WithLock('key', { manager: 'biling' })
       async run(): Promise<void> {}
     }
-    await expect(start([unnamed], Typo)).rejects.toThrow(/DistributedLockModule\.forRoot\(\{ name: "biling" \}\)/);
+    await expect(startApplication([unnamed], Typo)).rejects.toThrow(
+      /DistributedLockModule\.forRoot\(\{ name: "biling" \}\)/,
+    );
   });
 
   it("can't inject a manager into an instance created with new, and the error says so", async () => {

@@ -40,8 +40,18 @@ describe('node-redis', () => {
   it.each([
     ['version 5', () => createClient5({ url: server.url })],
     ['version 6', () => createClient({ url: server.url })],
-    ['buffers', () => createClient({ url: server.url, commandOptions: { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } } })],
-    ['a Cluster', () => createCluster({ rootNodes: [{ url: server.url }], nodeAddressMap: () => ({ host: '127.0.0.1', port: server.port }) })],
+    [
+      'buffers',
+      () => createClient({ url: server.url, commandOptions: { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } } }),
+    ],
+    [
+      'a Cluster',
+      () =>
+        createCluster({
+          rootNodes: [{ url: server.url }],
+          nodeAddressMap: () => ({ host: '127.0.0.1', port: server.port }),
+        }),
+    ],
   ])('refuses an earlier holder, with %s', async (_, create) => {
     const client = create();
     await client.connect();

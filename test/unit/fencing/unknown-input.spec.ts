@@ -4,18 +4,22 @@ import { describe, expect, it } from 'vitest';
 const fence = { resource: 'a', token: 7 };
 
 describe('Guarded writes', () => {
-  it.each([[undefined], [[]], [[{ affectedRows: 1 }, undefined]], [[{ token: 6 }]], [{ ok: 1 }], [{ value: { _id: 1 } }]])(
-    'take the reply %j for no claim',
-    async (reply) => {
-      const query = async () => reply;
-      const collection = { findOneAndUpdate: query };
-      const mongo = { db: { collection: () => collection }, session: { inTransaction: () => true } };
-      for (const db of [{ dialect: 'mysql', query }, { dialect: 'sqlite', query }, mongo]) {
-        await expect(claimFence(db, fence)).rejects.toThrow(LockOptionsError);
-      }
-      await expect(fencedFindOne(collection, { _id: 1 }, fence)).rejects.toThrow(LockOptionsError);
-    },
-  );
+  it.each([
+    [undefined],
+    [[]],
+    [[{ affectedRows: 1 }, undefined]],
+    [[{ token: 6 }]],
+    [{ ok: 1 }],
+    [{ value: { _id: 1 } }],
+  ])('take the reply %j for no claim', async (reply) => {
+    const query = async () => reply;
+    const collection = { findOneAndUpdate: query };
+    const mongo = { db: { collection: () => collection }, session: { inTransaction: () => true } };
+    for (const db of [{ dialect: 'mysql', query }, { dialect: 'sqlite', query }, mongo]) {
+      await expect(claimFence(db, fence)).rejects.toThrow(LockOptionsError);
+    }
+    await expect(fencedFindOne(collection, { _id: 1 }, fence)).rejects.toThrow(LockOptionsError);
+  });
 
   it('refuse an unsupported database', async () => {
     const db = { driver: { options: { type: 'mssql' } }, query: async () => [{ token: 7 }] };

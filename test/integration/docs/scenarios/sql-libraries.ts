@@ -1,17 +1,17 @@
 import { PGlite } from '@electric-sql/pglite';
+import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import type { PgDatabase } from 'drizzle-orm/pg-core';
 import knex, { type Knex } from 'knex';
-import { claimFence, type SqlClient } from 'nestjs-fenced-lock';
+import type { SqlClient } from 'nestjs-fenced-lock';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
-import { openPrisma, type PrismaClient, type RawSql } from '../../../unit/fencing/prisma-client.js';
-import { codeBlocks } from '../markdown.js';
+import { openPrisma, type RawSql } from '../../../unit/fencing/prisma-client.js';
 import type { Snippets } from '../snippets.js';
 
 type AddToInvoice = (id: number, amount: number, token: number) => Promise<unknown>;
 
-/** Provides the clients that `claimFence` accepts: those of the library, or the documented adapter around them. */
+/** Provides the clients that `claimFence` accepts: those of the library, or an adapter that an application has written. */
 export interface SqlLibrary {
   /** Runs queries outside a transaction. */
   readonly direct: SqlClient;
@@ -22,24 +22,6 @@ export interface SqlLibrary {
 }
 
 type Open = (url: string, snippets: Snippets) => Promise<SqlLibrary>;
-
-interface Example<Db, Transaction = Db> {
-  toSqlClient(transaction: Transaction): SqlClient;
-  addToInvoice(db: Db, ...args: Parameters<AddToInvoice>): Promise<unknown>;
-}
-
-function example<Db, Transaction = Db>(snippets: Snippets, text: string): Promise<Example<Db, Transaction>> {
-  return snippets.claim(text).load();
-}
-
-/** Returns the example for Prisma. It is no complete file, because it uses the client that Prisma generates. */
-function prismaExample({ text }: Snippets, prisma: PrismaClient, toSqlClient: object): AddToInvoice {
-  const [block, another] = codeBlocks(text, 'js');
-  if (!block || another) throw new Error('The page must have one block of JavaScript, for Prisma');
-  const AsyncFunction = Object.getPrototypeOf(async () => undefined).constructor as FunctionConstructor;
-  const run = new AsyncFunction('prisma', 'toSqlClient', 'claimFence', 'id', 'amount', 'token', block.code);
-  return (...args) => run(prisma, toSqlClient, claimFence, ...args) as Promise<unknown>;
-}
 
 async function byHand<T>(client: SqlClient, work: (db: SqlClient) => Promise<T>): Promise<T> {
   await client.query('BEGIN', []);
@@ -72,19 +54,19 @@ export const SQL_LIBRARIES: Record<string, Open> = {
     };
   },
 
-  PGlite: async (_url, snippets) => {
-    const { addToInvoice } = await example<PGlite>(snippets, "from '@electric-sql/pglite'");
+  PGlite: async () => {
     const pglite = await PGlite.create();
     return {
       direct: pglite,
       transaction: (work) => pglite.transaction(async (tx) => work(tx)),
-      addToInvoice: (...args) => addToInvoice(pglite, ...args),
       close: () => pglite.close(),
     };
   },
 
   'TypeORM, a data source and its entity managers': async (url, snippets) => {
-    const { addToInvoice } = await example<DataSource>(snippets, "from 'typeorm'");
+    const { addToInvoice } = await snippets
+      .claim("from 'typeorm'")
+      .load<{ addToInvoice(source: DataSource, ...args: Parameters<AddToInvoice>): Promise<unknown> }>();
     const source = await new DataSource({ type: 'postgres', url }).initialize();
     return {
       direct: source,
@@ -114,36 +96,37 @@ export const SQL_LIBRARIES: Record<string, Open> = {
     };
   },
 
-  Knex: async (url, snippets) => {
-    const { toSqlClient, addToInvoice } = await example<Knex>(snippets, "from 'knex'");
+  Knex: async (url) => {
+    const toSqlClient = (trx: Knex): SqlClient => ({
+      query: (text, params) => trx.raw(text.replace(/\$\d/g, '?'), params),
+    });
     const db = knex({ client: 'pg', connection: url });
     return {
       direct: toSqlClient(db),
       transaction: (work) => db.transaction((trx) => work(toSqlClient(trx))),
-      addToInvoice: (...args) => addToInvoice(db, ...args),
       close: () => db.destroy(),
     };
   },
 
-  Drizzle: async (url, snippets) => {
-    const { toSqlClient, addToInvoice } = await example<PgDatabase<any, any, any>>(snippets, "from 'drizzle-orm'");
+  Drizzle: async (url) => {
+    const toSqlClient = (tx: PgDatabase<any, any, any>): SqlClient => ({
+      query: (text, params) => tx.execute(sql(text.split(/\$\d/) as any, ...params)),
+    });
     const pool = new pg.Pool({ connectionString: url });
     const db = drizzle(pool);
     return {
       direct: toSqlClient(db),
       transaction: (work) => db.transaction((tx) => work(toSqlClient(tx))),
-      addToInvoice: (...args) => addToInvoice(db, ...args),
       close: () => pool.end(),
     };
   },
 
-  Prisma: async (url, snippets) => {
-    const { toSqlClient } = await example<PrismaClient, RawSql>(snippets, 'interface PrismaTransaction');
+  Prisma: async (url) => {
+    const toSqlClient = (tx: RawSql): SqlClient => ({ query: (text, params) => tx.$queryRawUnsafe(text, ...params) });
     const prisma = openPrisma(url);
     return {
       direct: toSqlClient(prisma),
       transaction: (work) => prisma.$transaction((tx) => work(toSqlClient(tx))),
-      addToInvoice: prismaExample(snippets, prisma, toSqlClient),
       close: () => prisma.$disconnect(),
     };
   },
