@@ -32,6 +32,8 @@ export class LockExceptionFilter extends BaseExceptionFilter {
 
   /** @internal */
   override catch(exception: LockError, host: ArgumentsHost): unknown {
+    // A subclass with `@Catch()` also passes other errors.
+    if (!(exception instanceof LockError) && host.getType() === 'http') return super.catch(exception, host);
     const response = toResponse(exception);
     this.prepare(exception, host);
     switch (host.getType<string>()) {

@@ -96,6 +96,10 @@ describe('LockExceptionFilter for HTTP', () => {
     });
   });
 
+  it('keeps the status of other exceptions, which a subclass may catch', () => {
+    expect(answer(new HttpException('Not found', 404) as never).status).toBe(404);
+  });
+
   it('does not send a second response', () => {
     expect(answer(busy(5000), true)).toEqual({ headers: {}, ended: true });
   });
