@@ -28,7 +28,7 @@ const PARTS = /^([a-z][a-z+]*):\/\/([^/?#]*)([^?#]*)(\?[^#]*)?(#.*)?$/is;
 /** Parameters that can contain an `@`. In any other, it shows that the `?` belongs to a password. */
 const TEXT_PARAMETER = /^(?:\w*(?:user|name|password|prefix)|options|host|schema|ssl\w+)$/i;
 const ENCODE_PASSWORD =
-  'encode its password with encodeURIComponent(), because it contains a character that ends the host.';
+  'encode its password with encodeURIComponent(), because it contains a character such as #, / or ?.';
 
 /** Removes the white space and the quotes that files with environment variables leave around a value. */
 export function unquote(text: string): string {

@@ -125,7 +125,9 @@ describe('A URL with rediss', () => {
 
   it('fails immediately for a server with an untrusted certificate, despite `wait`', async () => {
     const { refusal } = await outcome(`rediss://localhost:${own.port}`, client.certFile);
-    expect(refusal).toContain(`localhost:${own.port}: not connected (self-signed certificate in certificate chain)`);
+    expect(refusal).toContain(
+      `localhost:${own.port}: not connected (self-signed certificate in certificate chain: to trust it, set NODE_EXTRA_CA_CERTS`,
+    );
   });
 });
 

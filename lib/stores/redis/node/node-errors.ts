@@ -31,6 +31,7 @@ const PREFIX = /^(?:ERR Error running script.*?-(?=[A-Z]+ )|Too many Cluster red
 const ARGUMENTS = /, with args beginning with:.*/s;
 /** A missing permission of the user of a script. Outside of scripts, these errors begin with NOPERM. */
 const DENIED = /ACL failure|The user executing the script can't|no permissions/i;
+const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|verify the first) certificate)[^:]*$/;
 
 /** Returns why a call failed, as a text for users. It contains no secrets. */
 export function reasonOf(error: unknown): string {
@@ -38,6 +39,7 @@ export function reasonOf(error: unknown): string {
   const text = message || name || String(error);
   for (const [pattern, replacement] of REPLACEMENTS) if (pattern.test(text)) return replacement;
   const reason = text.replace(PREFIX, '').replace(ARGUMENTS, '').trim();
+  if (UNTRUSTED.test(reason)) return `${reason}: to trust it, set NODE_EXTRA_CA_CERTS or \`tls.ca\` to its CA`;
   return DENIED.test(reason) && !isPermissionError(reason) ? `NOPERM ${reason.replace(/^ERR /, '')}` : reason;
 }
 

@@ -49,7 +49,7 @@ return parts`;
 export function createNodeLogs(client: RedisClient, root: string, timers: Timers): NodeLogs {
   const names = logNames(root);
   const run = async (script: string, keys: readonly string[], ...args: string[]): Promise<unknown> => {
-    if (client.status !== 'ready') throw new Error('not connected');
+    if (client.status !== 'ready') throw new Error('not connected (`npx nestjs-fenced-lock status` shows why)');
     return withTimeout(client.eval(script, keys.length, ...keys, ...args), TIMEOUT_MS, timers);
   };
   return {
