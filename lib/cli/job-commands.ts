@@ -75,6 +75,8 @@ export async function jobs(
     return isRecorded ? EXIT.ok : EXIT.notFound;
   }
   if (json) for (const job of found) print(`${toPrintableJson(job)}\n`);
+  else if (found.length === 0 && all.length > 0)
+    print(`No such job. These are the known ones:\n${formatJobs(all, new Date())}`);
   else if (found.length === 0) print(`No ${name === '' ? 'jobs' : 'such job'}${namespaceHint(namespace)}\n`);
   else {
     print(formatJobs(found, new Date()));

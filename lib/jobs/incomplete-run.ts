@@ -79,7 +79,7 @@ export function findIncompleteRun(events: JobEvents, time: number, now: number):
   const last = findDecidingRun(events, time);
   const notes = events.flatMap(({ note }) => (note?.scheduledAt === time ? note : []));
   const hasNote = (kind: JobNote['kind']): boolean => notes.some((note) => note.kind === kind);
-  if (last?.type === 'done' || last?.type === 'running' || hasNote('resolved') || (!last && hasNote('marked')))
+  if (last?.type === 'done' || last?.type === 'running' || isResolved(events, time) || (!last && hasNote('marked')))
     return undefined;
   const overlaps = ({ type, at, run }: RunEvent): boolean => run.startedAt < time && (type === 'running' || at > time);
   const result =
@@ -90,6 +90,12 @@ export function findIncompleteRun(events: JobEvents, time: number, now: number):
     return { ...incomplete, retry: 'requested' };
   const isFinal = hasFailed(events, time) || attempts >= MOST_ATTEMPTS || (!last && hasNote('unclear'));
   return isFinal || now >= time + provenWindowMs(events, time, last) ? incomplete : { ...incomplete, retry: 'catchUp' };
+}
+
+/** The last decision of an operator counts. */
+export function isResolved(events: JobEvents, time: number | undefined): boolean {
+  const kinds = events.flatMap(({ note }) => (note && note.scheduledAt === time ? note.kind : []));
+  return kinds.lastIndexOf('resolved') > kinds.lastIndexOf('retry');
 }
 
 export function hasFailed(events: JobEvents, time: number): boolean {

@@ -143,8 +143,11 @@ export class JobHistory {
       throw new LockOptionsError('scheduledAt', expected, 'give the Date in `incomplete.scheduledAt` of the job.');
     }
     const record = await this.#find(name);
-    const scheduledAt = record?.status.incomplete?.scheduledAt.getTime();
+    // A run that was resolved by mistake can still be repeated.
+    const events = record?.events.filter(({ note }) => note?.kind !== 'resolved') ?? [];
+    const scheduledAt = findDueTime(events, this.now);
     if (!record || scheduledAt === undefined || scheduledAt !== Number(expected ?? scheduledAt)) return false;
+    if (!findIncompleteRun(events, scheduledAt, this.now)) return false;
     if (kind === 'retry' && record.events.at(-1)!.mode !== undefined) {
       const remedy =
         'only a `@Cron` method that runs once for each scheduled time can be repeated. Do the work in another way, and mark the run as resolved.';
@@ -198,8 +201,10 @@ export class JobHistory {
     if (time === undefined || !findIncompleteRun(events, time, 0) || hasFailed(events, time)) return events;
     const last = findDecidingRun(events, time);
     const key = last?.run.key || lastKey(events);
-    if (!key || !(await hasMark(this.context, key, workName((last ?? events.at(-1)!).name, time)).catch(() => false)))
-      return events;
+    const { name: method, id = method } = last ?? events.at(-1)!;
+    const isMarked = (job: string): Promise<boolean> =>
+      hasMark(this.context, key!, workName(job, time)).catch(() => false);
+    if (!key || !(await Promise.all([method, id].map(isMarked))).includes(true)) return events;
     const note = this.#toNote(events, { kind: 'marked', scheduledAt: time, afterToken: last?.run.token ?? 0 });
     // The mark expires long before the history.
     const { name, type, ...event } = note;

@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/promises.js';
 import { findDecidingRun, runsOf, START_GRACE_MS } from './incomplete-run.js';
 import type { JobHistory } from './job-history.js';
@@ -23,6 +24,8 @@ export class JobMonitor {
   readonly #calls = new Map<string, { time: number; open: number; pausedUntil: number }>();
   #records = new Map<string | undefined, JobRecord>();
   #jobs: readonly RegisteredJob[] | undefined;
+  /** A repeated run must not inherit the request or the transaction of the code that has caused the check. */
+  readonly #checkInOwnContext = AsyncResource.bind(() => void this.#check());
   #isChecking = false;
   #nextCheckAt = Infinity;
   #cancelCheck: (() => void) | undefined;
@@ -50,7 +53,7 @@ export class JobMonitor {
     if (!this.#jobs || this.stopped.aborted || clock.monotonic() + ms >= this.#nextCheckAt) return;
     this.#nextCheckAt = clock.monotonic() + ms;
     this.#cancelCheck?.();
-    this.#cancelCheck = timers.start(() => void this.#check(), ms);
+    this.#cancelCheck = timers.start(this.#checkInOwnContext, ms);
   }
 
   /** Returns the other names under which an earlier release has run the job. Its marks have only the name. */

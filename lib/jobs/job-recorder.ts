@@ -139,7 +139,8 @@ export class JobRecorder {
       event?.id === job.id && hasSameSchedule(event, own) && event.catchUpMs === job.catchUpMs;
     // Later, an instance of another version may have registered its own schedule, which then counts.
     const isFirst = this.#registered.get(job.id) !== schedule.text;
-    if (isSame(last) && isSame(deployed)) return void this.#registered.set(job.id, schedule.text);
+    if (isSame(last) && isSame(deployed) && (!isFirst || last?.name === job.name))
+      return void this.#registered.set(job.id, schedule.text);
     const lacksEvidence = job.catchUpMs !== undefined && (isSame(deployed) || deployed?.type !== 'scheduled');
     const isUndone =
       deployed && deployed.schedule !== schedule.text && this.history.now - deployed.at > LONGEST_DEPLOYMENT_MS;

@@ -1,6 +1,7 @@
 import {
   findDueTime,
   findIncompleteRun,
+  isResolved,
   runsOf,
   START_GRACE_MS,
   type IncompleteRun,
@@ -90,14 +91,13 @@ function toStatus(name: string, events: JobEvents, now: number): JobStatus {
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
   const dueAt = findDueTime(events, now);
   const incomplete = dueAt !== undefined && findIncompleteRun(events, dueAt, now);
-  const isResolved = events.some(({ note }) => note?.kind === 'resolved' && note.scheduledAt === dueAt);
   return {
     name,
     schedule,
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
     overdue: now > findOverdueTime(events, success),
     ...(incomplete ? { incomplete } : {}),
-    ...(isResolved ? { resolved: true } : {}),
+    ...(isResolved(events, dueAt) ? { resolved: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
     missed: findMissedTimes(events, now),

@@ -100,6 +100,7 @@ export interface JobLock {
   readonly key: string;
   readonly fencingToken: number;
   readonly loss: Error | undefined;
+  readonly isReleased: boolean;
   readonly isTransferred: boolean;
   /** Whether the mark of `once` is written when the work returns. */
   awaitsMark: boolean;

@@ -1,6 +1,6 @@
 import { Backoff } from '../common/backoff.js';
 import { LONGEST_MS } from '../common/duration.js';
-import { LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
+import { formatTime, LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
 import { pause } from '../common/promises.js';
 import { START_GRACE_MS } from './incomplete-run.js';
 import { shortHash, workName } from './job-identity.js';
@@ -165,6 +165,9 @@ export class ScheduledRun {
     const end = async (result: 'done' | 'failed' | 'lost', error?: unknown): Promise<void> => {
       await recordEnd(result, error);
       onEnd(result === 'done');
+      // At the level of the warning that it answers.
+      if (repeat && repeat.reason !== 'test' && result === 'done')
+        this.jobs.context.log.warn(`The run of ${job.name} for ${formatTime(new Date(time))} is now completed.`);
       if (result === 'lost' || !hasMark) return;
       if (this.#isRequested) await Promise.allSettled(this.#marks.map((mark) => lock.addMark(mark)));
       // Otherwise, each instance would repeat a failing job.
@@ -178,7 +181,7 @@ export class ScheduledRun {
       return result;
     } catch (error) {
       // A shutdown may have closed what the job needs.
-      await end(lock.loss || stopped.aborted ? 'lost' : 'failed', error);
+      await end(lock.loss || (stopped.aborted && !lock.isReleased) ? 'lost' : 'failed', error);
       throw error;
     }
   }

@@ -19,10 +19,11 @@ export class BillingService {
   @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
   @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: '3d' })
   async bill(
-    @ScheduledTime() month = new Date(),
+    @ScheduledTime() month?: Date,
     @FencingToken() token?: number,
     @LockSignal() signal?: AbortSignal,
   ): Promise<void> {
+    if (!month) throw new Error('Pass the month when you call bill() yourself.');
     // With the token, the database refuses this run if a later one has already begun.
     const { rows } = await fencedTransaction(this.pool, { resource: 'job:billing', token: token! }, (tx) =>
       tx.query<{ id: string }>('SELECT id FROM accounts'),

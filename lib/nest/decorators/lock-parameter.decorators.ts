@@ -57,7 +57,7 @@ export function CurrentLock(): LockParameterDecorator {
  * each attempt, so use it as the period that the run covers, and as its idempotency key.
  *
  * ```ts
- * async bill(@ScheduledTime() time = new Date()) { … }
+ * async bill(@ScheduledTime() period?: Date) { … }
  * ```
  *
  * It is undefined if no cron job has made the call. Your own code can pass a date instead.

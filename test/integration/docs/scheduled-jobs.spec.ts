@@ -29,5 +29,6 @@ it('The page on scheduled jobs shows a job that can be repeated, and its test', 
   expect(await invoices()).toEqual([{ customer: 1, period }]);
   await locks.repeatScheduled(period, () => billing.bill());
   await billing.bill(period);
+  await expect(billing.bill()).rejects.toThrow('Pass the period');
   expect(await invoices()).toEqual([1, 2].map((customer) => ({ customer, period })));
 });

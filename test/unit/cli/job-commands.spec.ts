@@ -101,7 +101,9 @@ describe('The command jobs', () => {
     expect((await run('jobs Jobs.added')).said).toContain('(on request)');
     expect(await run('jobs Jobs.added --resolve')).toEqual({ code: EXIT.ok, said: 'Resolved.\n' });
     expect((await run('jobs Jobs.added')).said).toContain(' resolved ');
-    expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.notFound });
+    expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.ok });
+    expect((await run('jobs Jobs.added')).said).toContain('(on request)');
+    expect(await run('jobs Jobs.late --retry')).toMatchObject({ code: EXIT.notFound });
     await expect(run('jobs Jobs.added --retry --resolve')).rejects.toThrow('only one of');
   });
 
@@ -111,7 +113,10 @@ describe('The command jobs', () => {
     expect((await run('jobs')).said).not.toContain('Jobs.late');
     const missing = { code: EXIT.notFound, said: `No such job. ${HINT}` };
     expect(await run('jobs Jobs.late --forget')).toEqual(missing);
-    expect(await run('jobs Jobs.late')).toEqual(missing);
+    expect(await run('jobs Jobs.late')).toEqual({
+      ...missing,
+      said: expect.stringMatching(/^No such job.*Jobs.added/s),
+    });
     await run('jobs Jobs.added --forget');
     expect(await run('jobs')).toEqual({ code: EXIT.ok, said: `No jobs. ${HINT}` });
   });

@@ -102,6 +102,7 @@ describe('`catchUp`', () => {
     expect(starts).toEqual([DUE, DUE]);
     await pass(120_000);
     expect([starts.length, ends, (await other.health()).status]).toEqual([2, 1, 'up']);
+    expect(linesWith('is now completed')).toHaveLength(1);
   });
 
   it('starts only the latest of the missed runs, through the other decorators', async () => {

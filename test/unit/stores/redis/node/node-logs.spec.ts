@@ -46,6 +46,18 @@ describe('Logs on Redis', () => {
     expect(await store.list!({ prefix: '', limit: 10 })).toEqual({ keys: [] });
   });
 
+  it('have room for 1,000 jobs', async () => {
+    await on(servers[0], (redis) => redis.flushall());
+    const store = await open(1);
+    const entry = JSON.stringify({ at: 1, schedule: '' });
+    for (let job = 0; job < 1000; job++) {
+      await Promise.all(
+        ['scheduled', 'running', 'done'].map((type) => store.appendToLog!(`Jobs.${job} ${type}`, entry, HOUR_MS)),
+      );
+    }
+    expect((await store.readLogs!()).size).toBe(3000);
+  });
+
   it('are limited in number, and expire in Redis', async () => {
     const store = await open(1);
     // These names are all in one of the 64 parts.
