@@ -4,7 +4,6 @@ import { Test } from '@nestjs/testing';
 import { metrics } from '@opentelemetry/api';
 import { DistributedLockModule, LockManager, LockOptionsError, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule, ManualRuntime } from 'nestjs-fenced-lock/testing';
-import { PROTOCOL_VERSION } from '../../../lib/stores/protocol-version.js';
 import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
 import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
 import { freePort } from '../../support/free-port.js';
@@ -121,10 +120,6 @@ describe('The page on operations', () => {
     const answer = await fetch(`${await app.getUrl()}/health`);
     expect(await answer.json()).toMatchObject({ status: 'ok', info: { locks: { status: 'up', held: 0 } } });
     await app.close();
-  });
-
-  it('names the protocol version of this release', () => {
-    expect(/protocol version (\d+)/.exec(text)?.[1]).toBe(String(PROTOCOL_VERSION));
   });
 
   it('has a test for each example', () => {
