@@ -271,7 +271,7 @@ export class StaleTokenError extends LockError {
   ) {
     super(
       `Write to ${quote(resource)} with fencing token ${token} was refused: a later holder has already claimed it. ` +
-        'Drop this work; the later holder does it.',
+        'This write was not saved. Stop the work, and repeat it under a new lock unless the later holder does the same work.',
     );
   }
 }

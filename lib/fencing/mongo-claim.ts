@@ -26,7 +26,7 @@ export async function claimInMongo(
   const update = { $max: { token }, $inc: { claims: 1 } };
   const options = { session, upsert: true, returnDocument: 'after', includeResultMetadata: true };
   for (const name of resources) {
-    const reply = await db.collection(TABLE).findOneAndUpdate({ _id: name }, update, options);
+    const reply = await db.collection(TABLE).findOneAndUpdate({ _id: name }, update, options).catch(explainStandalone);
     if (isClaimed(reply?.value?.token, name, token)) continue;
     throw new LockOptionsError(
       'db',
@@ -34,4 +34,11 @@ export async function claimInMongo(
       'its reply lacks the token. Give a `Db` of mongodb or a `Connection` of Mongoose.',
     );
   }
+}
+
+/** The driver advises `retryWrites=false` for this, which does not help. */
+function explainStandalone(error: unknown): never {
+  if (!/does not support retryable writes|only allowed on a replica set/.test(String(error))) throw error;
+  const remedy = 'transactions need a replica set. Use `fencedFindOne` and `fencedUpdateOne` instead.';
+  throw Object.assign(new LockOptionsError('db', 'on a standalone server', remedy), { cause: error });
 }

@@ -57,7 +57,22 @@ function fromQueryMethod(db: any): SqlSession {
   }
   const typeOrmDriver = db.driver ?? db.dataSource?.driver ?? db.connection?.driver ?? db.manager?.connection?.driver;
   const dialect = dialectOf(typeOrmDriver?.options?.type ?? (typeof db.dialect === 'string' ? db.dialect : 'postgres'));
+  const isPool = typeOrmDriver ? !(db.manager ?? db).queryRunner : 'idleCount' in db;
+  if (isPool && dialect === 'postgres') warnOfPool(db);
+  else requireTransaction(!isPool, 'dataSource.transaction()');
   return { dialect, run: (sql, params) => db.query(forDriver(dialect, sql), params) };
+}
+
+const poolsWithWarning = new WeakSet<object>();
+
+/** Earlier releases accept a pool of PostgreSQL, so it is not refused. */
+function warnOfPool(pool: object): void {
+  if (poolsWithWarning.has(pool)) return;
+  poolsWithWarning.add(pool);
+  process.emitWarning(
+    'claimFence() was called without a transaction, so it does not protect the statements after it. Use `fencedTransaction()`, or the manager of `dataSource.transaction()`.',
+    'LockOptionsWarning',
+  );
 }
 
 function fromPrisma(tx: any): SqlSession {

@@ -126,6 +126,13 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
       write: (total, token) => (token ? set(total, token) : counters.updateOne({ _id }, { $set: { total } })),
     }));
 
+    it('is advised instead of a transaction on a standalone server', async () => {
+      const session = await client.startSession();
+      const claimed = session.withTransaction(() => claimFence({ db, session }, { resource: _id, token: OLD }));
+      await expect(claimed).rejects.toThrow('need a replica set. Use `fencedFindOne`');
+      await session.endSession();
+    });
+
     it('returns a plain document, also if nothing changes, and null for a missing one', async () => {
       expect(await set(0, OLD)).toMatchObject({ total: 0, fence: OLD });
       expect((await set(0, OLD))!['save']).toBeUndefined();

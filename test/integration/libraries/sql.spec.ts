@@ -91,7 +91,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}'`})`);
     });
 
-    if (name !== 'TypeORM' && (name !== 'driver' || family !== 'postgres')) {
+    if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
       it('refuses a client that is no transaction', async () => {
         await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow('without a transaction');
       });

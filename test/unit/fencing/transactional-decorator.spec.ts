@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { Injectable, type INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
@@ -98,6 +98,14 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     await invoices.pay('a');
     expect(watch.ends).toEqual(['committed, locked']);
     expect(await payments()).toBe(1);
+  });
+
+  it('cause a warning only for a claim outside of the transaction', async () => {
+    using warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    await invoices.pay('a');
+    expect(warn).not.toHaveBeenCalled();
+    for (const _ of [1, 2]) await claimFence(source, { resource: 'outside', token: 1 });
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('without a transaction'), 'LockOptionsWarning']]);
   });
 
   it('roll back the claim when the method fails, and throw its error', async () => {
