@@ -83,6 +83,11 @@ export class Shutdown {
     return this.#running.ended;
   }
 
+  /** Waits for the work that runs at this moment, except for that from the startup. */
+  waitForPresentWork(): Promise<unknown> {
+    return Promise.all([...this.#groups].filter((group) => group !== this.#sinceStartup).map(({ ended }) => ended));
+  }
+
   drain(): Promise<unknown> {
     // A call that has waited since the startup is a standby, not work.
     refuseOutermostCalls(this.#sinceStartup);

@@ -67,7 +67,10 @@ export class ApplicationShutdown {
   private async closeQueueWorkers(isDelayed: boolean): Promise<void> {
     const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
     const closed = processors.filter((each) => isDelayed || lockedMethodsOf(each).length > 0).map(closeQueueWorker);
+    if (closed.length === 0) return;
     await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
+    // A job that arrived in the last moment may have started further work, such as an event handler.
+    await Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentWork()));
   }
 
   /**

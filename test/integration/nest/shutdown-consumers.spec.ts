@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { BullModule, Processor, WorkerHost } from '@nestjs/bullmq';
+import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
 import { Controller, Global, Injectable, Module, type ModuleMetadata } from '@nestjs/common';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { ClientProxyFactory, MessagePattern, Transport } from '@nestjs/microservices';
@@ -58,6 +58,35 @@ describe('During a shutdown', () => {
     await queue.close();
     expect(counts.failed).toBe(0);
     expect(counts.completed).toBeGreaterThan(0);
+  });
+
+  it('the database stays open for work that a last job starts without awaiting it', async () => {
+    const started = deferred();
+    const steps: string[] = [];
+    @Processor('orders')
+    class Orders extends WorkerHost {
+      async process(): Promise<void> {
+        started.resolve();
+        await sleep(50);
+        void this.ship();
+      }
+
+      @WithLock('shipment')
+      async ship(): Promise<void> {
+        await sleep(500);
+        steps.push('shipped');
+      }
+
+      onModuleDestroy(): void {
+        steps.push('closed');
+      }
+    }
+    const connection = { host: '127.0.0.1', port: Number(new URL(redis.url).port) };
+    const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: 'orders' })];
+    const app = await (await create({ imports, providers: [Orders] })).init();
+    await Promise.all([app.get<Queue>(getQueueToken('orders')).add('order', {}), started.promise]);
+    await app.close();
+    expect(steps).toEqual(['shipped', 'closed']);
   });
 
   it('microservices, gateways and event handlers get their locks until Nest stops them', async () => {
