@@ -124,10 +124,9 @@ export class JobRecorder {
       last.nextAt > now - START_GRACE_MS
     )
       return undefined;
-    const scheduledAt = latestTime(timeAfter, now - START_GRACE_MS);
-    const isNew =
-      hasSameSchedule(last, { schedule: text, zone }) && scheduledAt > (findDueTime(events, now) ?? Infinity);
-    return isNew ? this.note(job, schedule, { kind: 'due', scheduledAt }) : undefined;
+    const dueAt = hasSameSchedule(last, { schedule: text, zone }) ? findDueTime(events, now) : undefined;
+    if (dueAt === undefined || timeAfter(dueAt) > now - START_GRACE_MS) return undefined;
+    return this.note(job, schedule, { kind: 'due', scheduledAt: latestTime(timeAfter, now - START_GRACE_MS) });
   }
 
   /** A schedule that the history has already must not be recorded again: each restart would postpone `overdueAt`. */

@@ -163,7 +163,9 @@ export class ScheduledRun {
     }
     const onEnd = monitor.working(job.id);
     const end = async (result: 'done' | 'failed' | 'lost', error?: unknown): Promise<void> => {
-      await recordEnd(result, error);
+      const recorded = recordEnd(result, error);
+      // The mark of a success is more urgent, and also tells readers of the history that the run has ended.
+      if (result !== 'done' || !hasMark || this.#isRequested) await recorded;
       onEnd(result === 'done');
       // At the level of the warning that it answers.
       if (repeat && repeat.reason !== 'test' && result === 'done')

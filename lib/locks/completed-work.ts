@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { Backoff } from '../common/backoff.js';
 import { isPermanent, LockDoneError, toUnavailableError } from '../common/errors.js';
-import { pause, withTimeout } from '../common/promises.js';
+import { allTrue, pause, withTimeout } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockSettings } from './lock.options.js';
@@ -87,9 +87,10 @@ export class CompletedWork {
       this.capabilities
         .require('marks')
         .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
-    for (const alias of settings.aliases ?? []) if (!(await write(alias))) return false;
-    if (settings.usesFirstKeyOnly) return write(work);
-    if (!(await write(markOf(work, keys)))) return false;
+    const writeWithAliases = (mark: string): Promise<boolean> =>
+      allTrue([...(settings.aliases ?? []), mark].map((each) => write(each)));
+    if (settings.usesFirstKeyOnly) return writeWithAliases(work);
+    if (!(await writeWithAliases(markOf(work, keys)))) return false;
     if (keys.length === 1) return write(work);
     // An existing plain mark belongs to other work, and must keep its time.
     if (await this.capabilities.require('marks').isDone(keys[0], work)) return true;

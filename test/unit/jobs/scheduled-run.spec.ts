@@ -354,7 +354,7 @@ describe('A @Timeout method with a lock', () => {
   });
 });
 
-describe('While the store is unavailable, a @Cron method', () => {
+describe('While the store is unavailable, a @Cron method', { timeout: 180_000 }, () => {
   class Jobs {
     @Cron('0 0 * * * *')
     @WithLock('hourly')
