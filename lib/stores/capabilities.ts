@@ -29,7 +29,7 @@ export class Capabilities {
 
   constructor(private readonly store: LockStore) {
     for (const [name, [members]] of Object.entries(CAPABILITIES)) {
-      if (members.every((member) => store[member])) this.#present.add(name);
+      if (members.every((member) => Boolean(Reflect.get(store, member)))) this.#present.add(name);
     }
   }
 
