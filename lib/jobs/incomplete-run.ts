@@ -31,9 +31,12 @@ export function runsOf(events: JobEvents): RunEvent[] {
   const runs = [...byToken.values()].sort((one, other) => one.run.token - other.run.token);
   return runs.map((event, index) => {
     if (event.type === 'done' || event.type === 'failed') return event;
-    if (events.some(({ note }) => note?.kind === 'marked' && note.afterToken === event.run.token))
-      return { ...event, type: 'done' };
-    return runs.slice(index + 1).some(({ run }) => run.key === event.run.key) ? { ...event, type: 'lost' } : event;
+    const later = runs.slice(index + 1).filter(({ run }) => run.key === event.run.key);
+    // A reader can have seen the mark of a later attempt before its events.
+    const isRepeated = later.some(({ run }) => run.scheduledAt === event.run.scheduledAt);
+    const isMarked = events.some(({ note }) => note?.kind === 'marked' && note.afterToken === event.run.token);
+    if (isMarked && !isRepeated) return { ...event, type: 'done' };
+    return later.length > 0 ? { ...event, type: 'lost' } : event;
   });
 }
 

@@ -139,6 +139,17 @@ describe('LockManager.jobs', () => {
     });
   });
 
+  it('does not take the mark of a later attempt for that of a lost one', async () => {
+    const { runtime, locks, event, record } = setUp();
+    const scheduledAt = runtime.clock.wall();
+    await record('job', 'lost', event({ token: 1, scheduledAt }));
+    await record('job', 'note', event(undefined, { note: { kind: 'marked', scheduledAt, afterToken: 1 } }));
+    await record('job', 'failed', event({ token: 2, scheduledAt }));
+    expect(await locks.jobs()).toMatchObject([
+      { incomplete: { result: 'failed' }, runs: [{ result: 'failed' }, { result: 'lost' }] },
+    ]);
+  });
+
   it('reports a run as running although a failed attempt has left a higher token', async () => {
     const { locks, event, record } = setUp((memory) =>
       withMethods(memory, {
