@@ -1,5 +1,6 @@
 /** @module-tag slow */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { connect as connectNode } from '../../../lib/stores/redis/node/connection.js';
 import { Redis } from 'ioredis';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
@@ -140,6 +141,16 @@ describe('A server with TLS', () => {
     await expect(manager.acquire(lab.key(), { wait: '10m' })).rejects.toMatchObject({
       causes: [{ node: address(which()), reason: expect.stringMatching(reason), permanent: true }],
     });
+  });
+
+  it('does not end the process with a second error of one socket', async () => {
+    const client: any = (await connectNode({ host: '127.0.0.1', port: server.port }, 0)).client;
+    await new Promise((resolve) => client.once('connect', resolve));
+    try {
+      for (const _ of [1, 2]) expect(client.stream.emit('error', new Error('alert'))).toBe(true);
+    } finally {
+      client.disconnect();
+    }
   });
 
   it('that requires client certificates refuses clients without one, and without TLS', async () => {

@@ -71,6 +71,11 @@ export async function connect(entry: RedisNodeEntry, index: number): Promise<Con
   const client = url ? new Redis(String(url), options) : new Redis(options);
   // The client may emit an error before RedisNode listens to it.
   client.on('error', () => undefined);
+  // The client listens only to the first error of a socket. A TLS socket can emit another, which would end the process.
+  client.on(
+    'connect' as 'ready',
+    () => void (client as { stream?: NodeJS.EventEmitter }).stream?.on('error', () => undefined),
+  );
   return { client, name: (url && new URL(url).host) || addressOf(url ? client.options : given, index), own: true };
 }
 
