@@ -5,7 +5,7 @@ import { Redis } from 'ioredis';
 import { claimFence, fencingSchemaSql, LockOptionsError, StaleTokenError } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { Pool, type PoolClient } from 'pg';
-import { PostgresFixture } from '../../unit/fencing/postgres-fixture.js';
+import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { codeBlocks } from './markdown.js';

@@ -14,7 +14,7 @@ import { on } from '../../support/redis-fixture.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
-import { CliRun } from '../../unit/cli/cli-run.js';
+import { CliRun } from '../cli/cli-run.js';
 import { forTest, openLocks, openRedis, TTL_MS } from './open-locks.js';
 
 async function exitCode(line: string, env: Record<string, string>): Promise<number | null> {

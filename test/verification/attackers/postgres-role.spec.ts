@@ -136,7 +136,7 @@ describe('A role that can only connect to the database of the locks', () => {
   });
 
   it('cannot end a lock of a process that is paused during the notifications', async () => {
-    const pod = await ChildProcess.start('test/unit/stores/postgres/fixtures/holder.ts', {
+    const pod = await ChildProcess.start('test/stores/postgres/fixtures/holder.ts', {
       args: [urlOf('locks'), 'held', String(TTL_MS), '60s'],
     });
     ends.push(() => pod.kill());
@@ -150,7 +150,7 @@ describe('A role that can only connect to the database of the locks', () => {
   });
 
   it('cannot keep the key of a paused process locked by filling its buffers', async () => {
-    const pod = await ChildProcess.start('test/unit/stores/postgres/fixtures/holder.ts', {
+    const pod = await ChildProcess.start('test/stores/postgres/fixtures/holder.ts', {
       args: [urlOf('locks'), 'held', '500', '500ms'],
     });
     ends.push(() => pod.kill());

@@ -9,7 +9,7 @@ import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
-import { openStore } from '../../unit/fixtures/open-store.js';
+import { openStore } from '../../stores/fixtures/open-store.js';
 import { Prng } from '../simulation/prng.js';
 
 const [RUNS, CUSTOMERS, RUNS_PER_SECOND] = [100, 5, 4];

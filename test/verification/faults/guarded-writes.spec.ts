@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { PostgresFixture } from '../../unit/fencing/postgres-fixture.js';
+import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { ChildProcess } from '../../support/child-process.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import { RedisFixture, urls } from '../../support/redis-fixture.js';

@@ -11,7 +11,7 @@ import { eventually } from '../../support/eventually.js';
 import { machineTime } from '../../support/machine-time.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { type RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
-import { openStore, type StoreAddress } from '../../unit/fixtures/open-store.js';
+import { openStore, type StoreAddress } from '../../stores/fixtures/open-store.js';
 import type { LeadershipChange } from './fixtures/leader.js';
 
 const TTL_MS = 5000;

@@ -6,7 +6,7 @@ import knex, { type Knex } from 'knex';
 import type { SqlClient } from 'nestjs-fenced-lock';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
-import { openPrisma, type RawSql } from '../../../unit/fencing/prisma-client.js';
+import { openPrisma, type RawSql } from '../../../stores/fencing/prisma-client.js';
 import type { Snippets } from '../snippets.js';
 
 type AddToInvoice = (id: number, amount: number, token: number) => Promise<unknown>;

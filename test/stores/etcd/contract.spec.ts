@@ -1,0 +1,16 @@
+import { afterAll, beforeAll, describe, it } from 'vitest';
+import { connectEtcd } from '../../../lib/stores/etcd/index.js';
+import { defineStoreContract } from '../../../lib/testing/index.js';
+import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+
+describe.each([1, 3])('EtcdStore, %i node(s)', (count) => {
+  let servers: EtcdServer[] | undefined;
+  beforeAll(async () => void (servers = await startEtcd(count)));
+  afterAll(() => stopEtcd(servers));
+
+  // A long timeout, because the contract does not test response times.
+  defineStoreContract({
+    test: it.concurrent,
+    createStore: () => connectEtcd({ endpoints: servers!.map(({ url }) => url), timeout: '20s' }),
+  });
+});

@@ -1,0 +1,35 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { connectEtcd } from 'nestjs-fenced-lock/etcd';
+import { toMs } from '../../../lib/common/duration.js';
+import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
+import { startEtcd, stopEtcd } from '../../support/etcd-server.js';
+import { cleanup } from '../../integration/docs/cleanup.js';
+import { propertiesOf } from '../../integration/docs/compiler.js';
+import { Snippets } from '../../integration/docs/snippets.js';
+import { checkLocksModule, documentedOptions } from '../../integration/docs/store-page.js';
+
+const snippets = new Snippets('docs/etcd.md');
+
+describe('docs/etcd.md', () => {
+  const afterwards = cleanup();
+
+  beforeAll(() => snippets.write());
+  afterAll(() => snippets.remove());
+
+  it('lists every option with its default', () => {
+    const options = documentedOptions(snippets.text);
+    expect([...options.keys()].sort()).toEqual(propertiesOf('lib/stores/etcd/index.ts', 'EtcdOptions').sort());
+    expect(toMs('timeout', options.get('timeout')!)).toBe(toEtcdSettings('http://localhost:2379').timeoutMs);
+  });
+
+  it('shows a module that stores locks in etcd', async () => {
+    const servers = await startEtcd(1);
+    afterwards(() => stopEtcd(servers));
+    process.env['ETCD_URLS'] = servers[0]!.url;
+    await checkLocksModule(snippets, () => connectEtcd(servers[0]!.url), afterwards);
+  });
+
+  it('has a test for each example', () => {
+    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
+  });
+});

@@ -1,0 +1,33 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { LockManager } from '../../lib/locks/lock-manager.js';
+import { connectPostgres } from '../../lib/stores/postgres/index.js';
+import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
+import { PostgresServer } from '../support/postgres-server.js';
+import { RedisServer } from '../support/redis-server.js';
+
+describe('A request to a server while a test advances fake timers', () => {
+  let redis: RedisServer;
+  let postgres: PostgresServer;
+  let locks: LockManager;
+  beforeAll(async () => {
+    [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
+  });
+  afterEach(async () => {
+    vi.useRealTimers();
+    await locks.shutdown(1000);
+  });
+  afterAll(() => Promise.all([redis.stop(), postgres.stop()]));
+
+  it.each([
+    ['Redis', () => connectRedis({ nodes: [redis.url], ttlMs: 30_000 })],
+    ['PostgreSQL', () => connectPostgres(postgres.url)],
+  ])('still receives the reply of %s', async (_, open) => {
+    vi.useFakeTimers();
+    locks = new LockManager(await open());
+    const state = locks.inspect('a');
+    vi.advanceTimersByTime(60_000);
+    expect(await state).toMatchObject({ locked: false });
+    const lock = await locks.acquire('a');
+    expect(await lock.release()).toBe(true);
+  });
+});

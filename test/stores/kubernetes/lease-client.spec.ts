@@ -1,0 +1,88 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import { ApiClient } from '../../../lib/stores/kubernetes/api-client.js';
+import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
+import { LeaseClient } from '../../../lib/stores/kubernetes/lease-client.js';
+import { leaseName, type KeyLease } from '../../../lib/stores/kubernetes/lease-object.js';
+import { KubernetesServer } from '../../support/kubernetes-server.js';
+
+const NAME = leaseName('k');
+
+describe('LeaseClient, if an answer arrives after those to later requests,', () => {
+  let server: KubernetesServer;
+  let api: ApiClient;
+  let leases: LeaseClient;
+  beforeAll(async () => {
+    server = await KubernetesServer.start();
+    const { url, serviceAccount } = server;
+    api = new ApiClient(toKubernetesSettings({ server: url, serviceAccount }), systemRuntime, () => undefined);
+  });
+  beforeEach(() => {
+    server.edit(() => undefined);
+    leases = new LeaseClient(api, 'shop', undefined, systemRuntime);
+  });
+  afterAll(async () => {
+    api?.close();
+    await server?.stop();
+  });
+
+  /** Locks the key for a new owner, renews its lock, or releases it. */
+  async function write(change: Partial<KeyLease>): Promise<void> {
+    const lease = { name: NAME, key: 'k', version: undefined, token: 1, owner: 'a', isReleased: false, durationMs: 0 };
+    expect(await leases.write({ ...lease, ...leases.find(NAME), ...change })).toBe(true);
+  }
+  const lock = (token: number): Promise<void> => write({ token, isReleased: false, durationMs: 60_000 });
+  const release = (): Promise<void> => write({ isReleased: true, durationMs: 0 });
+
+  /** Lets the server answer the next request, but delivers the answer only after `later`. */
+  function delayNextAnswer(later: () => Promise<void>): void {
+    const { request } = api;
+    vi.spyOn(api, 'request').mockImplementationOnce(async (...args) => {
+      const answer = await request.apply(api, args);
+      await later();
+      return answer;
+    });
+  }
+
+  it.each<[string, () => Promise<unknown>]>([
+    ['a read', () => leases.read(NAME)],
+    ['a list', () => leases.list(1)],
+    ['a renewal', () => lock(1)],
+  ])('keeps the later lock: %s', async (_, request) => {
+    await lock(1);
+    delayNextAnswer(async () => {
+      await leases.read(NAME);
+      await release();
+      await lock(2);
+    });
+    await request();
+    expect(leases.find(NAME)).toMatchObject({ token: 2, isReleased: false });
+    await release();
+  });
+
+  it('keeps a lock that was created after the object was missing', async () => {
+    delayNextAnswer(() => lock(1));
+    await leases.read(NAME);
+    await release();
+  });
+
+  it('keeps a lock that was created after the old object was deleted', async () => {
+    await lock(1);
+    await release();
+    delayNextAnswer(async () => {
+      await leases.read(NAME);
+      await lock(2);
+    });
+    await leases.deleteUnused(0);
+    await release();
+  });
+
+  it('otherwise uses the answer, also if it is from an older backup', async () => {
+    await lock(1);
+    await server.backUp();
+    await release();
+    await lock(2);
+    await server.restore();
+    expect(await leases.read(NAME)).toMatchObject({ token: 1 });
+  });
+});

@@ -1,0 +1,73 @@
+import { hash } from 'node:crypto';
+import { describe, expect, it } from 'vitest';
+import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
+import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
+import { eventually } from '../../../support/eventually.js';
+import { on, setUpRedisNodes, urls } from '../../../support/redis-fixture.js';
+
+const HOUR_MS = 3_600_000;
+
+describe('Logs on Redis', () => {
+  const { lab, servers } = setUpRedisNodes();
+
+  async function open(count: number, namespace?: string): Promise<RedlockStore> {
+    const store = await connectRedis({ nodes: urls(servers.slice(0, count)), ttlMs: 1000, quarantine: 0, namespace });
+    lab.closeAfterTest({ disconnect: () => void store.close() });
+    return store;
+  }
+
+  it('are written to all nodes that respond, and combined when they are read', async () => {
+    const store = await open(3);
+    const read = async (): Promise<unknown> => (await store.readLogs!()).get('log');
+    await store.appendToLog!('log', 'first', HOUR_MS);
+    await servers[0].kill();
+    await store.appendToLog!('log', 'second', HOUR_MS);
+    // It has lost its data.
+    await servers[0].restart();
+    expect(await read()).toEqual(['first', 'second']);
+    await Promise.all([servers[1].kill(), servers[2].kill()]);
+    await eventually(() => store.appendToLog!('log', 'third', HOUR_MS));
+    expect(await read()).toEqual(['third']);
+  });
+
+  it('reject if no node responds', async () => {
+    const store = await open(1);
+    await servers[0].kill();
+    await expect(store.readLogs!()).rejects.toThrow();
+    await expect(store.appendToLog!('log', 'entry', HOUR_MS)).rejects.toThrow();
+  });
+
+  it('are separate for each namespace, and are not listed as locks', async () => {
+    const [store, billing] = [await open(1), await open(1, 'billing')];
+    await store.appendToLog!('mine', 'entry', HOUR_MS);
+    await billing.appendToLog!('billing', 'entry', HOUR_MS);
+    expect([...(await store.readLogs!()).keys()]).toEqual(['mine']);
+    expect([...(await billing.readLogs!()).keys()]).toEqual(['billing']);
+    expect(await store.list!({ prefix: '', limit: 10 })).toEqual({ keys: [] });
+  });
+
+  it('have room for 1,000 jobs', async () => {
+    await on(servers[0], (redis) => redis.flushall());
+    const store = await open(1);
+    const entry = JSON.stringify({ at: 1, schedule: '' });
+    for (let job = 0; job < 1000; job++) {
+      await Promise.all(
+        ['scheduled', 'running', 'done'].map((type) => store.appendToLog!(`Jobs.${job} ${type}`, entry, HOUR_MS)),
+      );
+    }
+    expect((await store.readLogs!()).size).toBe(3000);
+  });
+
+  it('are limited in number, and expire in Redis', async () => {
+    const store = await open(1);
+    // These names are all in one of the 64 parts.
+    const names = Array.from({ length: 30_000 }, (_, index) => `many ${index}`).filter(
+      (name) => hash('sha256', name, 'buffer')[3]! % 64 === 0,
+    );
+    for (const [index, name] of names.entries()) await store.appendToLog!(name, 'entry', HOUR_MS + index);
+    expect([...(await store.readLogs!()).keys()].filter((name) => name.startsWith('many'))).toHaveLength(320);
+    const keys = await on(servers[0], (redis) => redis.keys('lock:{%log}:*'));
+    const ttls = await Promise.all(keys.map((key) => on(servers[0], (redis) => redis.pttl(key))));
+    expect(Math.min(...ttls)).toBeGreaterThan(HOUR_MS / 2);
+  });
+});

@@ -1,0 +1,359 @@
+import { Redis } from 'ioredis';
+import { hash } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { systemRuntime, type Runtime } from '../../../../lib/common/runtime.js';
+import { LockManager } from '../../../../lib/locks/lock-manager.js';
+import type { Lock } from '../../../../lib/locks/lock.js';
+import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
+import { releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
+import { FENCE_RETENTION_MS, HAND_OFF_MS } from '../../../../lib/stores/redis/node/lua.js';
+import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
+import { eventually } from '../../../support/eventually.js';
+import { RedisServer, stopAll } from '../../../support/redis-server.js';
+
+const LONG_MS = 600_000;
+/** Waiting calls don't poll, so only a message can wake them. */
+const sleepy: Runtime = {
+  ...systemRuntime,
+  timers: {
+    start: (callback, delayMs, keepAlive) =>
+      systemRuntime.timers.start(callback, keepAlive && delayMs <= 1000 ? LONG_MS : delayMs, keepAlive),
+  },
+};
+
+/** The clock stands still, so no hand-off is too old. */
+const still: Runtime = { ...systemRuntime, clock: { monotonic: () => 1000, wall: () => 1_900_000_000_000 } };
+
+/** Receives no messages. */
+class DeafRedis extends Redis {
+  override duplicate(...args: Parameters<Redis['duplicate']>): Redis {
+    const deaf = super.duplicate(...args);
+    const { on } = deaf;
+    deaf.on = (event: string | symbol, listener: (...args: any[]) => void) =>
+      event === 'message' ? deaf : on.call(deaf, event, listener);
+    return deaf;
+  }
+}
+
+/** Loses commands while `isLossy` is set. */
+class LossyRedis extends Redis {
+  isLossy = false;
+
+  override evalsha(...args: [sha: string, keyCount: number, ...rest: any[]]): Promise<unknown> {
+    return this.isLossy ? Promise.reject(new Error('lost')) : super.evalsha(...args);
+  }
+}
+
+describe('A key on a single Redis', () => {
+  let server: RedisServer | undefined;
+  let redis: Redis;
+  const managers: LockManager[] = [];
+  const clients: Redis[] = [];
+  let keys = 0;
+  const freshKey = (): string => `key:${++keys}`;
+  const nameOf = (key: string): string => `lock:{${key}}`;
+
+  beforeAll(async () => {
+    server = await RedisServer.start();
+    redis = new Redis(server.port, '127.0.0.1');
+  });
+  afterEach(async () => {
+    await Promise.all(managers.splice(0).map(async (manager) => manager.shutdown(2000)));
+    for (const client of clients.splice(0)) client.disconnect();
+  });
+  afterAll(async () => {
+    redis?.disconnect();
+    await stopAll(server);
+  });
+
+  async function createManager(node: RedisNodeEntry = server!.url, runtime?: Runtime): Promise<LockManager> {
+    const made = new LockManager(await connectRedis({ nodes: [node], ttlMs: 30_000, nodeTimeout: '10s' }), {}, runtime);
+    managers.push(made);
+    return made;
+  }
+
+  const queueOf = async (key: string): Promise<string[]> =>
+    ((await redis.get(releaseChannel(key))) ?? '').split(' ').filter(Boolean);
+
+  /** Waits for the key, and resolves when the call is in the queue. */
+  async function joinQueue(of: LockManager, key: string, options = {}): Promise<{ readonly lock: Promise<Lock> }> {
+    const before = (await queueOf(key)).length;
+    const lock = of.acquire(key, { wait: '60s', ...options });
+    lock.catch(() => undefined);
+    await eventually(async () => expect(await queueOf(key)).toHaveLength(before + 1));
+    return { lock };
+  }
+
+  /** Returns a lock that was handed over. On a busy machine, the first ones may need another request. */
+  async function handedOn(options = {}): Promise<{ readonly key: string; readonly lock: Lock }> {
+    for (;;) {
+      const key = freshKey();
+      const holder = await (await createManager()).acquire(key);
+      const next = await joinQueue(await createManager(), key, { ...options, ttl: '60s' });
+      await holder.release();
+      const lock = await next.lock;
+      if (lock.remaining <= HAND_OFF_MS) return { key, lock };
+      await lock.release();
+    }
+  }
+
+  async function scriptCalls(): Promise<number> {
+    return Number(/cmdstat_evalsha:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1] ?? 0);
+  }
+
+  it('is handed to the first attempt in the queue by the release, without another request', async () => {
+    const key = freshKey();
+    let calls = 0;
+    // On a busy machine, the process can't know how much of the lease is left, and sends another request.
+    for (let rounds = 0; rounds < 10 && calls !== 1; rounds++) {
+      const holder = await (await createManager()).acquire(key);
+      const { lock: next } = await joinQueue(await createManager(server!.url, sleepy), key);
+      const before = await scriptCalls();
+      await holder.release();
+      const lock = await next;
+      calls = (await scriptCalls()) - before;
+      if (calls === 1) expect(lock.fencingToken).toBe(holder.fencingToken + 1);
+      expect(await redis.get(`${nameOf(key)}:fence`)).toBe(String(lock.fencingToken));
+      // The same retention as after any grant.
+      expect(await redis.pttl(`${nameOf(key)}:fence`)).toBeGreaterThan(FENCE_RETENTION_MS / 2);
+      await lock.release();
+      expect(await redis.get(nameOf(key))).toBeNull();
+    }
+    expect(calls).toBe(1);
+  });
+
+  it.each([true, false])('is held for its ttl after a hand-off, and not longer (autoRenew: %o)', async (autoRenew) => {
+    const { key, lock } = await handedOn({ autoRenew });
+    const owner = await redis.get(nameOf(key));
+    // The first renewal extends the lease to the ttl.
+    await eventually(async () => expect(await redis.pttl(nameOf(key))).toBeGreaterThan(30_000));
+    expect(await redis.get(nameOf(key))).toBe(owner);
+    await eventually(() => expect(lock.remaining).toBeGreaterThan(30_000));
+    expect(lock.remaining).toBeLessThan(60_000);
+    expect(await lock.release()).toBe(true);
+  });
+
+  it('is lost if another owner takes it before the first renewal after a hand-off', async () => {
+    const { key, lock } = await handedOn();
+    await redis.set(nameOf(key), 'someone else');
+    await eventually(() => expect(lock.held).toBe(false));
+    expect(lock.loss).toMatchObject({ reason: 'taken' });
+  });
+
+  it('belongs to the attempt that takes the hand-off, or to the next attempt of the same caller', async () => {
+    const store = await connectRedis({ nodes: [server!.url], ttlMs: 30_000, nodeTimeout: '10s' }, still);
+    try {
+      await new Promise<void>((resolve) => store.onRelease(freshKey(), resolve, 'p/any'));
+      for (const isTaken of [true, false]) {
+        const key = freshKey();
+        let woken = 0;
+        const place = { joinsQueue: true, wake: () => void woken++ };
+        const first = (await store.acquire(key, 'p/first', 30_000)) as { fencingToken: number };
+        expect(await store.acquire(key, 'p/second', 30_000, place)).toMatchObject({ acquired: false, queued: true });
+        await store.release(key, 'p/first');
+        await eventually(() => expect(woken).toBe(1));
+        expect(await redis.get(nameOf(key))).toBe('p/second');
+        const token = first.fencingToken + 1;
+        if (isTaken)
+          expect(store.takeHandOff!(key, 'p/second')).toMatchObject({ fencingToken: token, leaseMs: HAND_OFF_MS });
+        else {
+          const asked = await store.acquire(key, 'p/third', 30_000, { ...place, previousOwner: 'p/second' });
+          expect(asked.acquired && asked.fencingToken).toBeGreaterThan(token);
+          expect(await redis.get(nameOf(key))).toBe('p/third');
+        }
+        expect(store.takeHandOff!(key, 'p/second')).toBeUndefined();
+      }
+    } finally {
+      await store.close();
+    }
+  });
+
+  it('is not handed to an attempt that was granted or has left the queue', async () => {
+    const store = await connectRedis({ nodes: [server!.url], ttlMs: 30_000, nodeTimeout: '10s' }, still);
+    try {
+      const key = freshKey();
+      await new Promise<void>((resolve) => store.onRelease(key, resolve, 'p/any'));
+      const place = { joinsQueue: true, wake: () => undefined as void };
+      expect(await store.acquire(key, 'p/granted', 30_000, place)).toMatchObject({ acquired: true });
+      await store.acquire(key, 'p/left', 30_000, place);
+      store.leaveQueue!(key, 'p/left');
+      await store.acquire(key, 'p/waiting', 30_000, place);
+      const said = new Promise<void>((resolve) => (place.wake = resolve));
+      await store.release(key, 'p/granted');
+      await said;
+      expect(['granted', 'left'].map((owner) => store.takeHandOff!(key, `p/${owner}`))).toEqual([undefined, undefined]);
+      expect(store.takeHandOff!(key, 'p/waiting')).toMatchObject({ fencingToken: expect.any(Number) as number });
+    } finally {
+      await store.close();
+    }
+  });
+
+  it('is not handed to processes whose connection has ended', async () => {
+    const key = freshKey();
+    const holder = await (await createManager()).acquire(key);
+    await redis.set(releaseChannel(key), 'dead/1/5000/secret dead/2/5000/secret');
+    const next = await joinQueue(await createManager(server!.url, sleepy), key);
+    await holder.release();
+    expect(await (await next.lock).release()).toBe(true);
+  });
+
+  it('goes to the next attempt when a process receives the hand-off and does not react', async () => {
+    const key = freshKey();
+    const hung = redis.duplicate();
+    clients.push(hung);
+    const notified = new Promise<string>((resolve) => hung.on('message', (_channel, message) => resolve(message)));
+    await hung.subscribe('lock:turn:hung');
+    const holder = await (await createManager()).acquire(key);
+    await redis.set(releaseChannel(key), 'hung/1/700/secret');
+    const next = await joinQueue(await createManager(), key);
+    await holder.release();
+    const message = `hung/1 ${holder.fencingToken + 1} `;
+    expect(await notified).toBe(message + hash('sha1', `${message}secret`));
+    expect(await redis.get(nameOf(key))).toBe('hung/1');
+    expect(await redis.pttl(nameOf(key))).toBeLessThanOrEqual(700);
+    expect((await next.lock).fencingToken).toBeGreaterThan(holder.fencingToken + 1);
+  });
+
+  it('is handed over with a client that has a `keyPrefix`, on a channel with this prefix', async () => {
+    const key = freshKey();
+    const prefixed = (keyPrefix: string): Redis => {
+      const client = new Redis(server!.port, '127.0.0.1', { keyPrefix });
+      clients.push(client);
+      return client;
+    };
+    const holder = await (await createManager(prefixed('lock:{app}:'))).acquire(key);
+    const next = (await createManager(prefixed('lock:{app}:'), sleepy)).acquire(key, { wait: '60s' });
+    await eventually(async () => expect(await redis.get(`lock:{app}:${releaseChannel(key)}`)).toMatch(/\/\d+\/\S+$/));
+    const channels = (await redis.pubsub('CHANNELS', 'lock:{app}:lock:turn:*')) as string[];
+    expect(channels).toHaveLength(1);
+    await holder.release();
+    expect(await (await next).release()).toBe(true);
+  });
+
+  it('is released at once by a process whose waiting call has ended, if the request to leave the queue was lost', async () => {
+    const key = `${freshKey()} {with} 100 % of everything`;
+    const holder = await (await createManager()).acquire(key);
+    const lossy = new LossyRedis(server!.port, '127.0.0.1');
+    clients.push(lossy);
+    const controller = new AbortController();
+    const waiter = await createManager(lossy, sleepy);
+    const gone = await joinQueue(waiter, key, { signal: controller.signal });
+    // After this reply, the attempt has its reply, too. Both can arrive together, so the call still has to process its own.
+    await waiter.inspect(key);
+    await nextTurn();
+    lossy.isLossy = true;
+    controller.abort(new Error('enough'));
+    await expect(gone.lock).rejects.toThrow('enough');
+    lossy.isLossy = false;
+    // The key would be kept for this time.
+    const [entry] = (await queueOf(key)) as [string];
+    await redis.set(releaseChannel(key), entry.replace(`/${HAND_OFF_MS}/`, `/${LONG_MS}/`));
+    const next = await joinQueue(await createManager(server!.url, sleepy), key);
+    await holder.release();
+    expect(await (await next.lock).release()).toBe(true);
+  });
+
+  it('is requested again after a hand-off without a fence, and its tokens still rise', async () => {
+    const key = freshKey();
+    const holder = await (await createManager()).acquire(key);
+    const next = await joinQueue(await createManager(server!.url, sleepy), key);
+    await redis.del(`${nameOf(key)}:fence`);
+    await holder.release();
+    const lock = await next.lock;
+    expect(lock.fencingToken).toBeGreaterThan(holder.fencingToken);
+    await lock.release();
+  });
+
+  it('reaches its next holder when the subscriptions are killed during the release', async () => {
+    const key = freshKey();
+    const holder = await (await createManager()).acquire(key);
+    const next = await joinQueue(await createManager(server!.url, sleepy), key);
+    await Promise.all([redis.call('CLIENT', 'KILL', 'TYPE', 'pubsub'), holder.release()]);
+    expect(await (await next.lock).release()).toBe(true);
+  });
+
+  it('reaches its next holder when messages are lost', async () => {
+    const key = freshKey();
+    const deaf = new DeafRedis(server!.port, '127.0.0.1');
+    clients.push(deaf);
+    const holder = await (await createManager()).acquire(key);
+    const next = await joinQueue(await createManager(deaf), key);
+    await holder.release();
+    expect(await (await next.lock).release()).toBe(true);
+  });
+
+  it('is kept for an attempt that missed its message', async () => {
+    const key = freshKey();
+    const deaf = new DeafRedis(server!.port, '127.0.0.1');
+    clients.push(deaf);
+    const holder = await (await createManager()).acquire(key);
+    const impatient = { ...systemRuntime, random: { ...systemRuntime.random, fraction: () => 0 } };
+    const first = await joinQueue(await createManager(deaf, impatient), key);
+    const second = await joinQueue(await createManager(), key);
+    const order: string[] = [];
+    const passing = [first, second].map(async ({ lock }, index) => {
+      const held = await lock;
+      order.push(['first', 'second'][index]!);
+      await held.release();
+    });
+    await holder.release();
+    await Promise.all(passing);
+    expect(order).toEqual(['first', 'second']);
+  });
+
+  it('works together with clients that lock by `SET NX`', async () => {
+    const key = freshKey();
+    const plainly = (): Promise<unknown> => redis.set(nameOf(key), 'a plain holder', 'PX', 4000, 'NX');
+    const holder = await (await createManager()).acquire(key);
+    const next = await joinQueue(await createManager(), key);
+    const pair = [await createManager(), await createManager()];
+    expect(await plainly()).toBeNull();
+    await holder.release();
+    // After the hand-off it is still taken.
+    expect(await plainly()).toBeNull();
+    await (await next.lock).release();
+    expect(await redis.type(nameOf(key))).toBe('none');
+    expect(await plainly()).toBe('OK');
+    // Locks of this module wait until the lease of the other client is over, and then get the key in order.
+    const waiting = [await joinQueue(pair[0]!, key), await joinQueue(pair[1]!, key)];
+    expect(await redis.get(nameOf(key))).toBe('a plain holder');
+    const order: number[] = [];
+    await Promise.all(
+      waiting.map(async ({ lock }, index) => {
+        const held = await lock;
+        order.push(index);
+        await held.release();
+      }),
+    );
+    expect(order).toEqual([0, 1]);
+  });
+
+  it('has no queue left after a shutdown of the waiting process', async () => {
+    const key = freshKey();
+    const holder = await (await createManager()).acquire(key);
+    const waiter = await createManager(server!.url, sleepy);
+    const { lock } = await joinQueue(waiter, key);
+    // After this reply, the attempt has its reply, too. Both can arrive together, so the call still has to process its own.
+    await waiter.inspect(key);
+    await nextTurn();
+    await waiter.shutdown(2000);
+    await expect(lock).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
+    await eventually(async () => expect(await queueOf(key)).toEqual([]));
+    await holder.release();
+  });
+
+  it('goes to the next attempt if the first one is aborted during the release', async () => {
+    const key = freshKey();
+    const holder = await (await createManager()).acquire(key);
+    const controller = new AbortController();
+    const first = await joinQueue(await createManager(), key, { signal: controller.signal });
+    const second = await joinQueue(await createManager(server!.url, sleepy), key);
+    // Both at the same time: the key is handed to an attempt that nobody waits for.
+    const released = holder.release();
+    controller.abort(new Error('enough'));
+    await released;
+    await expect(first.lock).rejects.toThrow('enough');
+    expect(await (await second.lock).release()).toBe(true);
+  });
+});

@@ -1,0 +1,17 @@
+/** @module-tag slow */
+import { afterAll, beforeAll, describe, it } from 'vitest';
+import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
+import { defineStoreContract } from '../../../lib/testing/index.js';
+import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+
+describe.each([1, 3])('ZooKeeperStore, %i node(s)', (count) => {
+  let servers: ZooKeeperServer[] | undefined;
+  beforeAll(async () => void (servers = await startZooKeeper(count)));
+  afterAll(() => stopZooKeeper(servers));
+
+  // A long session, because the contract does not test response times.
+  defineStoreContract({
+    test: it.concurrent,
+    createStore: () => connectZooKeeper({ endpoints: servers!.map(({ address }) => address), sessionTimeout: '10s' }),
+  });
+});

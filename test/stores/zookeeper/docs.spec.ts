@@ -1,0 +1,38 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { connectZooKeeper } from 'nestjs-fenced-lock/zookeeper';
+import { toMs } from '../../../lib/common/duration.js';
+import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
+import { startZooKeeper, stopZooKeeper } from '../../support/zookeeper-server.js';
+import { cleanup } from '../../integration/docs/cleanup.js';
+import { propertiesOf } from '../../integration/docs/compiler.js';
+import { Snippets } from '../../integration/docs/snippets.js';
+import { checkLocksModule, documentedOptions } from '../../integration/docs/store-page.js';
+
+const snippets = new Snippets('docs/zookeeper.md');
+
+describe('docs/zookeeper.md', () => {
+  const afterwards = cleanup();
+
+  beforeAll(() => snippets.write());
+  afterAll(() => snippets.remove());
+
+  it('lists every option with its default', () => {
+    const options = documentedOptions(snippets.text);
+    expect([...options.keys()].sort()).toEqual(
+      propertiesOf('lib/stores/zookeeper/index.ts', 'ZooKeeperOptions').sort(),
+    );
+    expect(toMs('sessionTimeout', options.get('sessionTimeout')!)).toBe(toZooKeeperSettings('zk').sessionTimeoutMs);
+  });
+
+  it('shows a module that stores locks in ZooKeeper', { tags: 'slow' }, async () => {
+    const servers = await startZooKeeper(1);
+    afterwards(() => stopZooKeeper(servers));
+    const [{ address }] = servers as [(typeof servers)[0]];
+    process.env['ZOOKEEPER_SERVERS'] = address;
+    await checkLocksModule(snippets, () => connectZooKeeper(address), afterwards);
+  });
+
+  it('compiles its example', () => {
+    expect(snippets.blocks).toHaveLength(1);
+  });
+});
