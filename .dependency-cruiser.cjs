@@ -94,7 +94,7 @@ module.exports = {
       comment: 'lib/testing works with any test runner.',
       severity: 'error',
       from: { path: '^lib/' },
-      to: { path: modules('vitest|@nestjs/testing') },
+      to: { path: modules('@jest|vitest|@nestjs/testing') },
     },
     {
       name: 'lib-imports-only-itself',

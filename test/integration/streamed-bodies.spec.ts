@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { connect, constants } from 'node:http2';
-import { describe, expect, it } from 'vitest';
 import { Controller, Get } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';

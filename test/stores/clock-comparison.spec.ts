@@ -1,4 +1,4 @@
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, expect, it } from '@jest/globals';
 import { systemRuntime, type Runtime } from '../../lib/common/runtime.js';
 import type { LockStore } from '../../lib/stores/lock-store.js';
 import { connectPostgres } from '../../lib/stores/postgres/index.js';

@@ -1,5 +1,5 @@
+import { describe, expect, it, jest } from '@jest/globals';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parseReleaseRequest } from '../../lib/dashboard/request-checks.js';
 import { upgradeStore } from '../../lib/deprecated/store-methods.js';
 import { connectRedis, LockManager, LockUnavailableError, MemoryStore } from '../../lib/index.js';
@@ -9,6 +9,7 @@ import { connectPostgres } from '../../lib/stores/postgres/index.js';
 import { defineStoreContract, FaultyStore, ManualRuntime } from '../../lib/testing/index.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
+import { onTestFinished } from '../support/on-test-finished.js';
 
 const CHANGE: AuthorityChange = { from: 'REDIS', to: 'DRAINING', epoch: 2, reason: 'Redis is down' };
 
@@ -28,7 +29,7 @@ describe('A store with deprecated names', () => {
 
   it('locks several keys with `raise` and `together`, also if it is frozen', async () => {
     const memory = new MemoryStore();
-    const [raise, together] = [vi.fn(memory.raise.bind(memory)), vi.fn((work: () => any) => work())];
+    const [raise, together] = [jest.fn(memory.raise.bind(memory)), jest.fn((work: () => any) => work())];
     const locks = new LockManager(Object.freeze({ ...requiredMethods(memory), raise, together }));
     const token = await locks.withLock(['a', 'b'], (lock) => lock.fencingToken);
     expect(raise).toHaveBeenCalledWith('a', expect.any(String), token);
@@ -63,7 +64,7 @@ describe('A store with deprecated names', () => {
   });
 
   it('keeps a queue with `stands`, `after`, `inLine`, `take` and `leave`', async () => {
-    const [take, leave, wake] = [vi.fn(), vi.fn(), vi.fn()];
+    const [take, leave, wake] = [jest.fn(), jest.fn(), jest.fn()];
     const acquire: LockStore['acquire'] = async (_key, _owner, _ttlMs, place?: Place) => {
       place?.wake?.();
       return { acquired: false, inLine: place?.stands === true && place.after === 'first' };
@@ -73,13 +74,13 @@ describe('A store with deprecated names', () => {
     store.takeHandOff!('k', 'second');
     store.leaveQueue!('k', 'second');
     expect(result).toMatchObject({ queued: true });
-    expect(wake).toHaveBeenCalledOnce();
+    expect(wake).toHaveBeenCalledTimes(1);
     for (const method of [take, leave]) expect(method).toHaveBeenCalledWith('k', 'second');
   });
 
   it('gets another attempt after `undecided`', async () => {
     const store = requiredMethods();
-    vi.spyOn(store, 'acquire').mockResolvedValueOnce({ acquired: false, undecided: true });
+    jest.spyOn(store, 'acquire').mockResolvedValueOnce({ acquired: false, undecided: true });
     expect(await new LockManager(store).withLock('k', () => 'ran')).toBe('ran');
   });
 
@@ -102,7 +103,7 @@ describe('A store with deprecated names', () => {
   it('causes events with `authorityChanged` and `nodeAsked`', () => {
     let observer!: StoreObserver;
     const locks = new LockManager({ ...requiredMethods(), observe: (given) => ((observer = given), () => undefined) });
-    const [before, today, published, answered] = [vi.fn(), vi.fn(), vi.fn(), vi.fn()];
+    const [before, today, published, answered] = [jest.fn(), jest.fn(), jest.fn(), jest.fn()];
     locks.on('authorityChanged', before);
     locks.on('failoverStateChanged', today);
     locks.on('nodeAnswered', answered);
@@ -113,7 +114,7 @@ describe('A store with deprecated names', () => {
     for (const { mock } of [before, today, published]) {
       expect(mock.calls.map(([event]) => event)).toEqual([{ manager: 'default', ...CHANGE }]);
     }
-    expect(answered).toHaveBeenCalledOnce();
+    expect(answered).toHaveBeenCalledTimes(1);
   });
 });
 
@@ -121,9 +122,9 @@ describe("A store with today's names is used directly", () => {
   it.each<[string, object]>([
     ['MemoryStore', new MemoryStore()],
     ['FaultyStore', new FaultyStore(new MemoryStore())],
-    ['with both names', { ...requiredMethods(), raise: vi.fn(), raiseFence: vi.fn() }],
-    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: vi.fn(), check: (key: string) => key }],
-    ['with `raiseFence` and its own `leave`', { ...requiredMethods(), raiseFence: vi.fn(), leave: vi.fn() }],
+    ['with both names', { ...requiredMethods(), raise: jest.fn(), raiseFence: jest.fn() }],
+    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: jest.fn(), check: (key: string) => key }],
+    ['with `raiseFence` and its own `leave`', { ...requiredMethods(), raiseFence: jest.fn(), leave: jest.fn() }],
   ])('%s', (_, store) => expect(upgradeStore(store as LockStore)).toBe(store));
 });
 
@@ -141,8 +142,8 @@ describe('The stores of the package have the deprecated methods', () => {
     onTestFinished(() => server.stop());
     const store = await connectRedis({ nodes: [server.url], ttlMs: 30_000, nodeTimeout: '10s' });
     onTestFinished(() => store.close());
-    const nodeAsked = vi.fn();
-    store.observe({ nodeDown: vi.fn(), nodeUp: vi.fn(), failoverStateChanged: vi.fn(), nodeAsked });
+    const nodeAsked = jest.fn();
+    store.observe({ nodeDown: jest.fn(), nodeUp: jest.fn(), failoverStateChanged: jest.fn(), nodeAsked });
     await expectAliases(store);
     expect(nodeAsked).toHaveBeenCalled();
     const renewal = new Promise((renewed, unclear) =>
@@ -170,14 +171,14 @@ describe('The stores of the package have the deprecated methods', () => {
 });
 
 describe('failover.onAuthorityChange', () => {
-  const onAuthorityChange = vi.fn();
+  const onAuthorityChange = jest.fn();
 
   it('is used as onStateChange', () => {
     expect(toFailoverSettings({ onAuthorityChange }).onStateChange).toBe(onAuthorityChange);
   });
 
   it('is refused together with onStateChange', () => {
-    expect(() => toFailoverSettings({ onAuthorityChange, onStateChange: vi.fn() })).toThrow('Give only one');
+    expect(() => toFailoverSettings({ onAuthorityChange, onStateChange: jest.fn() })).toThrow('Give only one');
   });
 });
 

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { LockManager } from '../../lib/locks/lock-manager.js';
 import { connectPostgres } from '../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
@@ -13,7 +13,7 @@ describe('A request to a server while a test advances fake timers', () => {
     [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
   });
   afterEach(async () => {
-    vi.useRealTimers();
+    jest.useRealTimers();
     await locks.shutdown(1000);
   });
   afterAll(() => Promise.all([redis.stop(), postgres.stop()]));
@@ -22,10 +22,10 @@ describe('A request to a server while a test advances fake timers', () => {
     ['Redis', () => connectRedis({ nodes: [redis.url], ttlMs: 30_000 })],
     ['PostgreSQL', () => connectPostgres(postgres.url)],
   ])('still receives the reply of %s', async (_, open) => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     locks = new LockManager(await open());
     const state = locks.inspect('a');
-    vi.advanceTimersByTime(60_000);
+    jest.advanceTimersByTime(60_000);
     expect(await state).toMatchObject({ locked: false });
     const lock = await locks.acquire('a');
     expect(await lock.release()).toBe(true);

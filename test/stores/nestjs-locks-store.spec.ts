@@ -1,8 +1,8 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Inject, Injectable, Module, type BeforeApplicationShutdown } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockBusyError, LockOptionsError, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
 import { NestjsLocksStore, NestjsLocksStoreModule } from 'nestjs-fenced-lock/nestjs-locks';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../lib/common/runtime.js';
 import { withMethods } from '../support/manual-locks.js';
 import { eventually } from '../support/eventually.js';

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../lib/common/runtime.js';
 import { ApiClient, type ApiRequest } from '../../lib/stores/kubernetes/api-client.js';
 import { toKubernetesSettings } from '../../lib/stores/kubernetes/kubernetes.options.js';

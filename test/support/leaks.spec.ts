@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { eventually } from './eventually.js';
 import { expectNoTimers, referencedTimers, TimerWatch } from './leaks.js';
 

@@ -18,7 +18,7 @@ export class TimerWatch {
         if (this.isForeign()) this.foreign.add(id);
         else if (type === 'Timeout') {
           const stack = callStack();
-          if (!/node_modules\/@?vitest\//.test(stack[0] ?? '')) this.alive.set(id, stack.join('\n'));
+          if (!/node_modules\/jest-circus\//.test(stack[0] ?? '')) this.alive.set(id, stack.join('\n'));
         }
       },
       destroy: (id) => {

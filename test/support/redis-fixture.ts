@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import { Redis, type RedisOptions } from 'ioredis';
-import { afterAll, afterEach, beforeAll } from 'vitest';
 import { LockManager } from '../../lib/locks/lock-manager.js';
 import type { Lock } from '../../lib/locks/lock.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';

@@ -17,7 +17,7 @@ export type Release = keyof typeof RELEASES;
 export const RELEASE_NAMES = Object.keys(RELEASES) as Release[];
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
-/** Below node_modules, a release finds today's dependencies, and Vitest leaves its modules to Node. */
+/** Below node_modules, a release finds today's dependencies. */
 const cache = join(root, 'node_modules/.cache/releases', hash('sha1', readFileSync(new URL(import.meta.url))));
 
 /**

@@ -2,13 +2,11 @@ import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { threadId } from 'node:worker_threads';
+import { swcOptions } from './swc-options.mjs';
 
 /** Tests start hundreds of processes, which would each compile the whole package. `npm ci` empties this folder. */
 const cache = fileURLToPath(
-  new URL(
-    `../../node_modules/.cache/ts-loader-${hash('sha1', readFileSync(new URL(import.meta.url)))}/`,
-    import.meta.url,
-  ),
+  new URL(`../../node_modules/.cache/ts-loader-${hash('sha1', JSON.stringify(swcOptions))}/`, import.meta.url),
 );
 mkdirSync(cache, { recursive: true });
 
@@ -49,18 +47,6 @@ export async function load(url, context, next) {
 
 async function compile(filename, text) {
   const { transform } = await import('@swc/core');
-  const { code } = await transform(text, {
-    filename,
-    swcrc: false,
-    configFile: false,
-    jsc: {
-      parser: { syntax: 'typescript', decorators: true },
-      transform: { legacyDecorator: true, decoratorMetadata: true },
-      target: 'es2022',
-      keepClassNames: true,
-    },
-    module: { type: 'es6' },
-    sourceMaps: 'inline',
-  });
+  const { code } = await transform(text, { ...swcOptions, filename });
   return code;
 }

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
@@ -33,7 +33,7 @@ async function cli(args: string[], env: Record<string, string> = {}): Promise<{ 
 }
 
 describe('The command line with one Redis node', () => testCommands(1));
-describe('The command line with three Redis nodes', { tags: 'slow' }, () => testCommands(3));
+describe('The command line with three Redis nodes', () => testCommands(3));
 
 function testCommands(count: number): void {
   let servers: RedisServer[] = [];
@@ -286,7 +286,7 @@ describe('The command line', () => {
       expect(await cli(['inspect', 'job:a'], env)).toMatchObject({ said: expect.stringMatching(/\ngranted .* ago\)/) });
     });
 
-    it('uses only locks of the given namespace', { tags: 'slow' }, async () => {
+    it('uses only locks of the given namespace', async () => {
       const [redis] = await startRedisNodes(1);
       ends.push(() => redis!.stop());
       for (const env of [{ REDIS_NODES: redis!.url }, { DATABASE_URL: postgres!.url }]) {

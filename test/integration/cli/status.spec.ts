@@ -1,6 +1,6 @@
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
 import { formatHealth } from '../../../lib/cli/status-command.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
@@ -95,7 +95,7 @@ describe('The command status', () => {
     expect(await on(servers[0]!, (redis) => redis.dbsize())).toBe(0);
   });
 
-  it('prints the failover state, and why PostgreSQL refuses the connection', { timeout: 60_000 }, async () => {
+  it('prints the failover state, and why PostgreSQL refuses the connection', async () => {
     const [servers, redis] = await startNodes(1);
     const postgres = await PostgresServer.start();
     ends.push(() => postgres.stop());
@@ -129,7 +129,7 @@ describe('The command status', () => {
   });
 });
 
-describe('A lock of a machine whose clock is 5 min late', { tags: ['slow'] }, () => {
+describe('A lock of a machine whose clock is 5 min late', () => {
   const clock = { LD_PRELOAD: findFaketime()!, FAKETIME: '-300', FAKETIME_DONT_FAKE_MONOTONIC: '1' };
 
   it.each([
@@ -142,7 +142,7 @@ describe('A lock of a machine whose clock is 5 min late', { tags: ['slow'] }, ()
         return { DATABASE_URL: postgres.url };
       },
     ],
-  ])('has the right time in `ls`, and the machine gets a warning, with %s', { timeout: 60_000 }, async (_, open) => {
+  ])('has the right time in `ls`, and the machine gets a warning, with %s', async (_, open) => {
     const env = await open();
     const command = ['--', process.execPath, '-e', 'console.log("working"); setTimeout(() => {}, 60_000)'];
     const holder = await CliRun.start(['run', 'job:a', ...command], { ...env, ...clock });
@@ -180,7 +180,7 @@ describe('After a rotation of passwords', () => {
     await eventually(() => expect(log.slice(lines)).toEqual([expect.stringContaining('connected again')]));
   });
 
-  it('the log and `locks.list()` name the error of PostgreSQL', { timeout: 60_000 }, async () => {
+  it('the log and `locks.list()` name the error of PostgreSQL', async () => {
     const postgres = await PostgresServer.start();
     ends.push(() => postgres.stop());
     const log: string[] = [];

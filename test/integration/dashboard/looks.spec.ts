@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { BrowserContextOptions } from 'playwright-core';
 import { contrastFaults } from './contrast.js';
 import type { DashboardPage } from './dashboard-page.js';

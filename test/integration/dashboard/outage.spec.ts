@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { TestBrowser } from '../../support/browser.js';
 import { freePort } from '../../support/free-port.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';

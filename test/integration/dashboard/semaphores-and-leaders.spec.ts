@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { DashboardPage } from './dashboard-page.js';
 import type { PodProcess } from './pod-process.js';
 import { Stage } from './stage.js';

@@ -1,7 +1,7 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { RedisServer } from '../../support/redis-server.js';

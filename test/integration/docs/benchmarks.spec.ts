@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { chartsOf, checkTargets, figuresOf, readResults, withFigures } from '../../../bench/report.js';
 import { SCENARIOS } from '../../../bench/scenarios.js';
 import { root } from './compiler.js';

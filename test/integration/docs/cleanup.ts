@@ -1,4 +1,4 @@
-import { afterEach } from 'vitest';
+import { afterEach } from '@jest/globals';
 
 /**
  * Call this inside a `describe`. The returned function registers a callback for the end of the current test.

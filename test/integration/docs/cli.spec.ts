@@ -1,7 +1,7 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { OPTIONS, EXIT, USAGE } from '../../../lib/cli/usage.js';
 import { cleanup } from './cleanup.js';
 import { tables } from './markdown.js';
@@ -53,7 +53,7 @@ describe('The page on the command line', () => {
       providers: [Admin],
     }).compile();
     afterwards(() => app.close());
-    const log = vi.spyOn(console, 'log').mockImplementation(() => undefined);
+    const log = jest.spyOn(console, 'log').mockImplementation(() => undefined);
     afterwards(async () => log.mockRestore());
     const locks = app.get(LockManager);
     for (let index = 0; index < 150; index++) await locks.acquire(`job:${index}`);

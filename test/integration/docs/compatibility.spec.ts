@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { checkServer } from '../../../lib/stores/postgres/session/session-setup.js';
 import { OLDEST_VERSION } from '../../../lib/stores/redis/node/preflight.js';
 import { NODE_VERSIONS } from '../packed-package/node-versions.js';

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { hostname } from 'node:os';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { HttpException, Logger, type ArgumentsHost, type Type } from '@nestjs/common';
 import * as api from 'nestjs-fenced-lock';
 import { lockLostError } from '../../support/lock-lost-error.js';

@@ -1,6 +1,6 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { root } from './compiler.js';
 import { codeBlocks } from './markdown.js';
 import { accountService } from './scenarios/account-service.js';

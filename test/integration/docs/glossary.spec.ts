@@ -1,6 +1,6 @@
+import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it } from 'vitest';
 import { root } from './compiler.js';
 
 it('docs/glossary.md lists its terms in alphabetical order', () => {

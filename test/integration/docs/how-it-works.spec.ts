@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import { PGlite } from '@electric-sql/pglite';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +10,6 @@ import {
   StaleTokenError,
   type LockStore,
 } from 'nestjs-fenced-lock';
-import { describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { NodeReply, NodeRequest } from '../../../lib/stores/redis/node/lock-node.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';

@@ -1,10 +1,11 @@
+import { afterAll, describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, type Election } from 'nestjs-fenced-lock';
-import { afterAll, describe, expect, it, vi } from 'vitest';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
+import { eventually } from '../../support/eventually.js';
 
 const snippets = new Snippets('docs/leader-election.md');
 // The last example defines its test when it is loaded.
@@ -18,12 +19,11 @@ async function start<T extends object>(Class: Type<T>, store: MemoryStore) {
   return { app, service: app.get(Class) };
 }
 
+// These examples define tests.
+await snippets.claim('LockingTestingModule').load();
+
 describe('The page on leader elections', () => {
   afterAll(() => snippets.remove());
-
-  describe('shows a test, which passes', async () => {
-    await snippets.claim('LockingTestingModule').load();
-  });
 
   it('shows elections without the decorator, in which another instance takes over', async () => {
     const { MarketsService } = await snippets
@@ -31,13 +31,13 @@ describe('The page on leader elections', () => {
       .load<{ MarketsService: Type<{ elections: Election[]; reading: Set<string> }> }>();
     const store = new MemoryStore();
     const first = await start(MarketsService, store);
-    await vi.waitFor(() => expect([...first.service.reading]).toEqual(['eu', 'us']));
+    await eventually(() => expect([...first.service.reading]).toEqual(['eu', 'us']));
     const second = await start(MarketsService, store);
     expect(first.service.elections.map(({ isLeader }) => isLeader)).toEqual([true, true]);
     expect(second.service.elections.map(({ isLeader }) => isLeader)).toEqual([false, false]);
     await first.app.close();
     expect(first.service.reading.size).toBe(0);
-    await vi.waitFor(() => expect(second.service.reading.size).toBe(2));
+    await eventually(() => expect(second.service.reading.size).toBe(2));
     await second.app.close();
   });
 

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { root } from './compiler.js';
 import { anchors, codeBlocks, relativeLinks, tables } from './markdown.js';
 

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import * as api from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { comparisonOf, readResults, withFigures } from '../../../bench/report.js';
 import type { Role, Row } from '../../../bench/table.js';
 import { root } from './compiler.js';

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectPostgres, schemaSql } from 'nestjs-fenced-lock/postgres';
 import { toMs } from '../../../lib/common/duration.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';

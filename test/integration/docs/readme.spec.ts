@@ -1,4 +1,4 @@
-import { afterAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
@@ -6,15 +6,14 @@ const snippets = new Snippets('README.md');
 // The unit test of the README defines its tests when it is loaded.
 await snippets.write();
 
+// These examples define tests.
+afterAll(() => void jest.restoreAllMocks());
+await snippets.claim("from 'vitest'").load();
+
 describe('the snippets of the README', () => {
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
-
-  describe('the unit test', async () => {
-    afterAll(() => void vi.restoreAllMocks());
-    await snippets.claim("from 'vitest'").load();
-  });
 
   it('are each used by exactly one scenario', () => {
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));

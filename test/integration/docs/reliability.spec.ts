@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { withFigures } from '../../../bench/report.js';
 import { ADAPTERS, adapterOf } from '../../verification/faults/lab/adapters.js';
 import { FAULTS, faultOf } from '../../verification/faults/lab/faults.js';

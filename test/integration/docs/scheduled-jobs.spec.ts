@@ -1,10 +1,11 @@
+import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { fencingSchemaSql } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import pg from 'pg';
-import { expect, it, onTestFinished } from 'vitest';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { Snippets } from './snippets.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 it('The page on scheduled jobs shows a job that can be repeated, and its test', async () => {
   const snippets = new Snippets('docs/scheduled-jobs.md');

@@ -1,7 +1,7 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/semaphores.md');

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { CLIENT_CLOSED, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';
 import { root } from './compiler.js';
 import { tables } from './markdown.js';

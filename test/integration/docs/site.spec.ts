@@ -1,10 +1,9 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readContents } from '../../../docs/.vitepress/contents.js';
 import { TestBrowser } from '../../support/browser.js';
 import { freePort } from '../../support/free-port.js';

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { toJest } from '../../support/test-dialects.js';
 import { root } from './compiler.js';
 import { codeBlocks, type CodeBlock } from './markdown.js';
 
@@ -48,10 +49,9 @@ export class Snippets {
     await mkdir(parent, { recursive: true });
     this.#folder = await mkdtemp(join(parent, `${basename(this.page, '.md')}-`));
     // Empty lines keep the line numbers of the page, so that errors point to the correct line.
-    const files = new Map(this.blocks.map((block) => [this.#path(block), '\n'.repeat(block.line - 1) + block.code]));
-    // Vitest reads the decorator settings from this file, because the tsconfig.json of the project excludes the folder.
-    const settings = { extends: join(root, 'tsconfig.json'), include: ['.'], exclude: [] };
-    files.set(join(this.#folder, 'tsconfig.json'), JSON.stringify(settings));
+    const files = new Map(
+      this.blocks.map((block) => [this.#path(block), '\n'.repeat(block.line - 1) + toJest(block.code)]),
+    );
     await Promise.all([...files].map(([path, text]) => writeFile(path, text)));
   }
 

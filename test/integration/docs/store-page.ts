@@ -1,6 +1,6 @@
+import { expect } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { LockManager, type LockStore } from 'nestjs-fenced-lock';
-import { expect } from 'vitest';
 import type { cleanup } from './cleanup.js';
 import { tables } from './markdown.js';
 import type { Snippets } from './snippets.js';

@@ -1,20 +1,16 @@
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it } from '@jest/globals';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/testing.md');
 // The examples define their tests when they are loaded.
 await snippets.write();
 
+// These examples define tests.
+await snippets.claim('holdElsewhere').load();
+await snippets.claim('defineStoreContract').load();
+
 describe('The page on testing', () => {
   afterAll(() => snippets.remove());
-
-  describe('shows tests of a service, which pass', async () => {
-    await snippets.claim('holdElsewhere').load();
-  });
-
-  describe('shows tests of a store, which pass', async () => {
-    await snippets.claim('defineStoreContract').load();
-  });
 
   it('runs all examples', () => {
     // The first one is the service under test.

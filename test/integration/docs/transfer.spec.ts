@@ -1,9 +1,9 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { Queue } from 'bullmq';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { cleanup } from './cleanup.js';
 import { startQueue } from './queue.js';
 import { Snippets } from './snippets.js';

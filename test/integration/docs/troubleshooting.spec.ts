@@ -1,7 +1,7 @@
+import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
-import { describe, expect, it } from 'vitest';
 import { root } from './compiler.js';
 import { codeBlocks, tables } from './markdown.js';
 

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Logger } from '@nestjs/common';
 import { toMs } from '../../../lib/common/duration.js';
 import { DistributedLockModule, type DistributedLockModuleOptions } from '../../../lib/index.js';
@@ -10,6 +10,7 @@ import { freePort } from '../../support/free-port.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { forTest, openLocks, openRedis } from './open-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const host = '127.0.0.1';
 const password = '50%,p@ss';
@@ -59,7 +60,7 @@ describe('A Redis', () => {
 
 describe('The log', () => {
   it('names the store, its address and the namespace at startup', async () => {
-    const log = vi.spyOn(Logger.prototype, 'log');
+    const log = jest.spyOn(Logger.prototype, 'log');
     onTestFinished(() => log.mockRestore());
     const options: DistributedLockModuleOptions = { nodes: [url], fallback: postgres(database.url), namespace: 'shop' };
     await forTest(NestFactory.createApplicationContext(DistributedLockModule.forRoot(options), { logger: false }));
@@ -77,7 +78,7 @@ describe('The log', () => {
   });
 
   it("warns once that '1M' is one minute", () => {
-    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    const warn = jest.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());
     expect(['1m', '1M', '1M'].map((text) => toMs('period', text))).toEqual([60_000, 60_000, 60_000]);
     expect(warn.mock.calls).toEqual([[expect.stringContaining("'30d' for months"), 'LockOptionsWarning']]);

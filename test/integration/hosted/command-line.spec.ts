@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { detectStore } from '../../../lib/cli/detect-store.js';
 import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
@@ -16,6 +16,7 @@ import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { CliRun } from '../cli/cli-run.js';
 import { forTest, openLocks, openRedis, TTL_MS } from './open-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 async function exitCode(line: string, env: Record<string, string>): Promise<number | null> {
   const run = await CliRun.start(line.split(' '), env);
@@ -37,7 +38,7 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
   const openPostgres = (namespace: string): Promise<PostgresStore> =>
     forTest(connectPostgres(database.url, { ttlMs: TTL_MS, log: () => undefined, namespace }));
 
-  it('runs nothing beside a holder in Redis, unless --store says so', { tags: 'slow' }, async () => {
+  it('runs nothing beside a holder in Redis, unless --store says so', async () => {
     await (await openRedis([redis.url])).store.acquire('job', 'o', 10 * TTL_MS);
     expect(await exitCode('run job -- true', env)).toBe(EXIT.busy);
     expect(await exitCode('run job --store postgres -- true', env)).toBe(EXIT.ok);
@@ -79,7 +80,7 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
   });
 });
 
-describe('The command line', { tags: 'slow' }, () => {
+describe('The command line', () => {
   it('reaches PostgreSQL through a transaction pool', async () => {
     const target = await forTest(PostgresServer.start());
     await (await forTest(connectPostgres({ connection: target.url, timeout: '20s' }))).acquire('job', 'o', 10 * TTL_MS);

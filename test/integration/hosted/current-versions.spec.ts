@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { INSTALL_LIMIT_MS, installFromCondaForge } from '../../../scripts/conda-forge.mjs';
@@ -10,12 +9,13 @@ import { RedisCluster } from '../../support/redis-cluster.js';
 import { on } from '../../support/redis-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 async function install(name: string, version: number): Promise<string> {
   return join(await installFromCondaForge(`${name}-server=${version}`), `${name}-server`);
 }
 
-describe('Current versions of the servers', { timeout: INSTALL_LIMIT_MS }, () => {
+describe('Current versions of the servers', () => {
   it.each([
     ['valkey', 9],
     ['redis', 8],

@@ -1,9 +1,9 @@
-import { onTestFinished } from 'vitest';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import type { RedisStoreOptions } from '../../../lib/stores/redis/open-redlock.js';
 import type { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 export const TTL_MS = 60_000;
 

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import {
   connectPostgres,
@@ -15,6 +15,7 @@ import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { forTest, openLocks, TTL_MS, type OpenLocks } from './open-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 let server: PostgresServer;
 let databases = 0;
@@ -91,7 +92,7 @@ describe('A transaction pool', () => {
     await waiting;
   });
 
-  it('is refused in session mode also while it is busy', { tags: 'slow' }, async () => {
+  it('is refused in session mode also while it is busy', async () => {
     const { url } = await startPool(1);
     const application = new pg.Client(url);
     await application.connect();
@@ -127,7 +128,7 @@ describe('A transaction pool', () => {
 });
 
 describe('The lock table of the server', () => {
-  it('keeps room for queries when several processes take exclusive and shared locks', { tags: 'slow' }, async () => {
+  it('keeps room for queries when several processes take exclusive and shared locks', async () => {
     const url = await createDatabase();
     const [{ store }, { store: other }] = [await open(url), await open(url)];
     const results = await Promise.allSettled(

@@ -1,6 +1,6 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
 import { probeKey, RedisComparison, RedisHealth } from '../../../lib/stores/failover/redis-health.js';
@@ -16,6 +16,7 @@ import { on } from '../../support/redis-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 /** Returns a client whose scripts begin with `prelude`, to imitate the Lua of another server. */
 function clientOf({ port }: { port: number }, prelude?: string): Redis {
@@ -45,13 +46,13 @@ describe('A sharded Redis behind one address', () => {
   /** Like a database that gets more shards while the application runs. */
   async function openBeforeSharding(): Promise<RedlockStore> {
     const client = proxied();
-    const checks = vi.spyOn(client, 'eval').mockResolvedValue(0);
+    const checks = jest.spyOn(client, 'eval').mockResolvedValue(0);
     const { store } = await openRedis([client]);
     checks.mockRestore();
     return store;
   }
 
-  it('fulfils the store contract', { tags: 'slow' }, () => {
+  it('fulfils the store contract', () => {
     return checkContract(() => connectRedis({ nodes: [proxied()], ttlMs: TTL_MS, nodeTimeout: '5s' }));
   });
 
@@ -166,7 +167,7 @@ describe('A connection that was dropped while the process was frozen', () => {
     const client = clientOf(await forTest(RedisServer.start()));
     await client.ping();
     const runtime = new ManualRuntime();
-    const [duplicate, disconnect] = [vi.spyOn(client, 'duplicate'), vi.spyOn(client, 'disconnect')];
+    const [duplicate, disconnect] = [jest.spyOn(client, 'duplicate'), jest.spyOn(client, 'disconnect')];
     new HangDetector(client, runtime.timers).requestTimedOut();
     await runtime.advance(200);
     const second = duplicate.mock.results[0]!.value as Redis;
@@ -187,7 +188,7 @@ describe('An idle instance with a fallback', () => {
     const record = { state: 'REDIS', leaseMs: 6000, instances: { peer: 'pod' } } as FailoverRecord;
     const check = (): Promise<void> => health.probe().then(() => comparison.compare(record));
     await check();
-    const evalsha = vi.spyOn(client, 'evalsha');
+    const evalsha = jest.spyOn(client, 'evalsha');
     for (let round = 0; round < 5; round++) await check();
     expect(evalsha).toHaveBeenCalledTimes(5);
     expect(await store.inspect(probeKey('pod'))).toMatchObject({ locked: false });

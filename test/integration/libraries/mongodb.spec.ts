@@ -1,13 +1,13 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { claimFence, fencedFindOne, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
 import { testPausedHolder } from './paused-holder.js';
 import { startMongo, type Database } from './servers.js';
+import { eventually } from '../../support/eventually.js';
 
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
@@ -21,7 +21,9 @@ beforeAll(async () => {
   const client = new (load('mongodb').MongoClient)(replicaSet.url);
   const admin = client.db('admin');
   await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(replicaSet.url).host }] } });
-  await vi.waitUntil(async () => (await admin.command({ hello: 1 })).isWritablePrimary, 60_000);
+  await eventually(async () => expect((await admin.command({ hello: 1 })).isWritablePrimary).toBe(true), {
+    timeoutMs: 60_000,
+  });
   await client.close();
 }, INSTALL_LIMIT_MS);
 afterAll(() => Promise.all([standalone?.stop(), replicaSet?.stop()]));

@@ -1,6 +1,6 @@
+import { expect, it } from '@jest/globals';
 import { LockManager, MemoryStore, StaleTokenError } from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
-import { expect, it } from 'vitest';
 
 /** A number in a database. Without a token, the methods use no guard. */
 export interface Counter {

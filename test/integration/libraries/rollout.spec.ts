@@ -1,16 +1,16 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { RedisServer } from '../../support/redis-server.js';
 import { cleanup } from '../docs/cleanup.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
+import { eventually } from '../../support/eventually.js';
 
 type Work = () => Promise<void>;
 
@@ -99,7 +99,7 @@ describe.each([
       // A locked method takes the tick from its context, so the test notes the time before that.
       const times = new WeakMap<object, number | undefined>();
       const run = currentTick.run.bind(currentTick);
-      const spy = vi.spyOn(currentTick, 'run').mockImplementation((context, ...args) => {
+      const spy = jest.spyOn(currentTick, 'run').mockImplementation((context, ...args) => {
         if (context) times.set(context, context.tick?.time);
         return run(context, ...args);
       });
@@ -123,7 +123,7 @@ describe.each([
         await start({ provide: 'job', useValue: job });
       }
       runs.length = 0;
-      await expect.poll(() => new Set(runs).size, { timeout: 30_000 }).toBeGreaterThanOrEqual(3);
+      await eventually(async () => expect(new Set(runs).size).toBeGreaterThanOrEqual(3), { timeoutMs: 30_000 });
       expect(runs).toEqual([...new Set(runs)]);
     });
   });

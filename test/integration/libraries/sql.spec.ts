@@ -1,12 +1,12 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type SqlDialect } from 'nestjs-fenced-lock';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { installLibraries, type Load } from './application.js';
 import { testPausedHolder } from './paused-holder.js';
 import { createSqlite, startMariaDb, startMysql, type Database } from './servers.js';
 import { LIBRARIES, type Family, type Library } from './sql-libraries.js';
+import { eventually } from '../../support/eventually.js';
 
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
@@ -141,7 +141,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       const first = fencedTransaction(driver.root, fence, async () => {
         const before = Number(await waiting());
         while (waiters.length < 2) waiters.push(fencedTransaction(driver.root, fence, (tx) => increment(driver, tx)));
-        await expect.poll(waiting, { timeout: 30_000 }).toBe(String(before + 2));
+        await eventually(async () => expect(await waiting()).toBe(String(before + 2)), { timeoutMs: 30_000 });
         throw new Error('undo');
       });
       await expect(first).rejects.toThrow('undo');

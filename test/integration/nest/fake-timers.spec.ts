@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type DynamicModule, type INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockBusyError, LockManager, WithLock } from 'nestjs-fenced-lock';
@@ -39,18 +39,18 @@ describe('under fake timers that the test does not advance', () => {
   beforeEach(() => start(LockingTestingModule.forRoot()));
   afterEach(async () => {
     await app.close();
-    vi.useRealTimers();
+    jest.useRealTimers();
   });
 
   it('locked methods run, one at a time or many at once', async () => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     expect(await service().bill()).toBe('billed');
     expect(await Promise.all([1, 2, 3, 4].map(() => service().billLater()))).toEqual(Array(4).fill('billed'));
     expect(await withLocks(new BillingService()).bill()).toBe('billed');
   });
 
   it('a waiting call runs when another instance releases the key', async () => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     const elsewhere = await app.get(TestLocks).holdElsewhere('job:billing');
     const waiting = service().billLater();
     await elsewhere.release();
@@ -58,24 +58,24 @@ describe('under fake timers that the test does not advance', () => {
   });
 
   it('a wait for a busy key ends when the test advances the clock', async () => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     await app.get(TestLocks).holdElsewhere('job:billing');
     const refused = expect(service().billLater()).rejects.toBeInstanceOf(LockBusyError);
-    await vi.advanceTimersByTimeAsync(5000);
+    await jest.advanceTimersByTimeAsync(5000);
     await refused;
   });
 
   it('a lock without renewal expires when the test advances the clock', async () => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     const lock = await app.get(LockManager).acquire('a', { ttl: '10s', autoRenew: false });
-    await vi.advanceTimersByTimeAsync(9000);
+    await jest.advanceTimersByTimeAsync(9000);
     expect(lock.held).toBe(true);
-    await vi.advanceTimersByTimeAsync(1000);
+    await jest.advanceTimersByTimeAsync(1000);
     expect(lock.held).toBe(false);
   });
 
   it('the application closes while work holds a lock', async () => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     const stuck = service().stuck();
     stuck.catch(() => undefined);
     await app.get(TestLocks).expectLocked('job:stuck');
@@ -86,12 +86,12 @@ describe('under fake timers that the test does not advance', () => {
     await app.close();
     const redis = await testRedis();
     await start(DistributedLockModule.forRoot({ nodes: [redis.url], shutdownTimeout: '1s' }));
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     expect(await service().bill()).toBe('billed');
     expect(await Promise.all([1, 2, 3, 4].map(() => service().billLater()))).toEqual(Array(4).fill('billed'));
     expect(await app.get(LockManager).inspect('job:billing')).toMatchObject({ locked: false });
     await app.close();
-    vi.useRealTimers();
+    jest.useRealTimers();
     await redis.stop();
   });
 });

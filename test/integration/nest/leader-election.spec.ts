@@ -1,3 +1,4 @@
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
   ConsoleLogger,
   Inject,
@@ -21,7 +22,6 @@ import {
   type OnLeadershipLost,
 } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { deferred } from './deferred.js';
 
 const NAME = Symbol('name of the instance');

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type INestApplicationContext } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -76,9 +76,9 @@ describe('Scheduled methods of two instances', () => {
   const of = (job: string): Run[] => runs.filter((run) => run.job === job);
 
   beforeEach(async () => {
-    vi.useFakeTimers({
+    jest.useFakeTimers({
       now: Date.UTC(2030, 0, 1),
-      toFake: ['Date', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+      doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate', 'performance'],
     });
     store = new MemoryStore();
     for (const pod of [1, 2]) {
@@ -95,25 +95,25 @@ describe('Scheduled methods of two instances', () => {
   afterEach(async () => {
     for (const { gate } of runs.splice(0)) gate.resolve();
     await Promise.all(pods.splice(0).map((pod) => pod.close()));
-    vi.useRealTimers();
+    jest.useRealTimers();
   });
 
   it.each(['cron', 'cronBelow', 'interval', 'intervalBelow', 'timeout', 'timeoutBelow'])(
     'run %s on exactly one instance',
     async (job) => {
-      await vi.advanceTimersByTimeAsync(61_000);
+      await jest.advanceTimersByTimeAsync(61_000);
       expect(of(job)).toHaveLength(1);
     },
   );
 
   it('are skipped while an earlier run continues, and run again afterwards with a higher token', async () => {
-    await vi.advanceTimersByTimeAsync(61_000);
-    await vi.advanceTimersByTimeAsync(180_000);
+    await jest.advanceTimersByTimeAsync(61_000);
+    await jest.advanceTimersByTimeAsync(180_000);
     expect([of('cron'), of('interval')].map((all) => all.length)).toEqual([1, 1]);
 
     of('cron')[0]?.gate.resolve();
     of('interval')[0]?.gate.resolve();
-    await vi.advanceTimersByTimeAsync(60_000);
+    await jest.advanceTimersByTimeAsync(60_000);
     for (const job of ['cron', 'interval']) {
       const [first, second] = of(job);
       expect(first?.token).toEqual(expect.any(Number));
@@ -122,25 +122,25 @@ describe('Scheduled methods of two instances', () => {
   });
 
   it('get the signal of the lock', async () => {
-    await vi.advanceTimersByTimeAsync(61_000);
+    await jest.advanceTimersByTimeAsync(61_000);
     expect([of('cron')[0], of('timeoutBelow')[0]].map((run) => run?.signal?.aborted)).toEqual([false, false]);
   });
 
   it('run on the other instance when the first one stops', async () => {
-    await vi.advanceTimersByTimeAsync(61_000);
+    await jest.advanceTimersByTimeAsync(61_000);
     const [first] = of('cron');
     const leaving = pods.splice((first?.pod ?? 1) - 1, 1)[0];
     const closed = leaving?.close();
     first?.gate.resolve();
-    await vi.advanceTimersByTimeAsync(2000);
+    await jest.advanceTimersByTimeAsync(2000);
     await closed;
-    await vi.advanceTimersByTimeAsync(60_000);
+    await jest.advanceTimersByTimeAsync(60_000);
     expect(of('cron').map(({ pod }) => pod)).toEqual([first?.pod, first?.pod === 1 ? 2 : 1]);
   });
 
   it('are skipped while another holder has the key', async () => {
     await using _ = await new LockManager(store).acquire('job:cron');
-    await vi.advanceTimersByTimeAsync(121_000);
+    await jest.advanceTimersByTimeAsync(121_000);
     expect([of('cron').length, of('cronBelow').length]).toEqual([0, 1]);
   });
 });

@@ -1,5 +1,5 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { get } from 'node:http';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import {
   Controller,
   Get,
@@ -235,15 +235,26 @@ describe('An application that does not enable shutdown hooks', () => {
     const listeners = process.listeners('SIGTERM');
     process.removeAllListeners('SIGTERM');
     for (const listener of signals) process.on('SIGTERM', listener);
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-    const warned = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    jest.useFakeTimers({
+      doNotFake: [
+        'nextTick',
+        'queueMicrotask',
+        'setImmediate',
+        'clearImmediate',
+        'Date',
+        'performance',
+        'setInterval',
+        'clearInterval',
+      ],
+    });
+    const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     try {
       app = await Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })] }).compile();
       await app.init();
-      vi.advanceTimersByTime(1000);
+      jest.advanceTimersByTime(1000);
       return warned.mock.calls[0]?.[0] as string | undefined;
     } finally {
-      vi.useRealTimers();
+      jest.useRealTimers();
       warned.mockRestore();
       process.removeAllListeners('SIGTERM');
       for (const listener of listeners) process.on('SIGTERM', listener);

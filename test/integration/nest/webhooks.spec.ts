@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, Next, Param, Post, Res, type INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';

@@ -1,6 +1,6 @@
+import { afterAll, beforeAll } from '@jest/globals';
 import { cp, mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, inject } from 'vitest';
 import { removeFolder } from '../../support/managed-process.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { root, runCommand } from './run-command.js';
@@ -9,9 +9,9 @@ const templates = join(root, 'test/integration/packed-package/applications');
 
 /** The packed tarball, or the error of `npm pack`. */
 export function packedTarball(): string {
-  const packed = inject('packedPackage');
-  if ('error' in packed) throw new Error(packed.error);
-  return packed.tarball;
+  const { PACKED_TARBALL, PACK_ERROR } = process.env;
+  if (!PACKED_TARBALL) throw new Error(PACK_ERROR);
+  return PACKED_TARBALL;
 }
 
 export async function npmInstall(folder: string, ...packages: string[]): Promise<void> {
@@ -27,7 +27,7 @@ export class Application {
   constructor(private readonly name: string) {}
 
   async install(addPackage = (folder: string): Promise<unknown> => npmInstall(folder, packedTarball())): Promise<void> {
-    this.folder = await mkdtemp(join(inject('applicationsFolder'), `${this.name}-`));
+    this.folder = await mkdtemp(join(process.env.APPLICATIONS_FOLDER!, `${this.name}-`));
     for (const template of ['shared', this.name]) await cp(join(templates, template), this.folder, { recursive: true });
     await addPackage(this.folder);
     this.redis = await RedisServer.start();

@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { installApplication } from './application.js';
 import { root } from './run-command.js';
 

@@ -1,8 +1,7 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { ManagedProcess, removeFolder } from '../../support/managed-process.js';
@@ -23,7 +22,7 @@ describe('A project that the latest `nest new` generates, after the first steps 
 
   beforeAll(async () => {
     redis = await RedisServer.start();
-    const applications = inject('applicationsFolder');
+    const applications = process.env.APPLICATIONS_FOLDER!;
     const options = ['--skip-git', '--skip-install', '--package-manager', 'npm'];
     await runCommand('npx', ['--yes', '@nestjs/cli@latest', 'new', 'shop', ...options], applications);
     folder = join(applications, 'shop');

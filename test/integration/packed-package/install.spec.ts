@@ -1,11 +1,11 @@
-/** @module-tag slow */
+import { describe, expect, it } from '@jest/globals';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { describe, expect, it, onTestFinished } from 'vitest';
 import { codeBlocks } from '../docs/markdown.js';
 import { Application, packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 /** From git, npm first installs all development dependencies, and builds the package. */
 const INSTALL_MS = 800_000;
@@ -17,7 +17,7 @@ const COMMANDS: Readonly<Record<string, () => [string, ...string[]]>> = {
 };
 
 describe('The cron job of the README', () => {
-  it.each(Object.keys(COMMANDS))('runs after an install with %s', { timeout: INSTALL_MS + 100_000 }, async (name) => {
+  it.each(Object.keys(COMMANDS))('runs after an install with %s', async (name) => {
     const app = new Application('oldest-cjs');
     onTestFinished(() => app.remove());
     const [command, ...args] = COMMANDS[name]!();

@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { installApplication } from './application.js';
 import { testNestApplication, testOtherNodeVersions, testRedisClientTypes } from './shared-tests.js';
 import { copyTests, NEST_TESTS, runJest, toCommonJsJest } from './test-runners.js';

@@ -1,9 +1,9 @@
-/** @module-tag slow */
+import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { toJest, toVitest } from '../../support/test-dialects.js';
 import { installApplication } from './application.js';
 import { testNestApplication, testOtherNodeVersions, testRedisClientTypes } from './shared-tests.js';
-import { copyTests, NEST_TESTS, runJest, runVitest, toJest } from './test-runners.js';
+import { copyTests, NEST_TESTS, runJest, runVitest } from './test-runners.js';
 
 describe('an ES module application with Nest 12', () => {
   const app = installApplication('nest12-esm');
@@ -25,7 +25,7 @@ describe('an ES module application with Nest 12', () => {
   });
 
   it('passes its own tests and those of test/integration/nest under Vitest', async () => {
-    const files = await copyTests(app, NEST_TESTS, 'test/nest');
+    const files = await copyTests(app, NEST_TESTS, 'test/nest', toVitest);
     expect(await runVitest(app)).toEqual({
       passedFiles: ['test/billing.spec.ts', ...files.sort()],
       skippedTests: [],

@@ -1,11 +1,11 @@
-/** @module-tag slow */
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import manifest from '../../../package.json' with { type: 'json' };
 import { startEtcd } from '../../support/etcd-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import oldest from './applications/oldest-cjs/package.json' with { type: 'json' };
 import { installApplication } from './application.js';
 import { testNestApplication } from './shared-tests.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 describe('a CommonJS application with the oldest supported versions', () => {
   const app = installApplication('oldest-cjs');

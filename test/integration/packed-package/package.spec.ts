@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import manifest from '../../../package.json' with { type: 'json' };
 import { installApplication, packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';

@@ -6,8 +6,8 @@ export const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** Below the limit of a test, so that a command that hangs fails with its output. */
 const TIMEOUT_MS = 240_000;
 
-/** Vitest sets these for the code that it tests. Nest, Vite and Jest behave differently when they find them. */
-const SET_BY_VITEST = /^(VITEST.*|NODE_ENV|TEST|MODE|DEV|PROD|SSR|BASE_URL)$/;
+/** Jest sets these for the code that it tests. Nest, Vite and Jest behave differently when they find them. */
+const SET_BY_JEST = /^(JEST_WORKER_ID|NODE_ENV)$/;
 
 /** Returns what the command wrote to stdout and stderr. A command that fails throws an error with this output. */
 export async function runCommand(
@@ -17,7 +17,7 @@ export async function runCommand(
   env: Readonly<Record<string, string>> = {},
   timeoutMs = TIMEOUT_MS,
 ): Promise<string> {
-  const inherited = Object.entries(process.env).filter(([name]) => !SET_BY_VITEST.test(name));
+  const inherited = Object.entries(process.env).filter(([name]) => !SET_BY_JEST.test(name));
   const { child, exited } = await ManagedProcess.start(command, [...args], {
     cwd: folder,
     env: { ...Object.fromEntries(inherited), ...env },

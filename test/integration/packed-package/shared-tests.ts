@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it } from '@jest/globals';
 import type { Application } from './application.js';
 import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
 

@@ -37,15 +37,8 @@ export async function copyTests(
   return files.filter((file) => file.endsWith('.spec.ts')).map((file) => join(to, file));
 }
 
-/** The tests use the part of Vitest's API that Jest has under other names. */
-export const toJest = (text: string): string =>
-  text
-    .replace("from 'vitest'", "from '@jest/globals'")
-    .replace(/\bvi\b/g, 'jest')
-    .replace(/toFake: \[.*?\]/, "doNotFake: ['nextTick', 'setImmediate', 'queueMicrotask']");
-
 /** The stock configuration of Jest does not find `file.ts` under the name `./file.js`. */
-export const toCommonJsJest = (text: string): string => toJest(text).replace(/(from '\.{1,2}\/[^']+)\.js'/g, "$1'");
+export const toCommonJsJest = (text: string): string => text.replace(/(from '\.{1,2}\/[^']+)\.js'/g, "$1'");
 
 export function runJest(app: Application, ...nodeOptions: string[]): Promise<TestRun> {
   return runTests(app, ...nodeOptions, 'node_modules/jest/bin/jest.js', '--maxWorkers=1', '--json');

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -21,7 +21,7 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/nest/lock.filter.ts': { imports: `export * from '../index.js';`, breaks: 'layers-nest' },
   'lib/index.ts': { imports: `export * from './testing/clock.js';`, breaks: 'layers-index.ts' },
   'lib/testing/locks.ts': { imports: `export * from '../cli/main.js';`, breaks: 'layers-testing' },
-  'lib/testing/clock.ts': { imports: `import 'vitest';`, breaks: 'no-test-runner-in-lib' },
+  'lib/testing/clock.ts': { imports: `import '@jest/globals';`, breaks: 'no-test-runner-in-lib' },
   'lib/locks/waiters.ts': { imports: `import '@nestjs/common';`, breaks: 'nest-stays-in-its-layer' },
   'lib/stores/redis/node.ts': {
     imports: `import type { Redis } from 'ioredis';\nexport type R = Redis;`,

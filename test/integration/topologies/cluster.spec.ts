@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { LockBusyError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
@@ -10,6 +9,7 @@ import { NODE_REDIS } from '../../support/node-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { RedisServer } from '../../support/redis-server.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const lab = new RedisFixture();
 let cluster: RedisCluster;

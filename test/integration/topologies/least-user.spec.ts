@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
@@ -128,7 +128,7 @@ describe.each<[string, Open]>([
     expect(order).toEqual(['released', 'granted']);
   });
 
-  it('fulfil the store contract', { tags: 'slow' }, () => checkContract(() => open('contract')));
+  it('fulfil the store contract', () => checkContract(() => open('contract')));
 });
 
 describe('A Redis user who may only access one namespace', () => {

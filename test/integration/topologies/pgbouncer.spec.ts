@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectPostgres, TransactionStore } from '../../../lib/stores/postgres/index.js';
@@ -162,7 +162,7 @@ describe('PostgresStore behind PgBouncer', () => {
         expect(await store.acquire('k', `o${round}`, TTL_MS)).toMatchObject({ acquired: true });
         expect(await store.release('k', `o${round}`)).toBe(true);
         // The idle connection that held the lock still sends pings.
-        const query = vi.spyOn(clients[2]!, 'query');
+        const query = jest.spyOn(clients[2]!, 'query');
         await eventually(() => expect(query.mock.calls.length).toBeGreaterThan(3));
         query.mockRestore();
       }

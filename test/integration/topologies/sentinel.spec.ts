@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { reconnectAfterFailover } from '../../../lib/stores/redis/node/connection.js';

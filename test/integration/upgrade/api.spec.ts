@@ -1,6 +1,6 @@
-/** @module-tag slow */
+import { beforeAll, describe, expect, it } from '@jest/globals';
+import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { beforeAll, describe, expect, it } from 'vitest';
 import { loadRelease, RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
 import { formatReport, readApis, type Api } from './public-api.js';
 
@@ -14,8 +14,8 @@ describe('The public API', () => {
     today = readApis(resolve('.'));
   });
 
-  it('matches the reports in api/, which `npm run api` updates', async () => {
-    for (const [entry, api] of today) await expect(formatReport(api)).toMatchFileSnapshot(resolve(`api/${entry}.txt`));
+  it('matches the reports in api/, which `npm run api` updates', () => {
+    for (const [entry, api] of today) expect(formatReport(api)).toBe(readFileSync(`api/${entry}.txt`, 'utf8'));
   });
 
   // The names come from the released commit, so an update of the reports can't hide a removal.

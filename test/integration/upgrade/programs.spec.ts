@@ -1,14 +1,15 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
 import { loadVersion, today, type Version } from './deployments.js';
+import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const STALE = { code: 'STALE_TOKEN' };
 /** Diagnostics channels, metrics and their attributes, and error codes. */
@@ -57,13 +58,13 @@ describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
     const [first, second] = [await open(), await open()];
     const lock = await first.acquire(['a', 'b']);
     const next = second.withLock('a', { wait: '50s' }, ({ fencingToken }) => fencingToken);
-    await expect.poll(() => first.inspect('a'), { timeout: 30_000 }).toMatchObject({ waiters: 1 });
+    await eventually(async () => expect(await first.inspect('a')).toMatchObject({ waiters: 1 }), { timeoutMs: 30_000 });
     await lock.release();
     expect(await next).toBeGreaterThan(lock.fencingToken);
     expect((await first.health()).nodes).toHaveLength(1);
   });
 
-  it('the command line has the same JSON fields and exit codes', { timeout: 180_000 }, async () => {
+  it('the command line has the same JSON fields and exit codes', async () => {
     const locks = new old.LockManager(await old.connectRedis({ nodes: [redis.url], ttlMs: 30_000 }));
     onTestFinished(() => locks.shutdown());
     await using _ = await locks.acquire('held');
@@ -80,7 +81,7 @@ describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
       const args = [command, '--node', redis.url, ...rest];
       const before = await node(join(releaseFolder(release), 'dist/esm/cli/main.js'), ...args);
       const after = await node('--import', './test/support/ts-loader.mjs', 'lib/cli/main.ts', ...args);
-      expect([before.code, after.code], args.join(' ')).toEqual([code, code]);
+      expect([before.code, after.code]).toEqual([code, code]);
       if (!args.includes('--json')) continue;
       const fields = JSON.parse(before.output, (name, value) => (name === 'remainingMs' ? expect.any(Number) : value));
       expect(JSON.parse(after.output)).toMatchObject(fields);

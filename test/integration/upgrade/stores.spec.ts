@@ -1,8 +1,7 @@
-/** @module-tag slow */
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { INestApplicationContext, ModuleMetadata } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 import { RELEASE_NAMES } from '../../support/releases.js';
@@ -165,7 +164,7 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
     }
 
     if (store.features.includes('failover')) {
-      it('moves to PostgreSQL together when Redis stops', { timeout: 120_000 }, async () => {
+      it('moves to PostgreSQL together when Redis stops', async () => {
         const states: string[] = [];
         locks.new.on('authorityChanged', ({ to }) => states.push(to));
         await deployment.servers[0]!.stop();

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, it } from 'vitest';
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectEtcd } from 'nestjs-fenced-lock/etcd';
 import { toMs } from '../../../lib/common/duration.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';

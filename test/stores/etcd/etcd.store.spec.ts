@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { EtcdClient } from '../../../lib/stores/etcd/etcd-client.js';
 import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
 import { eventually } from '../../support/eventually.js';
@@ -66,7 +66,7 @@ describe('EtcdStore, if a renewal arrives late,', () => {
     const key = lab.key();
     const store = await lab.open();
     await grant(store, key, 'a');
-    const run = vi.spyOn(EtcdClient.prototype, 'run');
+    const run = jest.spyOn(EtcdClient.prototype, 'run');
     lab.onEnd(() => run.mockRestore());
     expect(await store.renew(key, 'a', 2000)).toBe(true);
     const [client, renewal] = [run.mock.contexts[0] as EtcdClient, run.mock.calls[0]!];

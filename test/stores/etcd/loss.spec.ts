@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { ChildProcess } from '../../support/child-process.js';
 import { EtcdLab } from './etcd-lab.js';
 
@@ -10,7 +10,7 @@ describe.each([1, 3])('A lock in etcd, %i node(s),', (count) => {
   afterEach(() => lab.endTest());
   afterAll(() => lab?.stop());
 
-  it('is lost before another instance can get the key, if its holder is cut off', { tags: 'slow' }, async () => {
+  it('is lost before another instance can get the key, if its holder is cut off', async () => {
     const key = lab.key();
     const proxy = await lab.proxy();
     const [holder, other] = [await lab.openManager({ endpoints: proxy.url('http') }), await lab.openManager()];
@@ -26,7 +26,7 @@ describe.each([1, 3])('A lock in etcd, %i node(s),', (count) => {
     await proxy.pass();
   });
 
-  it('becomes free after its process was killed', { tags: 'slow' }, async () => {
+  it('becomes free after its process was killed', async () => {
     const key = lab.key();
     const args = [lab.servers[0]!.url, key, '2000'];
     const holder = await ChildProcess.start(new URL('./fixtures/holder.ts', import.meta.url), { args });
@@ -38,7 +38,7 @@ describe.each([1, 3])('A lock in etcd, %i node(s),', (count) => {
     expect(await lock.release()).toBe(true);
   });
 
-  it('survives a restart of all servers', { tags: 'slow' }, async () => {
+  it('survives a restart of all servers', async () => {
     const key = lab.key();
     const [holder, other] = [await lab.openManager({ timeout: '1s' }), await lab.openManager({ timeout: '1s' })];
     const lock = await holder.acquire(key, { ttl: '60s' });

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { PoolClient } from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
 import { claimFence, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/index.js';

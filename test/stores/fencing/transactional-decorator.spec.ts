@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
@@ -101,7 +101,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
   });
 
   it('cause a warning only for a claim outside of the transaction', async () => {
-    using warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
     await invoices.pay('a');
     expect(warn).not.toHaveBeenCalled();
     for (const _ of [1, 2]) await claimFence(source, { resource: 'outside', token: 1 });

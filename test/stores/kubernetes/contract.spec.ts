@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, it } from 'vitest';
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { KubernetesLab } from './kubernetes-lab.js';
 

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { toMs } from '../../../lib/common/duration.js';
 import { connectKubernetes } from '../../../lib/stores/kubernetes/index.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
@@ -63,7 +63,7 @@ describe('docs/kubernetes.md', () => {
     expect(server.objects).toEqual([]);
     for (const right of rights) {
       server.rights = rights.filter((other) => other !== right);
-      await expect(useAllMethods(), right).rejects.toThrow(`cannot ${right} resource "leases"`);
+      await expect(useAllMethods()).rejects.toThrow(`cannot ${right} resource "leases"`);
       server.edit(() => undefined);
     }
   });

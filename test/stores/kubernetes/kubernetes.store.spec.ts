@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { KeyState, LockStore } from '../../../lib/stores/lock-store.js';
 import type { StoredLease } from '../../support/kubernetes-server.js';

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { ApiClient } from '../../../lib/stores/kubernetes/api-client.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
@@ -37,7 +37,7 @@ describe('LeaseClient, if an answer arrives after those to later requests,', () 
   /** Lets the server answer the next request, but delivers the answer only after `later`. */
   function delayNextAnswer(later: () => Promise<void>): void {
     const { request } = api;
-    vi.spyOn(api, 'request').mockImplementationOnce(async (...args) => {
+    jest.spyOn(api, 'request').mockImplementationOnce(async (...args) => {
       const answer = await request.apply(api, args);
       await later();
       return answer;

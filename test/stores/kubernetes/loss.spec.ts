@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import { ChildProcess } from '../../support/child-process.js';

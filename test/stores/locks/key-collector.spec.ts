@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { ChildProcess } from '../../support/child-process.js';
@@ -232,7 +232,7 @@ describe.each(['one Redis', 'three Redis nodes', 'Postgres'])('A call that waits
     expect(Math.max(...meanwhile)).toBeLessThan(500);
   });
 
-  it('all succeed if each of them wants two of three keys', { tags: 'slow' }, async () => {
+  it('all succeed if each of them wants two of three keys', async () => {
     const [a, b, c] = freshKeys('a', 'b', 'c') as [string, string, string];
     const sets = [
       [a, b],
@@ -260,7 +260,7 @@ describe.each(['one Redis', 'three Redis nodes', 'Postgres'])('A call that waits
     expect(await (await lock).release()).toBe(true);
   });
 
-  it('blocks a free key for no longer than the ttl if its process dies', { tags: 'slow' }, async () => {
+  it('blocks a free key for no longer than the ttl if its process dies', async () => {
     const both = freshKeys('a', 'b') as [string, string];
     const locks = await manager();
     const busy = await locks.acquire(both[1]);
@@ -273,30 +273,26 @@ describe.each(['one Redis', 'three Redis nodes', 'Postgres'])('A call that waits
     expect(await (await locks.acquire(both[1], { wait: WAIT })).release()).toBe(true);
   });
 
-  it(
-    'gets a lock that holds every key, though others take each again and again and the ttl is short',
-    { tags: 'slow' },
-    async () => {
-      const both = freshKeys('a', 'b') as [string, string];
-      await busyPod({ loops: both.flatMap((key) => [[key], [key]]), holdMs: 50 });
-      const locks = await manager();
-      const last = new Map<string, number>();
-      for (let round = 0; round < 5; round++) {
-        const lock = await locks.acquire(both, { wait: WAIT, ttl: '500ms' });
-        const states = await Promise.all(both.map((key) => locks.inspect(key)));
-        // A machine that is held up for so long loses the lock. A single node may know a higher token, of an attempt that failed.
-        if (lock.held) {
-          for (const state of states) {
-            expect(state.locked).toBe(true);
-            expect(state.fencingToken).toBeGreaterThanOrEqual(lock.fencingToken);
-          }
+  it('gets a lock that holds every key, though others take each again and again and the ttl is short', async () => {
+    const both = freshKeys('a', 'b') as [string, string];
+    await busyPod({ loops: both.flatMap((key) => [[key], [key]]), holdMs: 50 });
+    const locks = await manager();
+    const last = new Map<string, number>();
+    for (let round = 0; round < 5; round++) {
+      const lock = await locks.acquire(both, { wait: WAIT, ttl: '500ms' });
+      const states = await Promise.all(both.map((key) => locks.inspect(key)));
+      // A machine that is held up for so long loses the lock. A single node may know a higher token, of an attempt that failed.
+      if (lock.held) {
+        for (const state of states) {
+          expect(state.locked).toBe(true);
+          expect(state.fencingToken).toBeGreaterThanOrEqual(lock.fencingToken);
         }
-        for (const key of both) {
-          expect(lock.fencingToken).toBeGreaterThan(last.get(key) ?? 0);
-          last.set(key, lock.fencingToken);
-        }
-        await lock.release();
       }
-    },
-  );
+      for (const key of both) {
+        expect(lock.fencingToken).toBeGreaterThan(last.get(key) ?? 0);
+        last.set(key, lock.fencingToken);
+      }
+      await lock.release();
+    }
+  });
 });

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockUnavailableError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { FenceCleanup } from '../../../lib/stores/postgres/fence-cleanup.js';
@@ -115,7 +115,7 @@ describe('Completed work on Postgres', () => {
     expect(await query(tables)).toEqual(Array(5).fill({ schemaname: 'public' }));
   });
 
-  it('locks as before while another session keeps it from creating its table', { tags: 'slow' }, async () => {
+  it('locks as before while another session keeps it from creating its table', async () => {
     const [url, query] = await earlierDatabase('blocked');
     await query(`select pg_advisory_lock(${CREATE_TABLES_LOCK})`);
     const store = await lab.open({}, url);

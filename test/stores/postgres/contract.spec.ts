@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, it } from 'vitest';
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { PostgresServer } from '../../support/postgres-server.js';

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import type { FailoverRecord, InstanceReport } from '../../../lib/stores/fallback-store.js';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type pg from 'pg';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { PostgresStore } from '../../../lib/stores/postgres/index.js';

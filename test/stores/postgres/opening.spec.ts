@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { PROTOCOL_VERSION } from '../../../lib/stores/protocol-version.js';
 import { connectPostgres, postgres, schemaSql } from '../../../lib/stores/postgres/index.js';

@@ -1,5 +1,5 @@
+import { expect } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { expect } from 'vitest';
 import pg from 'pg';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectPostgres, PostgresStore, type PostgresOptions } from '../../../lib/stores/postgres/index.js';

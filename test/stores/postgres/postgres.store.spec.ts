@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';

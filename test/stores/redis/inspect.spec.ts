@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { LockEntry } from '../../../lib/locks/lock-info.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
@@ -181,7 +181,7 @@ describe('Inspecting locks on a single Redis', () => {
     const { evalsha } = client;
     let calls = 0;
     // Between the read and the release, another owner gets the lock.
-    vi.spyOn(client, 'evalsha').mockImplementation((async (...args: Parameters<typeof evalsha>) => {
+    jest.spyOn(client, 'evalsha').mockImplementation((async (...args: Parameters<typeof evalsha>) => {
       const answer: unknown = await (evalsha as (...all: unknown[]) => Promise<unknown>).apply(client, args);
       if (++calls === 1) await redis.set('lock:{moving}', 'second', 'PX', TTL_MS);
       return answer;

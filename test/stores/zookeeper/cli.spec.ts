@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';

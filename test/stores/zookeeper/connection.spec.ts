@@ -1,17 +1,12 @@
-/** @module-tag slow */
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { Connection, ConnectionError } from '../../../lib/stores/zookeeper/connection.js';
-import {
-  connectZooKeeper,
-  type ZooKeeperOptions,
-  type ZooKeeperStore,
-} from '../../../lib/stores/zookeeper/index.js';
+import { connectZooKeeper, type ZooKeeperOptions, type ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { encode } from '../../../lib/stores/zookeeper/jute.js';
 import { sync } from '../../../lib/stores/zookeeper/requests.js';
 import { CertificateAuthority, type Certificate } from '../../support/certificates.js';
@@ -20,6 +15,7 @@ import { freePort } from '../../support/free-port.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
 import { checkLocking, TTL_MS } from '../fixtures/store-checks.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const MAX_SESSION_MS = 2000;
 

@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, beforeAll, describe, it } from 'vitest';
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';

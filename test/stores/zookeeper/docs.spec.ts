@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectZooKeeper } from 'nestjs-fenced-lock/zookeeper';
 import { toMs } from '../../../lib/common/duration.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
@@ -24,7 +24,7 @@ describe('docs/zookeeper.md', () => {
     expect(toMs('sessionTimeout', options.get('sessionTimeout')!)).toBe(toZooKeeperSettings('zk').sessionTimeoutMs);
   });
 
-  it('shows a module that stores locks in ZooKeeper', { tags: 'slow' }, async () => {
+  it('shows a module that stores locks in ZooKeeper', async () => {
     const servers = await startZooKeeper(1);
     afterwards(() => stopZooKeeper(servers));
     const [{ address }] = servers as [(typeof servers)[0]];

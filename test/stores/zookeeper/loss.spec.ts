@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { ChildProcess } from '../../support/child-process.js';

@@ -1,18 +1,10 @@
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
-import {
-  connectZooKeeper,
-  type ZooKeeperOptions,
-  type ZooKeeperStore,
-} from '../../../lib/stores/zookeeper/index.js';
+import { connectZooKeeper, type ZooKeeperOptions, type ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { RootNode } from '../../../lib/stores/zookeeper/root-node.js';
 import { Session } from '../../../lib/stores/zookeeper/session.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
 import { ServerLab } from '../../support/server-lab.js';
-import {
-  startZooKeeper,
-  type ZooKeeperServer,
-  type ZooKeeperServerOptions,
-} from '../../support/zookeeper-server.js';
+import { startZooKeeper, type ZooKeeperServer, type ZooKeeperServerOptions } from '../../support/zookeeper-server.js';
 
 interface OpenContext {
   readonly runtime?: Runtime;

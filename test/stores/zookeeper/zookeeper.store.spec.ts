@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { cleanUp } from '../../../lib/stores/zookeeper/cleanup.js';
 import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { create, getChildren, remove, setData } from '../../../lib/stores/zookeeper/requests.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { MemoryStore } from 'nestjs-fenced-lock';
 import {
   checkExclusion,

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { PEERS } from '../../../bench/contenders/peers.js';
 import { root } from '../../integration/docs/compiler.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { checkTargets, readResults, resultsText, type Results } from '../../../bench/report.js';
 import type { Scenario, Target } from '../../../bench/scenario.js';
 import { row, table } from './fixtures.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { figureText, tableText } from '../../../bench/table.js';
 import { row, table } from './fixtures.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { formatRuns, jobs } from '../../../lib/cli/job-commands.js';
 import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
 import type { JobEvent } from '../../../lib/jobs/job-events.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { formatDetails, toPrintable, toPrintableJson, formatTable } from '../../../lib/cli/lock-commands.js';
 
 const NOW = new Date('2031-05-06T07:08:09.500Z');

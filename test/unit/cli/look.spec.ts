@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { release } from '../../../lib/cli/lock-commands.js';
 import { parseArguments, EXIT } from '../../../lib/cli/usage.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { readStoreAddress } from '../../../lib/cli/open-store.js';
 import { OPTIONS, parseArguments, USAGE, UsageError } from '../../../lib/cli/usage.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { Deadline, elapsed, now, validityMs } from '../../../lib/common/deadline.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LONGEST_MS, toMs, type Duration } from '../../../lib/common/duration.js';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 
@@ -90,7 +90,7 @@ describe('toMs', () => {
 });
 
 it('accepts whole minutes in seconds as the first release does, with one warning', () => {
-  using warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
   expect([toMs('old option', 3600), toMs('old option', 86_400)]).toEqual([3_600_000, 86_400_000]);
   expect(warn.mock.calls).toEqual([[expect.stringContaining("'3600s' if you mean seconds"), 'LockOptionsWarning']]);
 });

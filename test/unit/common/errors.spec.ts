@@ -1,6 +1,6 @@
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { ConsoleLogger } from '@nestjs/common';
 import { inspect } from 'node:util';
-import { afterEach, describe, expect, it, vi } from 'vitest';
 import { messageOf } from '../../../lib/common/redact.js';
 import { LockOptionsError, LockUnavailableError, toNodeFailures } from '../../../lib/common/errors.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
@@ -45,10 +45,10 @@ async function refusalOf(act: () => unknown): Promise<Error> {
 function logged(log: (error: Error) => void, error: Error): string {
   const written: string[] = [];
   const write = (text: unknown): boolean => written.push(String(text)) > 0;
-  vi.spyOn(process.stdout, 'write').mockImplementation(write);
-  vi.spyOn(process.stderr, 'write').mockImplementation(write);
+  jest.spyOn(process.stdout, 'write').mockImplementation(write);
+  jest.spyOn(process.stderr, 'write').mockImplementation(write);
   log(error);
-  vi.restoreAllMocks();
+  jest.restoreAllMocks();
   expect(written.join('')).toContain(error.name);
   return written.join('');
 }
@@ -76,12 +76,12 @@ const loggers: Record<string, (error: Error) => string> = {
 function expectNoSecret(error: Error, given: unknown): void {
   for (const [logger, print] of Object.entries(loggers)) {
     const text = print(error);
-    if (text.includes(SECRET)) expect.fail(`${logger} shows ${inspect(given)}: ${text}`);
+    if (text.includes(SECRET)) throw new Error(`${logger} shows ${inspect(given)}: ${text}`);
   }
 }
 
 describe('No logger prints a secret that was given for', () => {
-  afterEach(() => void vi.restoreAllMocks());
+  afterEach(() => void jest.restoreAllMocks());
 
   const settings = (given: object) => () => toSettings(given as never);
 

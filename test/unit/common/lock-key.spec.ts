@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
 

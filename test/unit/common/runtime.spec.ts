@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   nextTick,
   queueMicrotask,
@@ -14,27 +14,27 @@ const DAY_MS = 86_400_000;
 
 describe('the timers of the system', () => {
   describe('over a long time', () => {
-    beforeEach(() => void vi.useFakeTimers());
-    afterEach(() => void vi.useRealTimers());
+    beforeEach(() => void jest.useFakeTimers());
+    afterEach(() => void jest.useRealTimers());
 
     // Node counts up to 24.8 days, and so do the fake timers: they fire a longer one at once.
     it.each([30, 366])('fire after %i days, not at once', (days) => {
-      const fired = vi.fn();
+      const fired = jest.fn();
       systemRuntime.timers.start(fired, days * DAY_MS);
-      vi.advanceTimersByTime(days * DAY_MS - 1);
+      jest.advanceTimersByTime(days * DAY_MS - 1);
       expect(fired).not.toHaveBeenCalled();
-      vi.advanceTimersByTime(1);
+      jest.advanceTimersByTime(1);
       expect(fired).toHaveBeenCalledTimes(1);
-      expect(vi.getTimerCount()).toBe(0);
+      expect(jest.getTimerCount()).toBe(0);
     });
 
     it('can be cancelled at any stage', () => {
-      const fired = vi.fn();
+      const fired = jest.fn();
       const cancel = systemRuntime.timers.start(fired, 60 * DAY_MS);
-      vi.advanceTimersByTime(50 * DAY_MS);
+      jest.advanceTimersByTime(50 * DAY_MS);
       cancel();
-      expect(vi.getTimerCount()).toBe(0);
-      vi.advanceTimersByTime(60 * DAY_MS);
+      expect(jest.getTimerCount()).toBe(0);
+      jest.advanceTimersByTime(60 * DAY_MS);
       expect(fired).not.toHaveBeenCalled();
     });
   });
@@ -52,8 +52,13 @@ describe('the timers of the system', () => {
 });
 
 describe('fake timers of a test', () => {
-  beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'setImmediate', 'queueMicrotask', 'performance'] }));
-  afterEach(() => void vi.useRealTimers());
+  beforeEach(
+    () =>
+      void jest.useFakeTimers({
+        doNotFake: ['nextTick', 'clearImmediate', 'Date', 'clearTimeout', 'setInterval', 'clearInterval'],
+      }),
+  );
+  afterEach(() => void jest.useRealTimers());
 
   it.each<[string, (callback: () => void) => unknown]>([
     ['nextTick', nextTick],
@@ -66,17 +71,17 @@ describe('fake timers of a test', () => {
   });
 
   it('end a pause when the test advances them, once', () => {
-    const ended = vi.fn();
+    const ended = jest.fn();
     startPause(systemRuntime, ended, 60_000);
-    vi.advanceTimersByTime(60_000);
+    jest.advanceTimersByTime(60_000);
     expect(ended).toHaveBeenCalledTimes(1);
-    expect(vi.getTimerCount()).toBe(0);
+    expect(jest.getTimerCount()).toBe(0);
   });
 
   it('do not end the time that a server has to answer', () => {
-    const ended = vi.fn();
+    const ended = jest.fn();
     const cancel = realTime(systemRuntime).timers.start(ended, 60_000);
-    vi.advanceTimersByTime(60_000);
+    jest.advanceTimersByTime(60_000);
     expect(ended).not.toHaveBeenCalled();
     cancel();
   });
@@ -84,7 +89,7 @@ describe('fake timers of a test', () => {
   it('are not looked for when the test brings a runtime of its own', async () => {
     const runtime = new ManualRuntime();
     expect(realTime(runtime)).toBe(runtime);
-    const ended = vi.fn();
+    const ended = jest.fn();
     startPause(runtime, ended, 5);
     expect(ended).not.toHaveBeenCalled();
     await runtime.advance(5);
@@ -92,7 +97,7 @@ describe('fake timers of a test', () => {
   });
 
   it('that were installed before the package was loaded do not stop a waiting caller', async () => {
-    vi.resetModules();
+    jest.resetModules();
     const { LockManager } = await import('../../../lib/locks/lock-manager.js');
     const { MemoryStore } = await import('../../../lib/stores/memory.store.js');
     const locks = new LockManager(new MemoryStore());

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockManager, LockUnavailableError, MemoryStore, type LockPage, type LockQuery } from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from '../../../lib/dashboard/lock-table.js';

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
 import { dashboardPage, pageHeaders } from '../../../lib/dashboard/page.js';
 import { pageScript } from '../../../lib/dashboard/page-bundle.js';
 

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockManager } from 'nestjs-fenced-lock';
 import { HoldHistory } from '../../../lib/dashboard/lock-table.js';
 import { ProcessStatistics, recordLockEvents } from '../../../lib/dashboard/process-statistics.js';

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import type { HttpException } from '@nestjs/common';
-import { describe, expect, it } from 'vitest';
 import { type DashboardRequest, parseReleaseRequest } from '../../../lib/dashboard/request-checks.js';
 
 const body = { key: 'job:billing' };

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { Viewers, type ComposeUpdate } from '../../../lib/dashboard/viewers.js';
 import { FakeResponse } from './fake-response.js';

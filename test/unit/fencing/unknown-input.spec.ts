@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { claimFence, fencedFindOne, fencedUpdateOne, fencingSchemaSql, LockOptionsError } from 'nestjs-fenced-lock';
-import { describe, expect, it } from 'vitest';
 
 const fence = { resource: 'a', token: 7 };
 
@@ -35,7 +35,7 @@ describe('Guarded writes', () => {
     ['update', { _id: 1 }, { $unset: { fence: 1 } }],
     ['update', { _id: 1 }, { $rename: { a: 'fence' } }],
   ])('refuse the %s of (%j, %j) before they send a command', async (option, filter, update) => {
-    const collection = { findOneAndUpdate: () => expect.unreachable() };
+    const collection = { findOneAndUpdate: () => Promise.reject(new Error('The collection was called.')) };
     await expect(fencedUpdateOne(collection, filter, update, fence)).rejects.toMatchObject({ option });
   });
 });

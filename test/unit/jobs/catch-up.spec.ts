@@ -1,3 +1,4 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry } from '@nestjs/schedule';
 import {
   LockManager,
@@ -7,7 +8,6 @@ import {
   WithLock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { beforeEach, describe, expect, it } from 'vitest';
 import { withMethods } from '../../support/manual-locks.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 

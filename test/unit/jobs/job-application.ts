@@ -1,16 +1,16 @@
+import { afterEach, beforeEach, jest } from '@jest/globals';
 import { Logger, type INestApplicationContext, type Type } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore, type StoreMethod } from 'nestjs-fenced-lock/testing';
-import { afterEach, beforeEach, vi } from 'vitest';
 
 /** Each test begins 10 s before this time. */
 export const DUE = new Date('2030-01-01T03:00Z');
 export const MONTHLY = '0 3 1 * *';
 export const UTC = { timeZone: 'UTC' };
 
-export const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+export const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
 export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Returns a class with one decorated method, such as `Billing.bill`. */
@@ -72,19 +72,19 @@ export function setUpApplications() {
     },
   };
   beforeEach(() => {
-    vi.useFakeTimers({
+    jest.useFakeTimers({
       now: Number(DUE) - 10_000,
-      toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+      doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
     });
     Object.assign(world, { memory: new MemoryStore(), lines: [], operator: new LockManager(shared) });
-    vi.spyOn(Logger.prototype, 'debug').mockReturnValue();
+    jest.spyOn(Logger.prototype, 'debug').mockReturnValue();
     for (const level of ['error', 'warn'] as const)
-      vi.spyOn(Logger.prototype, level).mockImplementation((line) => void world.lines.push(String(line)));
+      jest.spyOn(Logger.prototype, level).mockImplementation((line) => void world.lines.push(String(line)));
   });
   afterEach(async () => {
     for (const app of [...apps]) await stop(app);
-    vi.useRealTimers();
-    vi.restoreAllMocks();
+    jest.useRealTimers();
+    jest.restoreAllMocks();
   });
   return world;
 }

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { JobEvent } from '../../../lib/jobs/job-events.js';
 import type { RecordedRun } from '../../../lib/jobs/job-events.js';

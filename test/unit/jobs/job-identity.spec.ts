@@ -1,8 +1,9 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { loadRelease } from '../../support/releases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;
@@ -75,7 +76,7 @@ describe('A job runs once', () => {
   });
 
   it('when summer time ends', async () => {
-    vi.setSystemTime('2026-11-01T05:59Z');
+    jest.setSystemTime('2026-11-01T05:59Z');
     await start(job('Billing.bill', Cron('0 2 1 * *', { timeZone: 'America/New_York' }), WithLock('billing')));
     await pass(3_700_000);
     expect(await world.operator.jobs()).toMatchObject([{ runs: [{ startedAt: new Date('2026-11-01T07:00Z') }] }]);
@@ -133,9 +134,10 @@ describe('A warning', () => {
   });
 
   it('names both time zones of instances that differ', async () => {
-    onTestFinished(() => void vi.unstubAllEnvs());
+    const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+    onTestFinished(() => (process.env.TZ = timeZone));
     for (const zone of ['Europe/Berlin', 'UTC']) {
-      vi.stubEnv('TZ', zone);
+      process.env.TZ = zone;
       await start(job('Billing.bill', Cron(MONTHLY), WithLock('billing')));
       await pass(1500);
     }

@@ -1,9 +1,10 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger, type INestApplicationContext, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type JobStatus } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
+import { eventually } from '../../support/eventually.js';
 
 const START = Date.UTC(2030, 0, 1);
 const MINUTE_MS = 60_000;
@@ -12,7 +13,7 @@ const instances: INestApplicationContext[] = [];
 let store: FaultyStore;
 let warnings: string[];
 
-const pass = (ms: number): Promise<unknown> => vi.advanceTimersByTimeAsync(ms);
+const pass = (ms: number): Promise<unknown> => jest.advanceTimersByTimeAsync(ms);
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
 async function start(jobs: Type): Promise<INestApplicationContext> {
@@ -39,22 +40,22 @@ async function readJobs(): Promise<Record<string, JobStatus>> {
 }
 
 beforeEach(() => {
-  vi.useFakeTimers({
+  jest.useFakeTimers({
     now: START + 1000,
-    toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
   });
   store = new FaultyStore(new MemoryStore());
   warnings = [];
-  for (const level of ['error', 'debug'] as const) vi.spyOn(Logger.prototype, level).mockReturnValue(undefined);
-  vi.spyOn(Logger.prototype, 'warn').mockImplementation((line) => {
+  for (const level of ['error', 'debug'] as const) jest.spyOn(Logger.prototype, level).mockReturnValue(undefined);
+  jest.spyOn(Logger.prototype, 'warn').mockImplementation((line) => {
     if (String(line).startsWith('The scheduled job ')) warnings.push(String(line));
   });
 });
 
 afterEach(async () => {
   for (const instance of [...instances]) await stop(instance);
-  vi.useRealTimers();
-  vi.restoreAllMocks();
+  jest.useRealTimers();
+  jest.restoreAllMocks();
 });
 
 class Jobs {
@@ -148,7 +149,7 @@ describe('Scheduled jobs with a lock', () => {
   });
 
   it('record the class of an error, but not its message', async () => {
-    vi.useRealTimers();
+    jest.useRealTimers();
     class Frequent {
       @Interval(50)
       @WithLock('frequent')
@@ -159,11 +160,11 @@ describe('Scheduled jobs with a lock', () => {
     const instance = await start(Frequent);
     const failed = expect.objectContaining({ result: 'failed', error: 'RangeError' }) as unknown;
     const locks = new LockManager(store);
-    await vi.waitFor(async () => expect((await locks.jobs())[0]?.runs).toContainEqual(failed));
+    await eventually(async () => expect((await locks.jobs())[0]?.runs).toContainEqual(failed));
     instances.splice(instances.indexOf(instance), 1);
     await instance.close();
     expect(JSON.stringify([...(await store.readLogs!()).values()])).not.toContain('secret');
-    vi.useFakeTimers();
+    jest.useFakeTimers();
   });
 
   it('are not recorded if the application calls them', async () => {

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { LockUnavailableError, type NodeFailure } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
@@ -21,13 +21,13 @@ beforeEach(() => {
   levels = [];
   lines = [];
   for (const level of ['error', 'warn', 'debug'] as const) {
-    vi.spyOn(Logger.prototype, level).mockImplementation((line) => {
+    jest.spyOn(Logger.prototype, level).mockImplementation((line) => {
       levels.push(level);
       lines.push(String(line));
     });
   }
 });
-afterEach(() => void vi.restoreAllMocks());
+afterEach(() => void jest.restoreAllMocks());
 
 describe('JobOutages', () => {
   it('logs one error and one recovery for each outage', () => {

@@ -1,5 +1,5 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { Logger, type INestApplicationContext, type Type } from '@nestjs/common';
 import { Cron, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -30,21 +30,21 @@ async function start(jobs: Type, useStore: LockStore = store): Promise<INestAppl
   return instance;
 }
 
-const pass = (ms: number): Promise<unknown> => vi.advanceTimersByTimeAsync(ms);
+const pass = (ms: number): Promise<unknown> => jest.advanceTimersByTimeAsync(ms);
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 const secondsNow = (): number => Math.floor((Date.now() - START) / 1000);
 
 beforeEach(() => {
-  vi.useFakeTimers({
+  jest.useFakeTimers({
     now: START - 500,
-    toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
   });
   memory = new MemoryStore();
   store = new FaultyStore(memory);
   runs = [];
   lines = [];
   for (const level of ['error', 'warn', 'debug'] as const) {
-    vi.spyOn(Logger.prototype, level).mockImplementation((line) => void lines.push(`${level} ${String(line)}`));
+    jest.spyOn(Logger.prototype, level).mockImplementation((line) => void lines.push(`${level} ${String(line)}`));
   }
 });
 
@@ -52,9 +52,8 @@ afterEach(async () => {
   const closed = Promise.all(instances.splice(0).map((instance) => instance.close()));
   await pass(2000);
   await closed;
-  vi.unstubAllGlobals();
-  vi.useRealTimers();
-  vi.restoreAllMocks();
+  jest.useRealTimers();
+  jest.restoreAllMocks();
 });
 
 /** Gives each instance its own clock: the code that `clockOffset.run` starts, and all its timers. */
@@ -68,10 +67,11 @@ function separateClocks(): void {
       return FakeDate.now() + (clockOffset.getStore() ?? 0);
     }
   }
-  vi.stubGlobal('Date', InstanceDate);
+  // `useRealTimers` restores both.
+  Object.assign(globalThis, { Date: InstanceDate });
   // Fake timers don't keep the async context.
   const setInstanceTimeout = (callback: () => void, ms: number) => setFakeTimeout(AsyncResource.bind(callback), ms);
-  vi.stubGlobal('setTimeout', Object.assign(setInstanceTimeout, setFakeTimeout));
+  Object.assign(globalThis, { setTimeout: Object.assign(setInstanceTimeout, setFakeTimeout) });
 }
 
 describe('A @Cron method with a lock', () => {
@@ -112,7 +112,7 @@ describe('A @Cron method with a lock', () => {
       @WithLock('dynamic', { oncePerTick: true })
       async dynamic(): Promise<void> {}
     }
-    const markDone = vi.spyOn(memory, 'markDone');
+    const markDone = jest.spyOn(memory, 'markDone');
     const instance = await start(Jobs);
     const job = CronJob.from({ cronTime: '*/7 * * * * *', onTick: () => instance.get(Jobs).dynamic(), start: true });
     instance.get(SchedulerRegistry).addCronJob('dynamic', job as never);
@@ -157,8 +157,8 @@ describe('A @Cron method with a lock', () => {
     const instance = await start(Jobs);
     const { cronTime } = instance.get(SchedulerRegistry).getCronJob('job');
     // At START, the scheduler finds that the next run is overdue by 1 ms.
-    vi.spyOn(cronTime, 'getTimeout').mockReturnValueOnce(-1);
-    vi.spyOn(console, 'warn').mockImplementation(() => undefined);
+    jest.spyOn(cronTime, 'getTimeout').mockReturnValueOnce(-1);
+    jest.spyOn(console, 'warn').mockImplementation(() => undefined);
     await pass(1900);
     expect(runs).toEqual(['run 0', 'run 1']);
   });
@@ -354,7 +354,7 @@ describe('A @Timeout method with a lock', () => {
   });
 });
 
-describe('While the store is unavailable, a @Cron method', { timeout: 180_000 }, () => {
+describe('While the store is unavailable, a @Cron method', () => {
   class Jobs {
     @Cron('0 0 * * * *')
     @WithLock('hourly')
@@ -413,7 +413,7 @@ describe('While the store is unavailable, a @Cron method', { timeout: 180_000 },
     const closed = instance.close();
     await pass(0);
     await closed;
-    const attempts = vi.spyOn(store, 'isDone');
+    const attempts = jest.spyOn(store, 'isDone');
     await pass(10 * MINUTE_MS);
     expect(attempts).not.toHaveBeenCalled();
   });

@@ -1,5 +1,5 @@
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { CronTime } from 'cron';
-import { afterEach, describe, expect, it, vi } from 'vitest';
 import { tickAt, toSchedule } from '../../../lib/nest/internals/cron-job.js';
 
 const [STEP_MS, HOUR_MS, DAY_MS] = [900_000, 3_600_000, 86_400_000];
@@ -54,10 +54,10 @@ function expectedRuns({ wallAt }: Clock, pattern: RegExp, isPeriodic: boolean, f
 function actualRuns(cronTime: CronTime, from: number, to: number) {
   const [times, schedule] = [[] as number[], toSchedule(cronTime)];
   for (let now = from + 5; ;) {
-    vi.setSystemTime(now);
+    jest.setSystemTime(now);
     now = cronTime.sendAt().toMillis() + 5;
     if (now - 5 > to) return times;
-    vi.setSystemTime(now);
+    jest.setSystemTime(now);
     const { time, isFalseStart } = tickAt(cronTime, now, schedule);
     if (!isFalseStart) times.push(time!);
   }
@@ -92,7 +92,7 @@ function aroundChanges(clock: Clock, starts = [-12, -3, -1, 0, 2]) {
 }
 
 describe('The runs of a cron job', () => {
-  afterEach(() => void vi.useRealTimers());
+  afterEach(() => void jest.useRealTimers());
 
   it.each(['America/New_York', 'Europe/Berlin', 'Australia/Sydney'])(
     'are right when clocks change in %s, whenever an instance starts',
@@ -103,7 +103,7 @@ describe('The runs of a cron job', () => {
     },
   );
 
-  it('are right for a year in all time zones', { tags: 'slow', timeout: 600_000 }, () => {
+  it('are right for a year in all time zones', () => {
     // Zones whose clocks agree for the whole year are tested once.
     const clocks = new Map(
       Intl.supportedValuesOf('timeZone')
@@ -123,5 +123,5 @@ describe('The runs of a cron job', () => {
     expect(differences.filter((line) => !/^Antarctica\/Troll \S+ \* .*no run at 2026-10-25T0[12]/.test(line))).toEqual(
       [],
     );
-  });
+  }, 600_000);
 });

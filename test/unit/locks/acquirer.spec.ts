@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { ForcedReleases } from '../../../lib/locks/forced-releases.js';
 import type { HeldLock } from '../../../lib/locks/held-lock.js';
 import { Owners } from '../../../lib/stores/owner.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockShutdownError } from '../../../lib/common/errors.js';
 import type { LeaderCallbacks } from '../../../lib/locks/leader-election.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { describe, expect, it } from 'vitest';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { LockEventEmitter, type LockEventMap } from '../../../lib/locks/lock-events.js';
 

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { describe, expect, it } from 'vitest';
 import type { LockEventMap, LockEventName } from '../../../lib/locks/lock-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { StoreObserver } from '../../../lib/stores/lock-store.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { withMethods, manualLocks } from '../../support/manual-locks.js';
 
 describe('LockManager.health', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { manualLocks, steal, withMethods, watch } from '../../support/manual-locks.js';

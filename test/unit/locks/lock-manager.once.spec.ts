@@ -1,13 +1,14 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockDoneError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
+import { eventually } from '../../support/eventually.js';
 
 const ONCE = { once: 'users' };
 
 describe('LockManager with the option once', () => {
   it('runs the work once, and resolves with undefined for later callers', async () => {
     const { locks, memory } = manualLocks();
-    const work = vi.fn(() => 'result');
+    const work = jest.fn(() => 'result');
     expect(await locks.withLock('migrate', ONCE, work)).toBe('result');
     expect(await locks.withLock('migrate', ONCE, work)).toBeUndefined();
     expect(work).toHaveBeenCalledTimes(1);
@@ -17,7 +18,7 @@ describe('LockManager with the option once', () => {
 
   it('runs other work, and the same work under another key', async () => {
     const { locks } = manualLocks();
-    const work = vi.fn();
+    const work = jest.fn();
     await locks.withLock('migrate', ONCE, work);
     await locks.withLock('migrate', { once: 'orders' }, work);
     await locks.withLock('copy', ONCE, work);
@@ -39,7 +40,7 @@ describe('LockManager with the option once', () => {
 
   it('runs work again that threw', async () => {
     const { locks } = manualLocks();
-    const work = vi.fn().mockRejectedValueOnce(new Error('broken')).mockResolvedValueOnce('result');
+    const work = jest.fn().mockRejectedValueOnce(new Error('broken')).mockResolvedValueOnce('result');
     await expect(locks.withLock('migrate', ONCE, work)).rejects.toThrow('broken');
     expect(await locks.withLock('migrate', ONCE, work)).toBe('result');
   });
@@ -61,8 +62,8 @@ describe('LockManager with the option once', () => {
     const { locks } = manualLocks();
     let finish!: () => void;
     const first = locks.withLock('migrate', ONCE, () => new Promise<void>((resolve) => (finish = resolve)));
-    await vi.waitFor(() => expect(finish).toBeDefined());
-    const work = vi.fn();
+    await eventually(() => expect(finish).toBeDefined());
+    const work = jest.fn();
     const waiting = [1, 2, 3].map(() => locks.withLock('migrate', { ...ONCE, wait: 10 }, work));
     finish();
     await first;
@@ -80,7 +81,7 @@ describe('LockManager with the option once', () => {
 
   it('can run the work again after rememberFor', async () => {
     const { locks, runtime } = manualLocks();
-    const work = vi.fn();
+    const work = jest.fn();
     await locks.withLock('migrate', { ...ONCE, rememberFor: '1h' }, work);
     await runtime.advance(3_599_000);
     await locks.withLock('migrate', ONCE, work);
@@ -94,7 +95,7 @@ describe('LockManager with the option once', () => {
     const { locks, store, memory, runtime } = manualLocks();
     store.fail('markDone', 'reject', 2);
     const call = locks.withLock('migrate', ONCE, () => 'result');
-    await vi.waitFor(() => expect(store.calls.markDone).toBe(1));
+    await eventually(() => expect(store.calls.markDone).toBe(1));
     expect((await memory.inspect('migrate')).locked).toBe(true);
     await runtime.advance(5000);
     expect(await call).toBe('result');
@@ -105,7 +106,7 @@ describe('LockManager with the option once', () => {
     const { locks, store, runtime, warnings } = manualLocks();
     store.fail('markDone', 'reject');
     const call = locks.withLock('migrate', ONCE, () => 'result');
-    await vi.waitFor(() => expect(store.calls.markDone).toBe(1));
+    await eventually(() => expect(store.calls.markDone).toBe(1));
     await runtime.advance(40_000);
     expect(await call).toBe('result');
     expect(warnings).toEqual([expect.stringContaining('so it can run again')]);
@@ -115,9 +116,9 @@ describe('LockManager with the option once', () => {
     const { locks, store, runtime } = manualLocks();
     store.fail(method, 'hang');
     const call = watch(locks.withLock('migrate', { ...ONCE, ttl: 10 }, () => 'result'));
-    await vi.waitFor(() => expect(store.calls[method]).toBe(1));
+    await eventually(() => expect(store.calls[method]).toBe(1));
     await runtime.advance(10_000);
-    await vi.waitFor(() => expect(call.outcome).not.toBe('pending'));
+    await eventually(() => expect(call.outcome).not.toBe('pending'));
     if (method === 'isDone') expect(call.outcome).toMatchObject({ error: { code: 'LOCK_UNAVAILABLE' } });
     else expect(call.outcome).toEqual({ value: 'result' });
   });
@@ -125,7 +126,7 @@ describe('LockManager with the option once', () => {
   it('does not run the work if it is unknown whether it is done', async () => {
     const { locks, store, memory } = manualLocks();
     store.fail('isDone', 'reject', 1);
-    const work = vi.fn();
+    const work = jest.fn();
     await expect(locks.withLock('migrate', ONCE, work)).rejects.toBeInstanceOf(LockUnavailableError);
     expect(work).not.toHaveBeenCalled();
     expect((await memory.inspect('migrate')).locked).toBe(false);
@@ -135,7 +136,7 @@ describe('LockManager with the option once', () => {
     const { locks, store, runtime, memory } = manualLocks();
     const attempt = locks.acquire('migrate', { ...ONCE, autoRenew: false });
     store.fail('isDone', 'late');
-    await vi.waitFor(() => expect(store.calls.isDone).toBe(2));
+    await eventually(() => expect(store.calls.isDone).toBe(2));
     expect((await memory.inspect('migrate')).locked).toBe(true);
     await runtime.advance(29_900);
     store.heal();

@@ -1,6 +1,6 @@
+import { describe, expect, it } from '@jest/globals';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { describe, expect, it } from 'vitest';
 import { LockReentryError } from '../../../lib/common/errors.js';
 import { manualLocks, watch } from '../../support/manual-locks.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { manualLocks, steal, watch } from '../../support/manual-locks.js';
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockOptionsError, LockReentryError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockOptions } from '../../../lib/locks/lock.options.js';

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
-import { describe, expect, it } from 'vitest';
 import { LockBusyError, LockOptionsError, LockReentryError, LockShutdownError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import '../../../lib/locks/semaphore.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { LockOptions } from '../../../lib/locks/lock.options.js';

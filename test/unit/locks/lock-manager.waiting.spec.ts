@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { getEventListeners } from 'node:events';
-import { describe, expect, it } from 'vitest';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
@@ -142,7 +142,7 @@ describe('withLock', () => {
 
   it('does not start the work without the lock', async () => {
     const { memory, store, locks } = manualLocks();
-    const work = vi.fn();
+    const work = jest.fn();
     await memory.acquire('a', 'someone else', 60_000);
     await expect(locks.withLock('a', work)).rejects.toMatchObject({ code: 'LOCK_BUSY' });
     store.fail('acquire', 'reject');

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
 import { LockBusyError, LockDoneError, LockLostError, LockTicketError, LockUnavailableError } from 'nestjs-fenced-lock';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';

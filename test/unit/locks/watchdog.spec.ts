@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { Watchdog, type TimerSlot, type Watchable } from '../../../lib/locks/watchdog.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 

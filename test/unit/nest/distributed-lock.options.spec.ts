@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';

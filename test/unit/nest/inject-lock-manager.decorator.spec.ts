@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
@@ -8,7 +9,6 @@ import {
   MemoryStore,
   lockManagerToken,
 } from 'nestjs-fenced-lock';
-import { describe, expect, it } from 'vitest';
 
 @Injectable()
 class Service {

@@ -1,3 +1,4 @@
+import { describe, expect, it, jest } from '@jest/globals';
 import { HttpException, Logger, type ArgumentsHost } from '@nestjs/common';
 import {
   LockBusyError,
@@ -12,7 +13,6 @@ import {
   type LockError,
 } from 'nestjs-fenced-lock';
 import { lastValueFrom, type Observable } from 'rxjs';
-import { describe, expect, it, vi } from 'vitest';
 import { lockLostError } from '../../support/lock-lost-error.js';
 
 Logger.overrideLogger(false);
@@ -114,8 +114,8 @@ describe('LockExceptionFilter for other transports', () => {
   });
 
   it('sends an exception event to a ws client, and to a socket.io client', () => {
-    const send = vi.fn<(text: string) => void>();
-    const emit = vi.fn();
+    const send = jest.fn<(text: string) => void>();
+    const emit = jest.fn();
     filter.catch(busy(), contextOf('ws', { readyState: 1, send, emit }));
     filter.catch(busy(), contextOf('ws', { emit }));
     const data = { status: 'error', message: expect.any(String) };
@@ -132,11 +132,11 @@ describe('The log of LockExceptionFilter', () => {
   it('has one warning a minute while the store is unavailable, and the holder of a busy key at debug level', () => {
     const lines: string[] = [];
     for (const level of ['warn', 'debug'] as const) {
-      vi.spyOn(Logger.prototype, level).mockImplementation((line) => void lines.push(`${level}: ${String(line)}`));
+      jest.spyOn(Logger.prototype, level).mockImplementation((line) => void lines.push(`${level}: ${String(line)}`));
     }
     const filter = new LockExceptionFilter();
     for (const error of [unavailable, unavailable, busy()]) filter.catch(error, contextOf('ws', {}));
-    vi.restoreAllMocks();
+    jest.restoreAllMocks();
     expect(lines).toEqual([
       expect.stringMatching(/^warn: .*secret-node: timeout.*logged at debug level/),
       expect.stringMatching(/^debug: .*secret-node: timeout/),

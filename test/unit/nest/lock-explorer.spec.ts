@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, Module, Scope, SetMetadata, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
@@ -296,10 +296,10 @@ describe('The warning about shared keys of scheduled methods', () => {
     async report(): Promise<void> {}
   }
 
-  afterEach(() => void vi.restoreAllMocks());
+  afterEach(() => void jest.restoreAllMocks());
 
   async function warningsOf(...providers: Type[]): Promise<unknown[]> {
-    const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const imports = [ScheduleModule.forRoot(), LockingTestingModule.forRoot()];
     const app = await Test.createTestingModule({ imports, providers }).compile();
     await app.init();

@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import {
   CurrentLock,
   FencingToken,
@@ -8,7 +9,6 @@ import {
   MemoryStore,
   WithLock,
 } from 'nestjs-fenced-lock';
-import { describe, expect, it } from 'vitest';
 import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 
 const manager = new LockManager(new MemoryStore());

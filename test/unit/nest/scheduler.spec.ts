@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, type INestApplicationContext, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -80,23 +80,23 @@ describe('The default minHold, with a store that does not remember completed wor
 
   /** For how many seconds the key stays taken after its first grant. */
   async function heldFor(key: string): Promise<number> {
-    while (!grants.has(key)) await vi.advanceTimersByTimeAsync(1000);
-    while (await app.get(LockManager).isLocked(key)) await vi.advanceTimersByTimeAsync(500);
+    while (!grants.has(key)) await jest.advanceTimersByTimeAsync(1000);
+    while (await app.get(LockManager).isLocked(key)) await jest.advanceTimersByTimeAsync(500);
     return (Date.now() - grants.get(key)!) / 1000;
   }
 
   beforeEach(() => {
-    vi.useFakeTimers({
+    jest.useFakeTimers({
       now: START - 5_000,
-      toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
+      doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
     });
   });
 
   afterEach(async () => {
     const closed = app.close();
-    if (vi.isFakeTimers()) await vi.advanceTimersByTimeAsync(10_000);
+    if ('clock' in setTimeout) await jest.advanceTimersByTimeAsync(10_000);
     await closed;
-    vi.useRealTimers();
+    jest.useRealTimers();
   });
 
   it.each([
@@ -119,7 +119,7 @@ describe('The default minHold, with a store that does not remember completed wor
   });
 
   it('is almost the whole interval for @Interval, and 0 for other calls of the method', async () => {
-    vi.useRealTimers(); // Node has no id for a fake timer
+    jest.useRealTimers(); // Node has no id for a fake timer
     await start();
     const locks = app.get(LockManager);
     await app.get(Jobs).interval();
@@ -150,7 +150,7 @@ describe('The default minHold, with a store that does not remember completed wor
   });
 
   it('is also used if the version of cron is not supported, which is logged once', async () => {
-    const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     const { prototype } = CronJob;
     const lastDate = Object.getOwnPropertyDescriptor(prototype, 'lastDate')!;
     Reflect.deleteProperty(prototype, 'lastDate');
@@ -175,7 +175,7 @@ describe('The default minHold, with a store that does not remember completed wor
 });
 
 describe('The time of a tick', () => {
-  afterEach(() => void vi.useRealTimers());
+  afterEach(() => void jest.useRealTimers());
 
   it.each([
     ['with seconds', '*/10 * * * * *', 'UTC', '2030-01-01T00:00:01Z', ['01-01T00:00:10', '01-01T00:00:20']],
@@ -205,14 +205,27 @@ describe('The time of a tick', () => {
     ],
   ])('is the time for which cron starts a job %s, also if it starts late', (_, expression, zone, start, expected) => {
     const cronTime = typeof zone === 'number' ? new CronTime(expression, null, zone) : new CronTime(expression, zone);
-    vi.useFakeTimers({ now: new Date(start), toFake: ['Date'] });
+    jest.useFakeTimers({
+      now: new Date(start),
+      doNotFake: [
+        'nextTick',
+        'queueMicrotask',
+        'setImmediate',
+        'clearImmediate',
+        'performance',
+        'setTimeout',
+        'clearTimeout',
+        'setInterval',
+        'clearInterval',
+      ],
+    });
     for (const name of expected) {
       const time = cronTime.sendAt().toMillis();
       for (const delayMs of [0, 5, 999, 1500, 9000]) {
         const scheduled = new Date(tickAt(cronTime, time + delayMs).time!);
         expect(scheduled.toISOString()).toBe(`2030-${name}.000Z`);
       }
-      vi.setSystemTime(time + 5);
+      jest.setSystemTime(time + 5);
     }
   });
 

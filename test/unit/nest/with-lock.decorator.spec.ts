@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import { Logger, SetMetadata } from '@nestjs/common';
 import {
   FencingToken,
@@ -11,7 +12,6 @@ import {
 } from 'nestjs-fenced-lock';
 import { FaultyStore, withLocks } from 'nestjs-fenced-lock/testing';
 import { defer, EMPTY, firstValueFrom, lastValueFrom, NEVER, Observable, of, Subject, throwError, toArray } from 'rxjs';
-import { describe, expect, it } from 'vitest';
 import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 import { deferred } from '../../integration/nest/deferred.js';
 

@@ -1,5 +1,5 @@
+import { describe, expect, it, jest } from '@jest/globals';
 import { hostname } from 'node:os';
-import { describe, expect, it, vi } from 'vitest';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { Owners, readOwner, ticketOwner } from '../../../lib/stores/owner.js';
 
@@ -13,7 +13,7 @@ describe('An owner id', () => {
   });
 
   it("can't be guessed from values of `Math.random`", () => {
-    const guess = vi.spyOn(Math, 'random').mockReturnValue(0.5);
+    const guess = jest.spyOn(Math, 'random').mockReturnValue(0.5);
     try {
       const made = Array.from({ length: 1000 }, () => new Owners(systemRuntime.random, 'host').next(AT));
       expect(new Set(made.map((owner) => /-([0-9a-f]{12})\//.exec(owner)![1])).size).toBe(made.length);

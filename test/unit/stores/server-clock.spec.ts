@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { ServerClock, smallestOffset } from '../../../lib/stores/server-clock.js';
 
@@ -64,10 +64,10 @@ describe('ServerClock', () => {
   });
 
   it('compares nothing while a test controls the clock', () => {
-    vi.useFakeTimers({ now: 0 });
+    jest.useFakeTimers({ now: 0 });
     const faked = new ServerClock('a', systemRuntime, (message) => void logged.push(message));
     faked.requestSent()(1_900_000_000_000);
-    vi.useRealTimers();
+    jest.useRealTimers();
     expect([faked.offsetMs, faked.correctionMs, logged]).toEqual([undefined, 0, []]);
   });
 });

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   AggregationTemporality,
   InMemoryMetricExporter,
@@ -194,7 +194,7 @@ describe('LockMetrics', () => {
     const found = await read();
     expect(values(found.get('lock.job.last_success'))).toEqual({ 'Jobs.done': at / 1000 });
     expect(allValues(found.get('lock.job.overdue'))).toEqual({ 'Jobs.done': 1, 'Jobs.new': 0 });
-    const readJobs = vi.spyOn(locks, 'recentJobs');
+    const readJobs = jest.spyOn(locks, 'recentJobs');
     metrics.stop();
     await read();
     expect(readJobs).not.toHaveBeenCalled();

@@ -1,9 +1,9 @@
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Inject, Module, type INestApplication } from '@nestjs/common';
 import { HealthCheck, HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockHealthIndicator, type LockHealthResult } from 'nestjs-fenced-lock/terminus';
-import { afterEach, describe, expect, expectTypeOf, it } from 'vitest';
 import type { StoreHealth } from '../../../lib/stores/lock-store.js';
 import { eventually } from '../../support/eventually.js';
 import { withMethods } from '../../support/manual-locks.js';
@@ -61,11 +61,10 @@ async function ask(
   return { status: answer.status, body: (await answer.json()) as Record<string, any> };
 }
 
-describe('LockHealthIndicator', () => {
-  it('has a result that the types of terminus 11 accept', () => {
-    expectTypeOf<LockHealthResult>().toExtend<ResultOfTerminus11>();
-  });
+/** The type check fails if the types of terminus 11 don't accept the result. */
+export const forTerminus11 = (result: LockHealthResult): ResultOfTerminus11 => result;
 
+describe('LockHealthIndicator', () => {
   it('is up, with the state of the nodes and without keys', async () => {
     const { status, body } = await ask({ status: 'up', nodes: [{ node: 'a:6379', state: 'up', latencyMs: 0.5 }] });
     expect(status).toBe(200);

@@ -1,5 +1,5 @@
 /** Shows how an application tests a cron job, an endpoint and a service that use locks. */
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, Param, ParseIntPipe, Post, type INestApplication } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';

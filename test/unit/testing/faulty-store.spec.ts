@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { FaultyStore, ManualRuntime } from '../../../lib/testing/index.js';
 import { withMethods, watch } from '../../support/manual-locks.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockBusyError, LockManager, LockSignal, MemoryStore, WithLock } from 'nestjs-fenced-lock';

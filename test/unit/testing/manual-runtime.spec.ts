@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 
 describe('ManualRuntime', () => {

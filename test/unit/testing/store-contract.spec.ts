@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../../../lib/stores/lock-store.js';
 import type { SharedLogs } from '../../../lib/stores/shared-logs.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';

@@ -1,10 +1,10 @@
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { afterEach, describe, expect, it } from 'vitest';
 import type { CanActivate, ExecutionContext, INestApplication } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
@@ -102,7 +102,7 @@ describe('A client that passes the guard', () => {
     await operator.close();
   });
 
-  it('cannot fill the memory with streams that it does not read', { tags: 'slow' }, async () => {
+  it('cannot fill the memory with streams that it does not read', async () => {
     const store = new MemoryStore();
     const keys = Array.from({ length: 10_000 }, (_, index) => String(index).padEnd(500, 'x'));
     for (const key of keys) await store.acquire(key, 'owner', 600_000);

@@ -1,6 +1,6 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import pg from 'pg';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { lockId } from '../../../lib/stores/postgres/sql/schema.js';

@@ -1,5 +1,5 @@
+import { expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { expect, it } from 'vitest';
 import { Model } from './model.js';
 import { scenarios } from './scenario.js';
 

@@ -1,9 +1,8 @@
-/** @module-tag slow */
+import { expect, it } from '@jest/globals';
 import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
 import { writeFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { expect, it, onTestFinished } from 'vitest';
 import { Snippets } from '../../integration/docs/snippets.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
@@ -11,6 +10,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { openStore } from '../../stores/fixtures/open-store.js';
 import { Prng } from '../simulation/prng.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const [RUNS, CUSTOMERS, RUNS_PER_SECOND] = [100, 5, 4];
 const PATIENT = { timeoutMs: 120_000, everyMs: 500 };

@@ -1,12 +1,12 @@
-/** @module-tag slow */
+import { expect, it } from '@jest/globals';
 import { Queue } from 'bullmq';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { expect, it, onTestFinished } from 'vitest';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const REPLACEMENTS = Number(process.env.REPLACEMENTS ?? 20);
 

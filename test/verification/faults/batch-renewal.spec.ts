@@ -1,11 +1,10 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import { fences, setUpRedisNodes, lockName, on, owners, renewed, urls } from '../../support/redis-fixture.js';
 
-/** @module-tag slow */
 const TTL_MS = 3000;
 
 const { lab, servers } = setUpRedisNodes();

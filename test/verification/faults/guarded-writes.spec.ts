@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { ChildProcess } from '../../support/child-process.js';

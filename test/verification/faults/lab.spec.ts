@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { adapterOf } from './lab/adapters.js';
 import { faultOf } from './lab/faults.js';
 import { violationsOf } from './lab/results.js';

@@ -1,7 +1,7 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { ConsoleLogger } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { Election } from '../../../lib/locks/leader-election.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { DistributedLockModule } from '../../../lib/nest/distributed-lock.module.js';
@@ -50,7 +50,7 @@ function next(instance: ChildProcess, type: LeadershipChange['type']): Promise<L
   return instance.next<LeadershipChange>((message) => message.type === type);
 }
 
-describe.each(stores)('The leader of three instances with %s', { tags: 'slow' }, (_, address) => {
+describe.each(stores)('The leader of three instances with %s', (_, address) => {
   it('is replaced at once when it shuts down, and within one ttl when it is killed', async () => {
     const key = `leader:${++keys}`;
     const first = await start(address(), key);
@@ -78,7 +78,7 @@ describe.each(stores)('The leader of three instances with %s', { tags: 'slow' },
   });
 });
 
-describe.each(stores.slice(0, 2))('A frozen leader with %s', { tags: 'slow' }, (_, address) => {
+describe.each(stores.slice(0, 2))('A frozen leader with %s', (_, address) => {
   it('is replaced within one ttl, and learns about it when it wakes up', async () => {
     const key = `leader:${++keys}`;
     const first = await start(address(), key);
@@ -130,7 +130,7 @@ describe.each(stores)('A rolling deployment of ten instances with %s', (_, addre
   });
 });
 
-describe('A leader on Redis with PostgreSQL as the fallback', { tags: 'slow' }, () => {
+describe('A leader on Redis with PostgreSQL as the fallback', () => {
   it('leads on PostgreSQL while Redis is down, and then on Redis again', async () => {
     const redis = nodes[0]!;
     const options = {

@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { describe, expect, it } from 'vitest';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { FENCE_RETENTION_MS } from '../../../lib/stores/redis/node/lua.js';
 import { eventually } from '../../support/eventually.js';

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import { eventually } from '../../support/eventually.js';
@@ -7,7 +7,6 @@ import type { RedisServer } from '../../support/redis-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
 import { address, fences, setUpRedisNodes, on, owners, renewed, urls } from '../../support/redis-fixture.js';
 
-/** @module-tag slow */
 interface Node {
   readonly server: RedisServer;
   readonly proxy: TcpProxy;

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
@@ -6,7 +6,6 @@ import type { RedisServer } from '../../support/redis-server.js';
 import type { Instruction } from './fixtures/worker.js';
 import { setUpRedisNodes, owners, urls } from '../../support/redis-fixture.js';
 
-/** @module-tag slow */
 const SUCCESS = { code: 0, signal: null };
 const { lab, servers } = setUpRedisNodes();
 let worker: ChildProcess | undefined;

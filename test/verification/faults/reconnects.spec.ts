@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { Cluster, Redis } from 'ioredis';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';

@@ -1,6 +1,5 @@
-/** @module-tag slow */
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, describe, expect, it } from 'vitest';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';

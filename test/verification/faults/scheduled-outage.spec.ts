@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import type { ManagedProcess } from '../../support/managed-process.js';
 import { startTypeScript } from '../../support/child-process.js';
 import { setUpRedisNodes, urls } from '../../support/redis-fixture.js';

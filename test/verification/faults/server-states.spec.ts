@@ -1,7 +1,6 @@
-/** @module-tag slow */
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { mkdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { Cluster, Redis } from 'ioredis';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Agent, get } from 'node:http';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
@@ -132,7 +132,7 @@ describe('An application that closes', () => {
   });
 });
 
-describe('A rolling deployment of three instances under load', { tags: 'slow' }, () => {
+describe('A rolling deployment of three instances under load', () => {
   it('runs a scheduled job exactly once each time', async () => {
     const ticks: number[] = [];
     const running: ChildProcess[] = [];

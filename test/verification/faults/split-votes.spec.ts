@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';

@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { connect as connectNode } from '../../../lib/stores/redis/node/connection.js';
 import { Redis } from 'ioredis';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
@@ -18,35 +18,31 @@ describe('A transferred lock', () => {
     ['one node', 1, undefined],
     ['three nodes, of which one fails before the transfer', 3, 'before'],
     ['three nodes, of which one fails after the transfer', 3, 'after'],
-  ])(
-    'is resumed by another process when the first one has been killed, on %s',
-    { tags: 'slow' },
-    async (_, count, failure) => {
-      const nodes = urls(servers.slice(0, count));
-      const key = lab.key();
-      const start = (...args: string[]): Promise<ChildProcess> =>
-        ChildProcess.start(PROCESS, { args: [nodes.join(','), ...args] });
-      if (failure === 'before') await servers[0].kill();
-      const first = await start(key);
-      const { ticket, token } = await first.next<{ ticket: string; token: number }>();
-      await first.kill();
-      if (failure === 'after') await servers[0].kill();
+  ])('is resumed by another process when the first one has been killed, on %s', async (_, count, failure) => {
+    const nodes = urls(servers.slice(0, count));
+    const key = lab.key();
+    const start = (...args: string[]): Promise<ChildProcess> =>
+      ChildProcess.start(PROCESS, { args: [nodes.join(','), ...args] });
+    if (failure === 'before') await servers[0].kill();
+    const first = await start(key);
+    const { ticket, token } = await first.next<{ ticket: string; token: number }>();
+    await first.kill();
+    if (failure === 'after') await servers[0].kill();
 
-      const other = await lab.createManager({ nodes });
-      await expect(other.acquire(key)).rejects.toThrow(LockBusyError);
-      const worker = await start('resume', ticket);
-      expect(await worker.next()).toEqual({ type: 'resumed', token });
-      await worker.next(({ type }) => type === 'outlived its ttl');
-      await expect(other.acquire(key)).rejects.toThrow(LockBusyError);
-      const second = await start('resume', ticket);
-      expect(await second.next()).toEqual({ type: 'refused', code: 'LOCK_TICKET', reason: 'used' });
+    const other = await lab.createManager({ nodes });
+    await expect(other.acquire(key)).rejects.toThrow(LockBusyError);
+    const worker = await start('resume', ticket);
+    expect(await worker.next()).toEqual({ type: 'resumed', token });
+    await worker.next(({ type }) => type === 'outlived its ttl');
+    await expect(other.acquire(key)).rejects.toThrow(LockBusyError);
+    const second = await start('resume', ticket);
+    expect(await second.next()).toEqual({ type: 'refused', code: 'LOCK_TICKET', reason: 'used' });
 
-      worker.send('release');
-      expect(await worker.next(({ type }) => type === 'released')).toMatchObject({ released: true });
-      expect((await other.acquire(key)).fencingToken).toBeGreaterThan(token);
-      await Promise.all([worker.kill(), second.kill()]);
-    },
-  );
+    worker.send('release');
+    expect(await worker.next(({ type }) => type === 'released')).toMatchObject({ released: true });
+    expect((await other.acquire(key)).fencingToken).toBeGreaterThan(token);
+    await Promise.all([worker.kill(), second.kill()]);
+  });
 
   it('does not exist in another namespace', async () => {
     const nodes = urls(servers.slice(0, 1));

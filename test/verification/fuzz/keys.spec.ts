@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 import { toKeys } from '../../../lib/common/lock-key.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { toMs } from '../../../lib/common/duration.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
 import { toDashboardSettings } from '../../../lib/dashboard/lock-dashboard.options.js';

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { HttpException } from '@nestjs/common';
 import { toDashboardSettings, type LockDashboardOptions } from '../../../lib/dashboard/lock-dashboard.options.js';

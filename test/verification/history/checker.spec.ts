@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { Prng } from '../simulation/prng.js';
 import { violations, type CheckerSettings, type Operation } from './checker.js';
 

@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { recordHistory, STORES } from './history-run.js';
 import type { Operation } from './checker.js';
 

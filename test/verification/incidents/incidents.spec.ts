@@ -1,9 +1,8 @@
-/** @module-tag slow */
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { rm } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import type { LockHealth } from 'nestjs-fenced-lock';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { podName } from '../../../lib/stores/owner.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';

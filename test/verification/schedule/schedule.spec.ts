@@ -1,7 +1,7 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { rm } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';
@@ -47,85 +47,80 @@ describe.each<[string, () => Promise<Servers>]>([
   ['one Redis', () => startRedis(1)],
   ['three Redis', () => startRedis(3)],
   ['PostgreSQL', startPostgres],
-])(
-  'Scheduled jobs with default options on many instances whose clocks differ, and %s',
-  { tags: ['slow'] },
-  (_, startServers) => {
-    let servers: Servers | undefined;
-    let instances: ManagedProcess[] = [];
-    /** The first tick after all instances have started. */
-    let firstTick = 0;
+])('Scheduled jobs with default options on many instances whose clocks differ, and %s', (_, startServers) => {
+  let servers: Servers | undefined;
+  let instances: ManagedProcess[] = [];
+  /** The first tick after all instances have started. */
+  let firstTick = 0;
 
-    const runsOf = (job: string): number[] =>
-      instances
-        .flatMap(({ output }) => [...output.matchAll(new RegExp(`${job} ran: (\\d+)`, 'g'))])
-        .map(([, value]) => Number(value))
-        .sort((a, b) => a - b);
+  const runsOf = (job: string): number[] =>
+    instances
+      .flatMap(({ output }) => [...output.matchAll(new RegExp(`${job} ran: (\\d+)`, 'g'))])
+      .map(([, value]) => Number(value))
+      .sort((a, b) => a - b);
 
-    const count = (text: string): number =>
-      instances.reduce((sum, { output }) => sum + output.split(text).length - 1, 0);
+  const count = (text: string): number => instances.reduce((sum, { output }) => sum + output.split(text).length - 1, 0);
 
-    const waitForTick = (tick: number): Promise<void> =>
-      eventually(() => expect(runsOf('cron').at(-1)).toBeGreaterThanOrEqual(tick), {
-        ...{ everyMs: PERIOD_MS / 4, timeoutMs: 5 * PERIODS * PERIOD_MS },
-      });
-
-    function expectOneRunOfEach(from: number, count: number): void {
-      const ticks = runsOf('cron').filter((tick) => tick >= from && tick < from + count);
-      expect(ticks).toEqual(Array.from({ length: count }, (__, index) => from + index));
-    }
-
-    beforeAll(async () => {
-      // Compiled once, because a compiler for each instance would take minutes.
-      await build({
-        entryPoints: [`${root}test/verification/schedule/instance.ts`],
-        outdir: folder,
-        outExtension: { '.js': '.mjs' },
-        ...{ bundle: true, splitting: true, packages: 'external', format: 'esm', platform: 'node', logLevel: 'error' },
-        alias: {
-          'nestjs-fenced-lock/postgres': `${root}lib/stores/postgres/index.ts`,
-          'nestjs-fenced-lock': `${root}lib/index.ts`,
-        },
-      });
-      const started = (servers = await startServers());
-      const offsets = Array.from({ length: INSTANCES }, (__, index) => (index / (INSTANCES - 1) - 0.5) * SKEW_MS);
-      instances = await Promise.all(offsets.map((offsetMs) => startInstance(offsetMs, started.env)));
-      await Promise.all(instances.map((instance) => instance.waitForOutput('ready')));
-      firstTick = Math.ceil((Date.now() + SKEW_MS) / PERIOD_MS) + 1;
-      await waitForTick(firstTick + PERIODS);
-    }, 180_000);
-
-    afterAll(async () => {
-      await Promise.all(instances.map((instance) => instance.kill()));
-      await servers?.stop();
-      await rm(folder, { recursive: true, force: true });
+  const waitForTick = (tick: number): Promise<void> =>
+    eventually(() => expect(runsOf('cron').at(-1)).toBeGreaterThanOrEqual(tick), {
+      ...{ everyMs: PERIOD_MS / 4, timeoutMs: 5 * PERIODS * PERIOD_MS },
     });
 
-    it('run @Cron methods exactly once each time', () => {
-      expectOneRunOfEach(firstTick, PERIODS);
-    });
+  function expectOneRunOfEach(from: number, count: number): void {
+    const ticks = runsOf('cron').filter((tick) => tick >= from && tick < from + count);
+    expect(ticks).toEqual(Array.from({ length: count }, (__, index) => from + index));
+  }
 
-    it('run @Interval once in each interval, although the instances started at different times', () => {
-      // While the instances start, the first ones may run it alone.
-      const runs = runsOf('interval');
-      const gaps = runs.slice(1).map((at, index) => at - runs[index]!);
-      expect(gaps.length).toBeGreaterThanOrEqual(PERIODS - 2);
-      expect(Math.min(...gaps)).toBeGreaterThan(PERIOD_MS * 0.9);
+  beforeAll(async () => {
+    // Compiled once, because a compiler for each instance would take minutes.
+    await build({
+      entryPoints: [`${root}test/verification/schedule/instance.ts`],
+      outdir: folder,
+      outExtension: { '.js': '.mjs' },
+      ...{ bundle: true, splitting: true, packages: 'external', format: 'esm', platform: 'node', logLevel: 'error' },
+      alias: {
+        'nestjs-fenced-lock/postgres': `${root}lib/stores/postgres/index.ts`,
+        'nestjs-fenced-lock': `${root}lib/index.ts`,
+      },
     });
+    const started = (servers = await startServers());
+    const offsets = Array.from({ length: INSTANCES }, (__, index) => (index / (INSTANCES - 1) - 0.5) * SKEW_MS);
+    instances = await Promise.all(offsets.map((offsetMs) => startInstance(offsetMs, started.env)));
+    await Promise.all(instances.map((instance) => instance.waitForOutput('ready')));
+    firstTick = Math.ceil((Date.now() + SKEW_MS) / PERIOD_MS) + 1;
+    await waitForTick(firstTick + PERIODS);
+  }, 180_000);
 
-    it('run @Cron methods on another instance if one is frozen and one is killed, and not again when it continues', async () => {
-      // The instance whose clock is ahead usually gets the lock.
-      const [killed, frozen] = [...instances].reverse() as [ManagedProcess, ManagedProcess];
-      const nextTick = runsOf('cron').at(-1)! + 2;
-      await waitForTick(nextTick - 1);
-      // Otherwise the killed instance could keep the key for its ttl.
-      await eventually(() => expect(count('job:cron was released')).toBe(count('cron ran')));
-      frozen.freeze();
-      await killed.kill();
-      await waitForTick(nextTick + 2);
-      frozen.thaw();
-      await waitForTick(nextTick + 4);
-      expectOneRunOfEach(nextTick, 4);
-    });
-  },
-);
+  afterAll(async () => {
+    await Promise.all(instances.map((instance) => instance.kill()));
+    await servers?.stop();
+    await rm(folder, { recursive: true, force: true });
+  });
+
+  it('run @Cron methods exactly once each time', () => {
+    expectOneRunOfEach(firstTick, PERIODS);
+  });
+
+  it('run @Interval once in each interval, although the instances started at different times', () => {
+    // While the instances start, the first ones may run it alone.
+    const runs = runsOf('interval');
+    const gaps = runs.slice(1).map((at, index) => at - runs[index]!);
+    expect(gaps.length).toBeGreaterThanOrEqual(PERIODS - 2);
+    expect(Math.min(...gaps)).toBeGreaterThan(PERIOD_MS * 0.9);
+  });
+
+  it('run @Cron methods on another instance if one is frozen and one is killed, and not again when it continues', async () => {
+    // The instance whose clock is ahead usually gets the lock.
+    const [killed, frozen] = [...instances].reverse() as [ManagedProcess, ManagedProcess];
+    const nextTick = runsOf('cron').at(-1)! + 2;
+    await waitForTick(nextTick - 1);
+    // Otherwise the killed instance could keep the key for its ttl.
+    await eventually(() => expect(count('job:cron was released')).toBe(count('cron ran')));
+    frozen.freeze();
+    await killed.kill();
+    await waitForTick(nextTick + 2);
+    frozen.thaw();
+    await waitForTick(nextTick + 4);
+    expectOneRunOfEach(nextTick, 4);
+  });
+});

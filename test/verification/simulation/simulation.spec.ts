@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { campaign, explainFailure, type RunResult, type Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover, type FailoverRunResult } from './failover/simulation.js';
@@ -39,18 +39,14 @@ function testCampaign<S extends Scenario, R extends RunResult>(campaignToTest: C
     expectNoViolations(scenario, 1, Math.ceil(scenario.runs / 4)),
   );
 
-  it.each(scenarios.SCENARIOS)('violates no invariant in many runs: $name', { tags: 'slow' }, (scenario) =>
+  it.each(scenarios.SCENARIOS)('violates no invariant in many runs: $name', (scenario) =>
     expectNoViolations(scenario, 100_001, scenario.runs),
   );
 
-  it.each(scenarios.MUTATIONS.filter(({ runs }) => runs > 0))(
-    'detects the mutation: $name',
-    { tags: mutationTags },
-    async (scenario) => {
-      const { failed } = await campaign(bind(scenario), 1, scenario.runs, 1);
-      expect(failed.length).toBeGreaterThan(0);
-    },
-  );
+  it.each(scenarios.MUTATIONS.filter(({ runs }) => runs > 0))('detects the mutation: $name', async (scenario) => {
+    const { failed } = await campaign(bind(scenario), 1, scenario.runs, 1);
+    expect(failed.length).toBeGreaterThan(0);
+  });
 }
 
 describe('Simulation of stores and nodes, with faults of networks, nodes and clocks', () => {

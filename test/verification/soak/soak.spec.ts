@@ -1,10 +1,10 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { HoldChecker, type HoldRecord } from './audit.js';
 import { type Sample, findGrowth } from './resource-usage.js';
 import { soak } from './soak-run.js';
 import { STORES } from './stores.js';
 
-describe('The soak test, in which servers crash and hang, and processes are paused,', { tags: 'slow' }, () => {
+describe('The soak test, in which servers crash and hang, and processes are paused,', () => {
   it.each(STORES)(
     'finds no second holder, falling token, lost update or leftover: %s',
     async (name) => {

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import type { INestApplicationContext, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { MemoryStore } from 'nestjs-fenced-lock';
@@ -27,7 +27,7 @@ export function firstExample(snippets: Snippets): void {
 
     it('runs the billing job in only one of several pods', async () => {
       const { BillingService } = await example.load<{ BillingService: Type<{ bill(): Promise<void> }> }>();
-      const log = vi.spyOn(console, 'log').mockReturnValue();
+      const log = jest.spyOn(console, 'log').mockReturnValue();
       afterwards(async () => log.mockRestore());
       const store = new MemoryStore();
       const pods = [await application(BillingService, store), await application(BillingService, store)];

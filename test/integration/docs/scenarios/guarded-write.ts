@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { claimFence, fencingSchemaSql, StaleTokenError } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';

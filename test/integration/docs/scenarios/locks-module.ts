@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { LockManager } from 'nestjs-fenced-lock';
 import { PostgresServer } from '../../../support/postgres-server.js';

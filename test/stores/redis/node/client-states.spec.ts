@@ -1,7 +1,7 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { Redis as Valkey } from 'iovalkey';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';

@@ -1,5 +1,5 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
-import { beforeEach, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { HangDetector } from '../../../../lib/stores/redis/node/hang-detector.js';
 import { connect } from '../../../../lib/stores/redis/node/connection.js';

@@ -1,5 +1,5 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { markerName, pushKeyNames } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest, NodeVerb } from '../../../../lib/stores/redis/node/lock-node.js';

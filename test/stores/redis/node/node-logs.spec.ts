@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { eventually } from '../../../support/eventually.js';

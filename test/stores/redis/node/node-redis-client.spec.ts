@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { createClient, createClientPool, createCluster, createSentinel, RESP_TYPES } from 'redis';
 import { createClient as createClient5 } from 'redis5';
 import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';

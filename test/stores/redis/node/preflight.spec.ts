@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import { PROTOCOL_VERSION } from '../../../../lib/stores/protocol-version.js';

@@ -1,7 +1,7 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { once } from 'node:events';
 import { setImmediate as nextLoop } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { StoreObserver } from '../../../../lib/stores/lock-store.js';
 import { connect } from '../../../../lib/stores/redis/node/connection.js';

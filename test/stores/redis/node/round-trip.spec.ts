@@ -1,8 +1,8 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { Redis as Valkey } from 'iovalkey';
 import { EventEmitter } from 'node:events';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { RoundTrip } from '../../../../lib/stores/redis/node/round-trip.js';
 import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';

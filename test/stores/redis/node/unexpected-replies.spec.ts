@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { RenewalRequest, LockStore } from '../../../../lib/stores/lock-store.js';

@@ -1,7 +1,7 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { hash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemRuntime, type Runtime } from '../../../../lib/common/runtime.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';

@@ -1,8 +1,8 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { getEventListeners } from 'node:events';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { LockOptions } from '../../../../lib/locks/lock.options.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';

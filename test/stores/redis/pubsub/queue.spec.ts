@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { LockBusyError } from '../../../../lib/common/errors.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';

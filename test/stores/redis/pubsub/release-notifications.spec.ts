@@ -1,5 +1,5 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemRuntime, type Runtime } from '../../../../lib/common/runtime.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';

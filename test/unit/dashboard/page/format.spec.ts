@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import * as format from '../../../../lib/dashboard/page/format.js';
 
 describe('The texts of the page', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { heldSince, holdsOf, mostUrgentLock, toHeldKeys, waitersOf } from '../../../../lib/dashboard/page/held-key.js';
 import { describeKind } from '../../../../lib/dashboard/page/lock-columns.js';
 import type { LockRow, PastHold } from '../../../../lib/dashboard/protocol.js';

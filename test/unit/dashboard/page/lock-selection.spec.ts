@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { toHeldKeys } from '../../../../lib/dashboard/page/held-key.js';
 import { KEY_COLUMN, LOCK_COLUMNS } from '../../../../lib/dashboard/page/lock-columns.js';
 import { selectKeys, type LockSelection } from '../../../../lib/dashboard/page/lock-selection.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { layoutTimeline } from '../../../../lib/dashboard/page/timeline.js';
 import type { LockRow, PastHold } from '../../../../lib/dashboard/protocol.js';
 

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { openUpdateStream } from '../../../../lib/dashboard/page/update-stream.js';
 
 class FakeEventSource {
@@ -29,7 +29,7 @@ let document: EventTarget & { hidden: boolean };
 let disconnect: () => void;
 
 beforeEach(() => {
-  vi.useFakeTimers();
+  jest.useFakeTimers();
   FakeEventSource.opened = [];
   [statuses, updates] = [[], []];
   document = Object.assign(new EventTarget(), { hidden: false });
@@ -46,7 +46,7 @@ beforeEach(() => {
   );
 });
 afterEach(() => {
-  vi.useRealTimers();
+  jest.useRealTimers();
 });
 
 const latest = (): FakeEventSource => FakeEventSource.opened.at(-1)!;
@@ -67,7 +67,7 @@ describe('openUpdateStream', () => {
     const first = latest();
     first.refuse();
     expect(statuses).toEqual(['lost']);
-    vi.advanceTimersByTime(2000);
+    jest.advanceTimersByTime(2000);
     expect(FakeEventSource.opened).toHaveLength(2);
     first.onmessage!({ data: '{}' });
     first.onerror!();
@@ -77,26 +77,26 @@ describe('openUpdateStream', () => {
   it('lets the browser reconnect after a broken connection', () => {
     latest().onerror!();
     expect(statuses).toEqual(['lost']);
-    vi.advanceTimersByTime(5000);
+    jest.advanceTimersByTime(5000);
     expect(FakeEventSource.opened).toHaveLength(1);
   });
 
   it('connects again if no update arrives for 45 seconds', () => {
     latest().onmessage!({ data: '{}' });
-    vi.advanceTimersByTime(44_999);
+    jest.advanceTimersByTime(44_999);
     expect(FakeEventSource.opened).toHaveLength(1);
-    vi.advanceTimersByTime(2001);
+    jest.advanceTimersByTime(2001);
     expect(FakeEventSource.opened).toHaveLength(2);
     expect(FakeEventSource.opened[0]!.readyState).toBe(FakeEventSource.CLOSED);
   });
 
   it('disconnects while the page is hidden, and connects again when it is visible', () => {
     setHidden(true);
-    vi.advanceTimersByTime(29_999);
+    jest.advanceTimersByTime(29_999);
     expect(latest().readyState).toBe(1);
-    vi.advanceTimersByTime(1);
+    jest.advanceTimersByTime(1);
     expect([latest().readyState, statuses]).toEqual([FakeEventSource.CLOSED, ['paused']]);
-    vi.advanceTimersByTime(600_000);
+    jest.advanceTimersByTime(600_000);
     expect(FakeEventSource.opened).toHaveLength(1);
     setHidden(false);
     expect(FakeEventSource.opened).toHaveLength(2);
@@ -104,17 +104,17 @@ describe('openUpdateStream', () => {
 
   it('stays connected if the page is hidden for a moment', () => {
     setHidden(true);
-    vi.advanceTimersByTime(10_000);
+    jest.advanceTimersByTime(10_000);
     setHidden(false);
     latest().onmessage!({ data: '{}' });
-    vi.advanceTimersByTime(40_000);
+    jest.advanceTimersByTime(40_000);
     expect(FakeEventSource.opened).toHaveLength(1);
   });
 
   it('disconnects for good', () => {
     disconnect();
     setHidden(false);
-    vi.advanceTimersByTime(600_000);
+    jest.advanceTimersByTime(600_000);
     expect(FakeEventSource.opened).toHaveLength(1);
     expect(latest().readyState).toBe(FakeEventSource.CLOSED);
   });

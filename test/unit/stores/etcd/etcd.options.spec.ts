@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
 import { toEtcdSettings } from '../../../../lib/stores/etcd/etcd.options.js';

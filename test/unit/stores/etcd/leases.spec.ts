@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { EtcdClient } from '../../../../lib/stores/etcd/etcd-client.js';
 import { Leases } from '../../../../lib/stores/etcd/leases.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { connectFailover } from '../../../../lib/stores/failover/connect-failover.js';
 import { toFailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
 import type { StoreObserver } from '../../../../lib/stores/lock-store.js';
@@ -45,7 +45,7 @@ describe('connectFailover', () => {
     let observer: StoreObserver | undefined;
     Object.assign(redis, { observe: (given: StoreObserver) => void (observer = given) });
     const store = await connectFailover(redis, postgres, toFailoverSettings(), context, runtime);
-    const acquire = vi.spyOn(redis, 'acquire');
+    const acquire = jest.spyOn(redis, 'acquire');
     observer!.nodeDown('redis', 'closed');
     await runtime.advance(0);
     expect(acquire).toHaveBeenCalledTimes(1);
@@ -58,7 +58,7 @@ describe('connectFailover', () => {
   it('closes both stores, and looks no more', async () => {
     const { runtime, context, redis, postgres } = parts();
     const closed = [redis, postgres].map((inner) => {
-      const close = vi.fn(async () => undefined);
+      const close = jest.fn(async () => undefined);
       return Object.assign(inner, { close }).close;
     });
     const store = await connectFailover(redis, postgres, toFailoverSettings(), context, runtime);
@@ -69,7 +69,7 @@ describe('connectFailover', () => {
 
   it('refuses, and closes, a store that cannot stand in', async () => {
     const { runtime, context, redis } = parts();
-    const close = vi.fn(async () => undefined);
+    const close = jest.fn(async () => undefined);
     const other = Object.assign(new MemoryStore(runtime), { close }) as unknown as FallbackStandIn;
     const opening = connectFailover(redis, other, toFailoverSettings(), context, runtime);
     await expect(opening).rejects.toThrow(/fallback.*needs a PostgreSQL session.*mode: 'transaction'/);

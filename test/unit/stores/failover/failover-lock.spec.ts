@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { FailoverLock } from '../../../../lib/stores/failover/failover-lock.js';
 
 describe('FailoverLock', () => {
@@ -10,15 +10,15 @@ describe('FailoverLock', () => {
       return () => undefined;
     });
     lose();
-    const lost = vi.fn();
+    const lost = jest.fn();
     lock.onLoss(lost);
     expect(lost).toHaveBeenCalledTimes(1);
   });
 
   it('subscribes to losses once, until PostgreSQL has the lock no longer', () => {
     const lock = new FailoverLock('k', 'o', 1);
-    const stop = vi.fn();
-    const subscribe = vi.fn(() => stop);
+    const stop = jest.fn();
+    const subscribe = jest.fn(() => stop);
     lock.recordPostgres('both', subscribe);
     lock.recordPostgres('postgres', subscribe);
     expect(subscribe).toHaveBeenCalledTimes(1);
@@ -35,7 +35,7 @@ describe('FailoverLock', () => {
       lose = lost;
       return () => undefined;
     });
-    const lost = vi.fn();
+    const lost = jest.fn();
     lock.onLoss(lost)();
     lose();
     expect(lost).not.toHaveBeenCalled();

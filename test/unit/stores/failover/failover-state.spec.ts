@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { validityMs, withClockDrift } from '../../../../lib/common/deadline.js';
 import { nextTransition } from '../../../../lib/stores/failover/failover-state.js';
 import type { FailoverRecord } from '../../../../lib/stores/fallback-store.js';
@@ -112,7 +112,7 @@ describe('FailoverLease', () => {
 
   it('confirms a DRAINING once all locks are reserved, and tries that again soon', async () => {
     const { lease, postgres, runtime } = await FailoverSetup.start();
-    const reserveLocks = vi.fn(async () => false);
+    const reserveLocks = jest.fn(async () => false);
     lease.reserveLocks = reserveLocks;
     postgres.changeTo('DRAINING');
     await lease.refresh();
@@ -137,7 +137,7 @@ describe('FailoverLease', () => {
 
   it('still reads the state while it can not confirm a DRAINING, and logs the reason once', async () => {
     const { lease, postgres, runtime, log } = await FailoverSetup.start();
-    lease.reserveLocks = vi.fn(async () => Promise.reject(new Error('out of shared memory')));
+    lease.reserveLocks = jest.fn(async () => Promise.reject(new Error('out of shared memory')));
     postgres.changeTo('DRAINING');
     expect((await lease.refresh()).state).toBe('DRAINING');
     await runtime.advance(LEASE_MS);

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { toFailoverSettings, type FailoverOptions } from '../../../../lib/stores/failover/failover.options.js';
 
 describe('Failover options', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { validityMs, withClockDrift } from '../../../../lib/common/deadline.js';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
@@ -24,13 +24,13 @@ describe('FailoverStore', () => {
   it('keeps logs on PostgreSQL, or on Redis while PostgreSQL fails, and combines them', async () => {
     const { store, redis, postgres } = await FailoverSetup.start();
     await store.appendToLog!('log', 'first', TTL_MS);
-    const append = vi.spyOn(postgres, 'appendToLog').mockRejectedValue(new Error('PostgreSQL is down'));
+    const append = jest.spyOn(postgres, 'appendToLog').mockRejectedValue(new Error('PostgreSQL is down'));
     await store.appendToLog!('log', 'second', TTL_MS);
     append.mockRestore();
     await store.appendToLog!('log', 'third', TTL_MS);
     expect((await redis.readLogs()).get('log')).toEqual(['second']);
     expect([...(await store.readLogs!()).get('log')!].sort()).toEqual(['first', 'second', 'third']);
-    vi.spyOn(postgres, 'readLogs').mockRejectedValue(new Error('PostgreSQL is down'));
+    jest.spyOn(postgres, 'readLogs').mockRejectedValue(new Error('PostgreSQL is down'));
     expect((await store.readLogs!()).get('log')).toEqual(['second']);
   });
 
@@ -49,7 +49,7 @@ describe('FailoverStore', () => {
 
     it('accepts no hand-offs, whose token may be below the floor', async () => {
       const { store, redis } = await FailoverSetup.start();
-      const acquire = vi.spyOn(redis, 'acquire');
+      const acquire = jest.spyOn(redis, 'acquire');
       const entry = { joinsQueue: true, previousOwner: 'before', wake: () => undefined };
       await store.acquire('k', 'o', TTL_MS, entry);
       expect(acquire.mock.lastCall).toEqual(['k', 'o', TTL_MS, entry]);
@@ -75,7 +75,7 @@ describe('FailoverStore', () => {
 
     it('reports a ttl above the longest known one before it uses Redis', async () => {
       const { store, redis, postgres } = await FailoverSetup.start();
-      const acquire = vi.spyOn(redis, 'acquire');
+      const acquire = jest.spyOn(redis, 'acquire');
       acquire.mockImplementationOnce(async () => {
         expect(postgres.row.ttlMs).toBe(2 * TTL_MS);
         return { acquired: true, fencingToken: 5 };
@@ -232,7 +232,7 @@ describe('FailoverStore', () => {
       await store.acquire('k', 'o', TTL_MS);
       await runtime.advance(TTL_MS - 1);
       let answer = (_isRenewed: boolean): void => undefined;
-      vi.spyOn(redis, 'renew').mockReturnValueOnce(new Promise((resolve) => (answer = resolve)));
+      jest.spyOn(redis, 'renew').mockReturnValueOnce(new Promise((resolve) => (answer = resolve)));
       const renewed = store.renew('k', 'o', TTL_MS);
       await runtime.advance(1);
       await setup.changeTo('DRAINING');
@@ -246,7 +246,7 @@ describe('FailoverStore', () => {
       const { store, postgres, runtime } = setup;
       await store.acquire('k', 'o', TTL_MS);
       await store.release('k', 'o', TTL_MS);
-      const acquire = vi.spyOn(postgres, 'acquire').mockRejectedValueOnce(new Error('connection reset'));
+      const acquire = jest.spyOn(postgres, 'acquire').mockRejectedValueOnce(new Error('connection reset'));
       await setup.changeTo('DRAINING');
       expect(postgres.confirmations).toEqual([]);
       await runtime.advance(250);
@@ -601,7 +601,7 @@ describe('FailoverStore', () => {
     expect(await store.renew('k', 'o', TTL_MS)).toBe(false);
     expect(await store.release('k', 'o')).toBe(false);
     expect(await store.raiseFence('k', 'o', 1)).toBe(false);
-    const lost = vi.fn();
+    const lost = jest.fn();
     store.onLoss('k', 'o', lost);
     expect(lost).toHaveBeenCalledTimes(1);
   });

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import type { KeyState } from '../../../../lib/stores/lock-store.js';
 import { FailoverSetup, TTL_MS } from './stand-ins.js';
 

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { FailoverRecord } from '../../../../lib/stores/fallback-store.js';
 import { RedisComparison, probeKey, type RedisHealth } from '../../../../lib/stores/failover/redis-health.js';
 import type { LockState, LockStore } from '../../../../lib/stores/lock-store.js';

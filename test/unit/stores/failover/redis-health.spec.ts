@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockUnavailableError, type NodeFailure } from '../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { toFailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
@@ -9,7 +9,7 @@ import { PrimaryStandIn } from './stand-ins.js';
 
 function probing(ttlMs?: number) {
   const store = new MemoryStore();
-  const acquire = vi.spyOn(store, 'acquire');
+  const acquire = jest.spyOn(store, 'acquire');
   const health = new RedisHealth(store, toFailoverSettings(), 'pod-1', systemRuntime, ttlMs);
   return { health, acquire, store };
 }
@@ -40,7 +40,7 @@ describe('RedisHealth', () => {
     const runtime = new ManualRuntime();
     const redis = new PrimaryStandIn(runtime);
     const health = new RedisHealth(redis, toFailoverSettings(), 'pod-1', runtime);
-    const acquire = vi.spyOn(redis, 'acquire');
+    const acquire = jest.spyOn(redis, 'acquire');
     const quarantine = { node: 'a', reason: 'in quarantine', untilMs: runtime.clock.wall() + 30_000 };
     const failing = async (...causes: NodeFailure[]): Promise<void> => {
       acquire.mockRejectedValue(new LockUnavailableError('probe', causes));

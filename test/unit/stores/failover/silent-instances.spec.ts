@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { withClockDrift } from '../../../../lib/common/deadline.js';
 import { SilentInstances } from '../../../../lib/stores/failover/silent-instances.js';
 import type { SilentInstance } from '../../../../lib/stores/fallback-store.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { DistributedLockModule } from 'nestjs-fenced-lock';
 import { kubernetes } from 'nestjs-fenced-lock/kubernetes';
 import { serverOfPod, toKubernetesSettings } from '../../../../lib/stores/kubernetes/kubernetes.options.js';

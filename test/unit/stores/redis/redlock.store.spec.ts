@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { QueueEntry } from '../../../../lib/stores/lock-store.js';

@@ -1,8 +1,8 @@
+import { describe, expect, it } from '@jest/globals';
 import { inspect } from 'node:util';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
 import pg from 'pg';
-import { describe, expect, it } from 'vitest';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { findDoubts, parseConnection } from '../../../../lib/stores/postgres/connection-address.js';
 import { checkNodes } from '../../../../lib/stores/redis/connect-redis.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { zookeeper, type ZooKeeperOptions } from '../../../../lib/stores/zookeeper/index.js';
 import { nameOf, toZooKeeperSettings } from '../../../../lib/stores/zookeeper/zookeeper.options.js';

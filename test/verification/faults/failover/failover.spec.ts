@@ -1,5 +1,4 @@
-/** @module-tag slow */
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LabServers } from '../lab-servers.js';
 import { SCENARIOS } from './scenarios.js';
 import { runScenario } from './run-scenario.js';

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule } from '../../../../lib/nest/distributed-lock.module.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';

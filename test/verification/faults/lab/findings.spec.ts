@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { adapterOf } from './adapters.js';
 import { findingsOf, type Evidence } from './findings.js';
 import { violations } from './limits.js';

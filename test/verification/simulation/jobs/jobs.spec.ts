@@ -1,9 +1,8 @@
-/** @module-tag slow */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { MUTATIONS, SCENARIOS } from './scenarios.js';
 import { simulate } from './simulation.js';
 
-describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', { timeout: 400_000 }, () => {
+describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', () => {
   it.each(SCENARIOS)('violates no invariant: $name', async (scenario) => {
     const { violations, grants } = await simulate(1, scenario);
     expect(violations).toEqual([]);

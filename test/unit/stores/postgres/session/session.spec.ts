@@ -1,5 +1,5 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
-import { beforeEach, describe, expect, it } from 'vitest';
 import type { PgClient, PgResult } from '../../../../../lib/stores/postgres/session/pg-client.js';
 import { NotSentError } from '../../../../../lib/stores/postgres/session/pg-client.js';
 import { Session } from '../../../../../lib/stores/postgres/session/session.js';

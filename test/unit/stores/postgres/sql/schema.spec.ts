@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import { createHash } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
 import { advisoryId, lockId, CREATE_TABLES_LOCK, sqlNames } from '../../../../../lib/stores/postgres/sql/schema.js';
 
 describe('lockId', () => {

@@ -1,6 +1,6 @@
+import { describe, expect, it, jest } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { EventEmitter } from 'node:events';
-import { describe, expect, it, vi } from 'vitest';
 import { connect, reconnectAfterFailover } from '../../../../../lib/stores/redis/node/connection.js';
 import { freePort } from '../../../../support/free-port.js';
 
@@ -59,7 +59,7 @@ describe('A connection that the lock module opens', () => {
 describe('A client behind Sentinels', () => {
   class Client extends EventEmitter {
     readonly options = { sentinels: [{ host: 'sentinel', port: 26379 }] };
-    readonly connect = vi.fn(async () => undefined);
+    readonly connect = jest.fn(async () => undefined);
   }
 
   it('reconnects each time it ends after it was ready', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import type { NodeVerb } from '../../../../../lib/stores/redis/node/lock-node.js';
 import {
   CLIENT_CLOSED,

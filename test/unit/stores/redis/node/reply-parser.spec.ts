@@ -1,5 +1,5 @@
+import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
 import type { NodeReply, NodeRequest, NodeVerb } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { ReplyParser, unexpectedReply } from '../../../../../lib/stores/redis/node/reply-parser.js';
 
@@ -135,12 +135,12 @@ describe('ReplyParser', () => {
     expect(plain.parse(request(verb), reply)).toEqual(meaning);
     expect(plain.parse(request(verb), asBuffers(reply))).toEqual(meaning);
     expect(withText.parse(request(verb), asText(reply))).toEqual(meaning);
-    expect(plain.parse(request(verb), asText(reply))).toBeTypeOf('string');
+    expect(plain.parse(request(verb), asText(reply))).toEqual(expect.any(String));
   });
 
   it.each(INVALID)('rejects what no script returns for %s: %j', (verb, reply) => {
     expect(plain.parse(request(verb), reply)).toBe(unexpectedReply(reply));
-    expect(withText.parse(request(verb), asText(reply))).toBeTypeOf('string');
+    expect(withText.parse(request(verb), asText(reply))).toEqual(expect.any(String));
   });
 
   it('accepts a text as a number only in the format of Redis', () => {
@@ -207,7 +207,7 @@ describe('ReplyParser', () => {
       ['an error without a message', [PROPOSAL, [-1, 5]]],
       ['a text', 'OK'],
     ])('rejects the whole reply with %s', (_, reply) => {
-      expect(plain.parseBatch(requests, reply)).toBeTypeOf('string');
+      expect(plain.parseBatch(requests, reply)).toEqual(expect.any(String));
     });
   });
 

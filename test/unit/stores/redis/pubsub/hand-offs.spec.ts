@@ -1,5 +1,5 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
-import { beforeEach, describe, expect, it } from 'vitest';
 import type { Timestamp } from '../../../../../lib/common/deadline.js';
 import { HAND_OFF_MS } from '../../../../../lib/stores/redis/node/lua.js';
 import { HandOffs } from '../../../../../lib/stores/redis/pubsub/hand-offs.js';

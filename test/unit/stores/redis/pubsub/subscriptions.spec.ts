@@ -1,5 +1,5 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
-import { beforeEach, describe, expect, it } from 'vitest';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 

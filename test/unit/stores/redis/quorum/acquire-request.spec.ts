@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { LockBusyError } from '../../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { LockManager } from '../../../../../lib/locks/lock-manager.js';
@@ -21,7 +21,7 @@ function acquireWhenHeldBy(...holders: (string | undefined)[]): Promise<AcquireR
 }
 
 describe('Split vote', () => {
-  afterEach(() => void vi.useRealTimers());
+  afterEach(() => void jest.useRealTimers());
 
   it.each([
     ['three other callers', ['x', 'y', 'z']],
@@ -53,7 +53,7 @@ describe('Split vote', () => {
   });
 
   it.each([0, '5s'])('is retried under fake timers that the test does not advance, with `wait: %j`', async (wait) => {
-    vi.useFakeTimers();
+    jest.useFakeTimers();
     await using lock = await new LockManager(new SplitStore(2)).acquire('a', { wait });
     expect(lock.held).toBe(true);
   });

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockUnavailableError } from '../../../../../lib/common/errors.js';
 import type { LockNode, NodeReply } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { LockListing } from '../../../../../lib/stores/redis/quorum/lock-listing.js';

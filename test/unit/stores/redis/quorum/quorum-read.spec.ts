@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import type { LockNode, NodeReply, ReplyHandler } from '../../../../../lib/stores/redis/node/lock-node.js';

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it } from '@jest/globals';
 import { NodeGroup } from '../../../../../lib/stores/redis/quorum/quorum-request.js';
 import { promisedNode } from '../promised.js';
 

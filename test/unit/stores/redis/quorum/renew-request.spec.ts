@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import type { RenewalRequest } from '../../../../../lib/stores/lock-store.js';
 import type { LockNode, RenewalBatch, BatchRenewalHandler } from '../../../../../lib/stores/redis/node/lock-node.js';

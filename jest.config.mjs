@@ -1,0 +1,76 @@
+import { availableParallelism } from 'node:os';
+import { swcOptions } from './test/support/swc-options.mjs';
+
+/** @type {import('jest').Config} */
+const common = {
+  roots: ['<rootDir>/lib', '<rootDir>/test'],
+  modulePathIgnorePatterns: ['/packed-package/applications/'],
+  testEnvironment: './test/support/jest/environment.mjs',
+  extensionsToTreatAsEsm: ['.ts'],
+  resolver: './test/support/jest/resolver.cjs',
+  // swc doesn't check types. `npm run typecheck` does.
+  transform: {
+    '/lib/dashboard/page-bundle\\.ts$': './test/support/jest/page-transformer.mjs',
+    '\\.ts$': ['@swc/jest', swcOptions],
+    // On Node 20, Jest can't `require()` an ES module, as @fastify/middie does.
+    '/path-to-regexp/.*\\.js$': ['@swc/jest', { swcrc: false }],
+  },
+  transformIgnorePatterns: ['^(?!.*/node_modules/path-to-regexp/).*/node_modules/'],
+  fakeTimers: { doNotFake: ['nextTick', 'queueMicrotask'] },
+  slowTestThreshold: 30,
+};
+
+/**
+ * @param {string} displayName
+ * @param {string[]} patterns below test/, without `.spec.ts`. One that starts with `!` excludes files.
+ * @param {import('jest').Config} [settings]
+ * @returns {import('jest').Config}
+ */
+function project(displayName, patterns, settings) {
+  const testMatch = patterns.map((pattern) => pattern.replace(/^(!?)(.*)/, '$1<rootDir>/test/$2.spec.ts'));
+  return { ...common, displayName, testMatch, ...settings };
+}
+
+const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
+const NEST = 'integration/nest/*';
+const DOCS = 'integration/docs/*';
+const PACKED = 'integration/packed-package/*';
+const long = { testEnvironmentOptions: { timeoutMs: 400_000 } };
+
+/** @type {import('jest').Config} */
+export default {
+  // Most tests wait for servers, so four workers fit on two cores.
+  maxWorkers: Math.max(4, availableParallelism()),
+  // Node keeps the ES modules of each sandbox until the worker ends.
+  workerIdleMemoryLimit: '900MB',
+  // Long enough for a busy machine. Tests wait for events, so they usually end much earlier.
+  testTimeout: 60_000,
+  projects: [
+    // `npm test` runs these. They need only Redis and PostgreSQL.
+    project('unit', ['unit/**/*']),
+    project('stores', ['stores/**/*', `!${CONSENSUS}`]),
+    project('nest', [NEST]),
+    project('docs', [DOCS]),
+
+    // `npm run test:long` runs the others.
+    project('consensus', [CONSENSUS]),
+    project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], long),
+    project('verification', ['verification/**/*'], long),
+    project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
+    ...['observe', 'binding', 'transparent', 'marking'].map((INSTRUMENT) =>
+      project(`instrument-${INSTRUMENT}`, [NEST], {
+        testEnvironmentOptions: { env: { INSTRUMENT } },
+        setupFiles: ['./test/support/instrumented-nest.ts'],
+      }),
+    ),
+    project(
+      'least-user',
+      [
+        'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
+        'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
+        'integration/nest/{http,module,providers,schedule,shutdown}*',
+      ],
+      { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } },
+    ),
+  ],
+};

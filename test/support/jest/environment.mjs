@@ -1,0 +1,52 @@
+import { TestEnvironment } from 'jest-environment-node';
+
+const EVENT_METHODS = [
+  ...['on', 'once', 'prependListener', 'off', 'removeListener', 'removeAllListeners'],
+  ...['emit', 'listeners', 'listenerCount'],
+];
+
+/**
+ * Jest's environment for Node, without the differences from a real process that would hide faults.
+ * Its options are `env`, with variables for each test file, and `timeoutMs`, the limit of each test and hook.
+ */
+export default class Environment extends TestEnvironment {
+  #variables = { ...process.env };
+  #timeoutMs;
+
+  constructor(config, context) {
+    super(config, context);
+    const { env, timeoutMs } = config.projectConfig.testEnvironmentOptions;
+    this.#timeoutMs = timeoutMs;
+    // Jest's copy of `process` gets no warnings or unhandled rejections, and its variables don't reach Node.
+    for (const name of EVENT_METHODS) this.global.process[name] = process[name].bind(process);
+    this.global.process.env = Object.assign(process.env, env);
+    for (const name of ['Error', 'TypeError', 'AggregateError']) acceptInstances(this.global[name], globalThis[name]);
+  }
+
+  /** @type {import('@jest/types').Circus.EventHandler} */
+  handleTestEvent = (event, state) => {
+    if (event.name === 'run_start') state.testTimeout = this.#timeoutMs ?? state.testTimeout;
+    if (event.name === 'run_describe_start') cleanUpInReverse(event.describeBlock);
+  };
+
+  async teardown() {
+    for (const name of Object.keys(process.env)) if (!(name in this.#variables)) delete process.env[name];
+    Object.assign(process.env, this.#variables);
+    await super.teardown();
+  }
+}
+
+/** Node's own modules create their errors outside of the sandbox. */
+function acceptInstances(inner, outer) {
+  Object.defineProperty(inner, Symbol.hasInstance, {
+    value(value) {
+      return Function.prototype[Symbol.hasInstance].call(this, value) || (this === inner && value instanceof outer);
+    },
+  });
+}
+
+/** A fixture registers its hooks first, and its server must outlive the clients that later hooks close. */
+function cleanUpInReverse(block) {
+  const hooks = (prefix) => block.hooks.filter(({ type }) => type.startsWith(prefix));
+  block.hooks = [...hooks('before'), ...hooks('after').reverse()];
+}
