@@ -119,7 +119,11 @@ class WaitQueue {
   first: Waiter | undefined = undefined;
   /** The last answer to the first call. The others send no requests, so they fail with the same reason. */
   lastFailure: FailedAttempt | undefined = undefined;
+  /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
+  isAnswered = false;
   readonly #waiters = new Set<Waiter>();
+  /** Calls whose wait ended before the first answer. */
+  readonly overdue: Waiter[] = [];
   #timerFiresAt = Number.POSITIVE_INFINITY;
   #cancelTimer: (() => void) | undefined = undefined;
 
@@ -148,6 +152,7 @@ class WaitQueue {
     const [next] = this.#waiters;
     this.first = next;
     if (!next) return;
+    this.#endOverdue();
     const readers = hasKey && waiter.isReader ? this.#leadingReaders() : [];
     // After all settled promises: a call that has just got the key may release it at once, and several calls may give
     // up together.
@@ -157,6 +162,16 @@ class WaitQueue {
         for (const reader of readers) void reader.joinHolders();
       }),
     );
+  }
+
+  recordAnswer(failure: FailedAttempt | undefined): void {
+    this.lastFailure = failure;
+    this.isAnswered = true;
+    this.#endOverdue();
+  }
+
+  #endOverdue(): void {
+    if (this.overdue.length > 0) for (const waiter of this.overdue.splice(0)) waiter.onDue();
   }
 
   /** Returns the calls with `mode: 'shared'` that wait before the first exclusive one. */
@@ -270,7 +285,11 @@ class Waiter implements WaitingCall {
   onDue(): void {
     if (this.#state === 'pausing') return this.#attempt();
     if (this.#state !== 'queued') return;
-    const { key, lastFailure } = this.#queue;
+    const { key, lastFailure, isAnswered, first, overdue } = this.#queue;
+    if (!isAnswered && first && first.#state === 'requesting') {
+      this.dueAt = Number.POSITIVE_INFINITY;
+      return void overdue.push(this);
+    }
     const { waitMs } = this.settings;
     this.#fail(lastFailure ? lastFailure.error(waitMs) : new LockBusyError(key, undefined, waitMs));
   }
@@ -352,7 +371,7 @@ class Waiter implements WaitingCall {
     this.#state = 'pausing';
     this.#isInStoreQueue = this.joinsQueue && outcome.queued === true;
     if (!this.#mayBeInStoreQueue(outcome)) this.#queue.queuedOwner = undefined;
-    if (outcome.busyKey === this.key) this.#queue.lastFailure = outcome;
+    if (outcome.busyKey === this.key) this.#queue.recordAnswer(outcome);
     if (wasLast || outcome.kind === 'permanent') return this.#fail(outcome.error(this.settings.waitMs));
     if (outcome.busyKey !== this.key) return this.#waitForOtherKey(outcome.busyKey);
     if (this.#isInStoreQueue) this.#stopListening();
@@ -441,7 +460,7 @@ class Waiter implements WaitingCall {
     const queue = this.#queue;
     this.#cancelRealTimer?.();
     this.#stopListening();
-    if (hasKey) queue.lastFailure = undefined;
+    if (hasKey) queue.recordAnswer(undefined);
     queue.leave(this, hasKey);
     this.waiters.onLeave(queue);
   }

@@ -39,6 +39,26 @@ describe('Waiting calls', () => {
     expect(costs[0]).toBeLessThan(150);
   });
 
+  it.each([
+    ['LOCK_UNAVAILABLE', () => Promise.reject(new Error('no answer'))],
+    ['LOCK_BUSY', () => Promise.resolve({ acquired: true as const, fencingToken: 1 })],
+  ])('fail with %s, as the store answers the call before them, if their wait ends earlier', async (code, answer) => {
+    const { runtime, locks } = manualLocks((memory) =>
+      withMethods(memory, {
+        acquire: async () => {
+          await new Promise<void>((resolve) => runtime.timers.start(resolve, 500));
+          return answer();
+        },
+      }),
+    );
+    watch(locks.acquire('a', { wait: '5s' }));
+    const second = watch(locks.acquire('a', { wait: '100ms' }));
+    await runtime.advance(499);
+    expect(second.outcome).toBe('pending');
+    await runtime.advance(2);
+    expect(second.outcome).toMatchObject({ error: { code } });
+  });
+
   it('fail when their time is over, at any position in the queue', async () => {
     const { runtime, memory, locks } = manualLocks();
     await memory.acquire('a', 'someone else', HOUR_MS);
