@@ -27,7 +27,7 @@ const common = {
  * @returns {import('jest').Config}
  */
 function project(displayName, patterns, settings) {
-  const testMatch = patterns.map((pattern) => pattern.replace(/^(!?)(.*)/, '$1<rootDir>/test/$2.spec.ts'));
+  const testMatch = patterns.map((pattern) => pattern.replace(/^(!?)(.*)/, '$1**/test/$2.spec.ts'));
   return { ...common, displayName, testMatch, ...settings };
 }
 

@@ -1,9 +1,25 @@
 import { TestEnvironment } from 'jest-environment-node';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { runInContext } from 'node:vm';
 
 const EVENT_METHODS = [
   ...['on', 'once', 'prependListener', 'off', 'removeListener', 'removeAllListeners'],
   ...['emit', 'listeners', 'listenerCount'],
 ];
+
+/** Built-in names that no test replaces. */
+const BUILT_INS = [
+  ...['Array', 'Boolean', 'Error', 'Function', 'JSON', 'Map', 'Math', 'Number', 'Object', 'Promise', 'Reflect'],
+  ...['RegExp', 'Set', 'String', 'Symbol', 'Uint8Array', 'WeakMap', 'isNaN', 'parseInt'],
+];
+
+/** Node 20 visits each storage that was ever used for each new promise, also those of earlier test files. */
+const storages = new Set();
+const { run } = AsyncLocalStorage.prototype;
+AsyncLocalStorage.prototype.run = function (...args) {
+  storages.add(this);
+  return Reflect.apply(run, this, args);
+};
 
 /**
  * Jest's environment for Node, without the differences from a real process that would hide faults.
@@ -21,6 +37,8 @@ export default class Environment extends TestEnvironment {
     for (const name of EVENT_METHODS) this.global.process[name] = process[name].bind(process);
     this.global.process.env = Object.assign(process.env, env);
     for (const name of ['Error', 'TypeError', 'AggregateError']) acceptInstances(this.global[name], globalThis[name]);
+    // In a sandbox, each read of a global calls into Node. Constants with the same names are read directly.
+    runInContext(`const { ${BUILT_INS.join()} } = globalThis;`, this.context);
   }
 
   /** @type {import('@jest/types').Circus.EventHandler} */
@@ -32,6 +50,8 @@ export default class Environment extends TestEnvironment {
   async teardown() {
     for (const name of Object.keys(process.env)) if (!(name in this.#variables)) delete process.env[name];
     Object.assign(process.env, this.#variables);
+    for (const storage of storages) storage.disable();
+    storages.clear();
     await super.teardown();
   }
 }
