@@ -6,16 +6,18 @@ const common = {
   roots: ['<rootDir>/lib', '<rootDir>/test'],
   modulePathIgnorePatterns: ['/packed-package/applications/'],
   testEnvironment: './test/support/jest/environment.mjs',
-  extensionsToTreatAsEsm: ['.ts'],
+  extensionsToTreatAsEsm: ['.ts', '.tsx'],
   resolver: './test/support/jest/resolver.cjs',
   // swc doesn't check types. `npm run typecheck` does.
   transform: {
     '/lib/dashboard/page-bundle\\.ts$': './test/support/jest/page-transformer.mjs',
     '\\.ts$': ['@swc/jest', swcOptions],
+    '\\.tsx$': ['@swc/jest', { jsc: { transform: { react: { runtime: 'automatic', importSource: 'preact' } } } }],
     // On Node 20, Jest can't `require()` an ES module, as @fastify/middie does.
     '/path-to-regexp/.*\\.js$': ['@swc/jest', { swcrc: false }],
   },
   transformIgnorePatterns: ['^(?!.*/node_modules/path-to-regexp/).*/node_modules/'],
+  moduleNameMapper: { '\\.css$': '<rootDir>/test/support/jest/no-style.cjs' },
   fakeTimers: { doNotFake: ['nextTick', 'queueMicrotask'] },
   slowTestThreshold: 30,
 };

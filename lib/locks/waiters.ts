@@ -286,7 +286,8 @@ class Waiter implements WaitingCall {
     if (this.#state === 'pausing') return this.#attempt();
     if (this.#state !== 'queued') return;
     const { key, lastFailure, isAnswered, first, overdue } = this.#queue;
-    if (!isAnswered && first && first.#state === 'requesting') {
+    // The attempt of a semaphore lasts for its whole wait.
+    if (!isAnswered && first && first.#state === 'requesting' && first.settings.slots === undefined) {
       this.dueAt = Number.POSITIVE_INFINITY;
       return void overdue.push(this);
     }

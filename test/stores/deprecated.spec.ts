@@ -123,7 +123,7 @@ describe("A store with today's names is used directly", () => {
     ['MemoryStore', new MemoryStore()],
     ['FaultyStore', new FaultyStore(new MemoryStore())],
     ['with both names', { ...requiredMethods(), raise: jest.fn(), raiseFence: jest.fn() }],
-    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: jest.fn(), check: (key: string) => key }],
+    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: jest.fn<() => undefined>(), check: (key: string) => key }],
     ['with `raiseFence` and its own `leave`', { ...requiredMethods(), raiseFence: jest.fn(), leave: jest.fn() }],
   ])('%s', (_, store) => expect(upgradeStore(store as LockStore)).toBe(store));
 });
@@ -142,7 +142,7 @@ describe('The stores of the package have the deprecated methods', () => {
     onTestFinished(() => server.stop());
     const store = await connectRedis({ nodes: [server.url], ttlMs: 30_000, nodeTimeout: '10s' });
     onTestFinished(() => store.close());
-    const nodeAsked = jest.fn();
+    const nodeAsked = jest.fn<(node: string) => undefined>();
     store.observe({ nodeDown: jest.fn(), nodeUp: jest.fn(), failoverStateChanged: jest.fn(), nodeAsked });
     await expectAliases(store);
     expect(nodeAsked).toHaveBeenCalled();

@@ -2,7 +2,6 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs';
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import ts from 'typescript';
@@ -30,7 +29,9 @@ export async function loadRelease<T = typeof import('../../lib/index.js')>(relea
 
 /** Returns the file of an entry point, for example for a child process. */
 export function releaseEntry(release: Release, entry = '.'): string {
-  return createRequire(join(releaseFolder(release), 'package.json')).resolve(`nestjs-fenced-lock${entry.slice(1)}`);
+  const folder = releaseFolder(release);
+  const { exports } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+  return join(folder, exports[entry].import.default);
 }
 
 /** Returns a folder with package.json, lib and dist/esm of a release, without the page of the dashboard. Builds it once. */

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { INSTALL_LIMIT_MS, installFromCondaForge } from '../../../scripts/conda-forge.mjs';
+import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { checkContract } from '../../support/contract-at-once.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';

@@ -12,8 +12,7 @@ function findSource(specifier, folder) {
   const built = specifier.startsWith(name) && entries[specifier.replace(name, '.')]?.import?.default;
   const path = built ? join(root, built.replace('dist/esm', 'lib')) : specifier;
   if (!/^[./].*\.js$/.test(path)) return undefined;
-  const source = resolve(folder, path.replace(/js$/, 'ts'));
-  return existsSync(source) ? source : undefined;
+  return ['ts', 'tsx'].map((extension) => resolve(folder, path.replace(/js$/, extension))).find(existsSync);
 }
 
 module.exports = (specifier, options) => {

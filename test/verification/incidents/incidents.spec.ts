@@ -163,7 +163,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     const name = address(node);
     await node.kill();
     await instance.logs(`Redis node ${name} is unreachable: `);
-    const reason = expect.stringContaining('ECONNREFUSED') as string;
+    const reason = expect.stringContaining('ECONNREFUSED');
     await eventually(async () => {
       const health = await instance.health();
       expect(health.status).toBe('degraded');

@@ -183,7 +183,7 @@ describe('A key on a single Redis', () => {
       await store.release(key, 'p/granted');
       await said;
       expect(['granted', 'left'].map((owner) => store.takeHandOff!(key, `p/${owner}`))).toEqual([undefined, undefined]);
-      expect(store.takeHandOff!(key, 'p/waiting')).toMatchObject({ fencingToken: expect.any(Number) as number });
+      expect(store.takeHandOff!(key, 'p/waiting')).toMatchObject({ fencingToken: expect.any(Number) });
     } finally {
       await store.close();
     }

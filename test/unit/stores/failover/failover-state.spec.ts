@@ -120,7 +120,7 @@ describe('FailoverLease', () => {
     reserveLocks.mockResolvedValue(true);
     await runtime.advance(250);
     expect(postgres.confirmations).toEqual(['pod']);
-    expect(reserveLocks).toHaveBeenLastCalledWith(2);
+    expect(reserveLocks.mock.lastCall).toEqual([2]);
     expect(lease.record?.state).toBe('DRAINING');
   });
 
