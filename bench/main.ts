@@ -12,7 +12,6 @@ import { KubernetesServer } from '../test/support/kubernetes-server.js';
 import { PostgresServer } from '../test/support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../test/support/redis-server.js';
 import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.js';
-import { openEtcdWriter } from './contenders/plain-writers.js';
 import { installPeers } from './contenders/peers.js';
 import { describeImportTime } from './import-time.js';
 import { checkTargets, describeMachine, readResults, shortText, writePages, writeResults } from './report.js';
@@ -116,18 +115,10 @@ interface OtherServer {
 /** Starts clusters with three servers, as applications have them. All contenders use the first one. */
 async function startServer(kind: NonNullable<Scenario['server']>): Promise<OtherServer> {
   if (kind === 'postgres') return PostgresServer.start();
-  if (kind === 'etcd' || kind === 'kubernetes') {
+  if (kind === 'kubernetes') return KubernetesServer.start(3);
+  if (kind === 'etcd') {
     const servers = await startEtcd(3);
-    const { url } = servers[0]!;
-    if (kind === 'etcd') return { url, stop: () => stopEtcd(servers) };
-    const [kubernetes, etcd] = [await KubernetesServer.start(), openEtcdWriter(url)];
-    kubernetes.persist = () => etcd.write('changed');
-    const stop = async (): Promise<void> => {
-      await kubernetes.stop();
-      etcd.close();
-      await stopEtcd(servers);
-    };
-    return { url: kubernetes.url, serviceAccount: kubernetes.serviceAccount, stop };
+    return { url: servers[0]!.url, stop: () => stopEtcd(servers) };
   }
   const servers = await startZooKeeper(3, { config: { forceSync: 'yes' } });
   return { url: servers[0]!.address, stop: () => stopZooKeeper(servers) };

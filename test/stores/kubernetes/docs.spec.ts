@@ -3,7 +3,7 @@ import { NestFactory } from '@nestjs/core';
 import { toMs } from '../../../lib/common/duration.js';
 import { connectKubernetes } from '../../../lib/stores/kubernetes/index.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
-import { KubernetesServer, type Verb } from '../../support/kubernetes-server.js';
+import { KubernetesServer, type Verb } from '../../support/kubernetes-server-simulated.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';

@@ -4,7 +4,7 @@ import {
   type KubernetesOptions,
   type KubernetesStore,
 } from '../../../lib/stores/kubernetes/index.js';
-import { KubernetesServer } from '../../support/kubernetes-server.js';
+import { KubernetesServer } from '../../support/kubernetes-server-simulated.js';
 import { ServerLab } from '../../support/server-lab.js';
 
 /** The tests of a file share one API server. Its objects are deleted after each test. */

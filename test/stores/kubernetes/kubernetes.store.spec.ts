@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { KeyState, LockStore } from '../../../lib/stores/lock-store.js';
-import type { StoredLease } from '../../support/kubernetes-server.js';
+import type { StoredLease } from '../../support/kubernetes-server-simulated.js';
 import { KubernetesLab } from './kubernetes-lab.js';
 
 const TTL_MS = 600_000;

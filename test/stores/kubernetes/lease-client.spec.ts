@@ -4,7 +4,7 @@ import { ApiClient } from '../../../lib/stores/kubernetes/api-client.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
 import { LeaseClient } from '../../../lib/stores/kubernetes/lease-client.js';
 import { leaseName, type KeyLease } from '../../../lib/stores/kubernetes/lease-object.js';
-import { KubernetesServer } from '../../support/kubernetes-server.js';
+import { KubernetesServer } from '../../support/kubernetes-server-simulated.js';
 
 const NAME = leaseName('k');
 

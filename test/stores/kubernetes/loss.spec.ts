@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import { ChildProcess } from '../../support/child-process.js';
-import type { StoredLease } from '../../support/kubernetes-server.js';
+import type { StoredLease } from '../../support/kubernetes-server-simulated.js';
 import { KubernetesLab, waits } from './kubernetes-lab.js';
 
 const TTL = '3s';

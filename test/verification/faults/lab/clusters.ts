@@ -7,7 +7,7 @@ import { KubernetesServer } from '../../../support/kubernetes-server.js';
 import type { ServerProcess } from '../../../support/server-process.js';
 import { findLeader as findZooKeeperLeader, startZooKeeper } from '../../../support/zookeeper-server.js';
 
-/** A member of a cluster, or the simulated API server of Kubernetes. */
+/** A member of a cluster, or the API server of Kubernetes. */
 export type ClusterServer = Omit<ServerProcess, 'pid' | 'folder' | 'log'>;
 
 /** The servers of a system that stores locks. */
