@@ -135,6 +135,7 @@ export class Acquirer {
       let isPending = true;
       const onTimeout = (): void => {
         isPending = false;
+        this.#owners.recordUnanswered(owner);
         resolve(unavailable(key, 'no answer within the ttl'));
       };
       const endsAt = sentAt.monotonic + validityMs(settings.ttlMs);
@@ -146,7 +147,10 @@ export class Acquirer {
         else if (answer.reserved) void this.release(answer.reserved);
         timeout.cancel();
       };
-      request.then(onAnswer, (error: unknown) => onAnswer(unavailable(key, error)));
+      request.then(onAnswer, (error: unknown) => {
+        this.#owners.recordUnanswered(owner);
+        onAnswer(unavailable(key, error));
+      });
     });
   }
 
@@ -166,6 +170,7 @@ export class Acquirer {
   takeHandOff(keys: Keys, owner: string, settings: LockSettings): HeldLock | undefined {
     const handOff = settings.mode === 'shared' ? undefined : this.store.takeHandOff?.(keys[0], owner);
     if (!handOff) return undefined;
+    this.#owners.unanswered.delete(owner);
     const { fencingToken, sentAt } = handOff;
     const grant = { keys, owner, fencingToken, sentAt, leaseMs: Math.min(handOff.leaseMs, settings.ttlMs) };
     return new HeldLock(grant, settings, this.context, now(this.runtime.clock));
@@ -185,6 +190,7 @@ export class Acquirer {
   ): HeldLock | FailedAttempt {
     const at = now(this.runtime.clock);
     if (monotonicEnd(sentAt, validityMs(settings.ttlMs), at) <= at.monotonic) {
+      this.#owners.recordUnanswered(owner);
       this.#undo(keys, owners ?? owner, settings);
       return unavailable(keys[0], 'it granted the lock, but its answer arrived after the lease had expired');
     }
@@ -235,6 +241,7 @@ export class Acquirer {
         const busyAt = missing.indexOf(requested[refusedAt]!);
         // If calls keep only the keys before the busy one, they never wait for each other in a circle.
         const kept = collected ? granted.slice(0, busyAt) : [];
+        if (failure.kind === 'unavailable' && kept.length === 0) this.#owners.recordUnanswered(owner);
         void this.release(granted.slice(kept.length));
         return collected
           ? { ...failure, queued: busyAt === 0 && failure.queued, reserved: [...reserved, ...kept] }
@@ -295,6 +302,10 @@ type RefusedResult = Omit<Extract<AcquireResult, { acquired: false }>, 'acquired
 
 function busy(key: string, refused: RefusedResult = {}, owners?: Owners, mode?: LockSettings['mode']): FailedAttempt {
   const { retryAfterMs, splitVote = refused.undecided, queued = false } = refused;
+  // Nobody works under this lock. A job that took it for busy would skip its run.
+  if (refused.owner !== undefined && owners?.unanswered.has(refused.owner)) {
+    return { ...unavailable(key, 'it answered an earlier attempt too late, which is still being undone'), queued };
+  }
   // Most refusals are followed by another attempt, so the details are read only for an error.
   const error = (waitedMs: number): LockBusyError => {
     const { owner, released, shared } = refused;

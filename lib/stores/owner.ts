@@ -8,6 +8,7 @@ import type { Random } from '../common/runtime.js';
 const LONGEST_HOST = 48;
 /** Hand-offs are addressed to it, so no two processes may share it. */
 const RANDOM_DIGITS = 12;
+const MOST_UNANSWERED = 1024;
 const RADIX = 36;
 
 /** The host name, as it is contained in the owners of this process. */
@@ -34,6 +35,8 @@ export interface LockUse {
  */
 export class Owners {
   readonly #manager: string;
+  /** The latest attempts that got no answer in time. What the store has granted to them is being undone. */
+  readonly unanswered = new Set<string>();
   #count = 0;
   #time = Number.NaN;
   #timeText = '';
@@ -52,6 +55,12 @@ export class Owners {
     const owner = `${this.#manager}/${this.#timeText}-${(this.#count++).toString(RADIX)}`;
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
+  }
+
+  recordUnanswered(owner: string): void {
+    if (this.unanswered.add(owner).size <= MOST_UNANSWERED) return;
+    const [oldest = ''] = this.unanswered;
+    this.unanswered.delete(oldest);
   }
 
   /** Whether this manager has created the owner. A process that was restarted can have the same host name and pid. */

@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
+import { manualLocks, withMethods } from '../../support/manual-locks.js';
 
 /** Notes which acquisitions are asked for inside of `together`. */
 class GatheringStore extends MemoryStore implements LockStore {
@@ -24,6 +25,24 @@ class GatheringStore extends MemoryStore implements LockStore {
 }
 
 describe('Acquirer', () => {
+  it.each([[['a']], [['a', 'b']]])('does not take its own unanswered attempt at %j for a holder', async (keys) => {
+    const { locks } = manualLocks((memory) =>
+      withMethods(memory, {
+        acquire: async (key, owner, ttlMs) => {
+          const result = await memory.acquire(key, owner, ttlMs);
+          if (result.acquired) throw new Error('no answer');
+          return result;
+        },
+        release: () => new Promise(() => undefined),
+      }),
+    );
+    await expect(locks.acquire(keys)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(locks.acquire(keys)).rejects.toMatchObject({
+      code: 'LOCK_UNAVAILABLE',
+      message: expect.stringContaining('still being undone'),
+    });
+  });
+
   it('creates owner ids that begin with a random id of the manager', async () => {
     const owners: string[] = [];
     const store = new MemoryStore();

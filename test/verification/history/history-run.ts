@@ -67,6 +67,7 @@ const WORKERS = 3;
 const KEYS = ['a', 'b'];
 /** A history with fewer grants proves little. A busy machine needs more time for them. */
 const MIN_GRANTS = 40;
+const MIN_FAULTS = 3;
 const TTL_MS = 600;
 /** Keys can stay locked for a while: for a waiting attempt, until the next heartbeat of a session, or on a busy machine. */
 const MAX_RELEASE_DELAY_MS = 3000;
@@ -86,7 +87,7 @@ async function open(name: StoreName): Promise<TestedStore> {
  * paused at random times, and one process is killed at the end. This takes `forMs`, or up to ten times as long if the
  * machine is busy.
  */
-export async function recordHistory(name: StoreName, forMs: number, seed: number): Promise<HistoryResult> {
+export async function recordHistory(name: StoreName, forMs: number, seed: number, keys = KEYS): Promise<HistoryResult> {
   const random = new Prng(seed);
   const store = await open(name);
   const workers: ChildProcess[] = [];
@@ -95,13 +96,15 @@ export async function recordHistory(name: StoreName, forMs: number, seed: number
       const settings: WorkerSettings = {
         ...store.settings,
         name: nameOf(index),
-        keys: KEYS,
+        keys,
         ttlMs: TTL_MS,
         seed: seed + index,
       };
       const env = { SETTINGS: JSON.stringify(settings) };
       workers.push(await ChildProcess.start(new URL('./worker.ts', import.meta.url), { env }));
     }
+    // A fault during the start of a process would end it.
+    await Promise.all(workers.map((worker) => worker.next<Message>((message) => 'ready' in message, SILENCE_MS)));
     const recorders = workers.map((worker) => new Recorder(worker));
     const [victim, ...others] = recorders.map((recorder) => recorder.record());
     victim!.catch(() => undefined); // it is killed
@@ -109,7 +112,7 @@ export async function recordHistory(name: StoreName, forMs: number, seed: number
     const elapsedMs = (): number => performance.now() - startedAt;
     const hasEnough = (): boolean => recorders.reduce((sum, { grants }) => sum + grants, 0) >= MIN_GRANTS;
     let faults = 0;
-    for (; elapsedMs() < forMs || (!hasEnough() && elapsedMs() < 10 * forMs); faults++) {
+    for (; faults < MIN_FAULTS || elapsedMs() < forMs || (!hasEnough() && elapsedMs() < 10 * forMs); faults++) {
       await Promise.race([sleep(random.between(0, 500)), Promise.all(others)]);
       const victims = [...store.servers, random.pick(workers)];
       const frozen = random.pick(victims);
@@ -125,7 +128,13 @@ export async function recordHistory(name: StoreName, forMs: number, seed: number
     for (const worker of workers.slice(1)) worker.send('stop');
     await Promise.all(others);
     const history = recorders.flatMap((recorder) => recorder.history(endedAt));
-    const settings = { validityMs, maxReleaseDelayMs: MAX_RELEASE_DELAY_MS, mayLoseLocks: false, killedAt };
+    // A holder also reads the wall clock, which is rounded to 1 ms.
+    const settings = {
+      validityMs: (ttlMs: number) => validityMs(ttlMs) - 1,
+      maxReleaseDelayMs: MAX_RELEASE_DELAY_MS,
+      mayLoseLocks: false,
+      killedAt,
+    };
     return { history, violations: violations(history, settings), faults };
   } finally {
     await Promise.all(workers.map((worker) => worker.kill()));

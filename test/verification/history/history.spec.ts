@@ -24,6 +24,13 @@ describe('The history of three processes that acquire, renew and release keys, o
     120_000,
   );
 
+  // With shared keys, another attempt explains almost every refusal.
+  it.each(STORES)('has no refusal of a key that only one call uses: %s', async (name) => {
+    const { history, violations } = await recordHistory(name, SECONDS * 1000, 3, []);
+    expect(violations).toEqual([]);
+    expect(count(history, 'acquire', 'ok')).toBeGreaterThan(30);
+  });
+
   it('is not linearizable if the processes do not share a store', async () => {
     const { violations } = await recordHistory('none', 2000, 1);
     expect(violations.join('\n')).toContain('two holders');

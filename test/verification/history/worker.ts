@@ -17,6 +17,7 @@ export interface WorkerSettings {
   readonly nodes?: readonly string[];
   readonly postgres?: string;
   readonly separateStores?: true;
+  /** Without any, each call uses a new key. */
   readonly keys: readonly string[];
   readonly ttlMs: number;
   readonly seed: number;
@@ -51,7 +52,8 @@ async function open(): Promise<LockStore> {
 
 async function work(): Promise<void> {
   while (!stopped) {
-    await useLock(random.pick(keys), `${name}/${++attempts}`);
+    const attempt = `${name}/${++attempts}`;
+    await useLock(keys.length > 0 ? random.pick(keys) : attempt, attempt);
     await sleep(random.between(0, 15));
   }
 }
