@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises';
  * older timers start: an earlier test file in the same process may have left a lock that is not over yet.
  */
 export class TimerWatch {
-  private readonly alive = new Map<number, string>();
+  private readonly alive = new Map<number, Error>();
   /** Async resources that older timers created. */
   private readonly foreign = new Set<number>();
   private readonly begunAt = new AsyncResource('TimerWatch').asyncId();
@@ -16,10 +16,7 @@ export class TimerWatch {
     this.hook = createHook({
       init: (id, type) => {
         if (this.isForeign()) this.foreign.add(id);
-        else if (type === 'Timeout') {
-          const stack = callStack();
-          if (!/node_modules\/jest-circus\//.test(stack[0] ?? '')) this.alive.set(id, stack.join('\n'));
-        }
+        else if (type === 'Timeout') this.alive.set(id, captureStack());
       },
       destroy: (id) => {
         this.alive.delete(id);
@@ -32,7 +29,11 @@ export class TimerWatch {
   async active(stackIncludes = ''): Promise<string[]> {
     await setImmediate(); // Node reports the end of a timer in the next turn of the event loop
     await setImmediate();
-    return [...this.alive.values()].filter((stack) => stack.includes(stackIncludes));
+    return [...this.alive.values()]
+      .map(callers)
+      .filter(([first]) => !first?.includes('node_modules/jest-circus/'))
+      .map((lines) => lines.join('\n'))
+      .filter((stack) => stack.includes(stackIncludes));
   }
 
   stop(): void {
@@ -57,12 +58,18 @@ export function referencedTimers(): number {
   return process.getActiveResourcesInfo().filter((resource) => resource === 'Timeout').length;
 }
 
-/** Returns the stack trace without the frames of Node's timers. */
-function callStack(): string[] {
+/** Doesn't read `stack`: formatting it for thousands of timers takes so long that leases expire. */
+function captureStack(): Error {
   const limit = Error.stackTraceLimit;
   Error.stackTraceLimit = 30;
-  const lines = new Error().stack?.split('\n').slice(1) ?? [];
+  const error = new Error();
   Error.stackTraceLimit = limit;
+  return error;
+}
+
+/** Returns the stack trace without the frames of Node's timers. */
+function callers({ stack = '' }: Error): string[] {
+  const lines = stack.split('\n').slice(1);
   const ownFrames = lines.findLastIndex((line) => line.includes('emitInitScript') || line.includes('(node:timers'));
   return lines.slice(ownFrames + 1);
 }

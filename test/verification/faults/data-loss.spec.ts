@@ -1,5 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
+import type { LockManager } from '../../../lib/locks/lock-manager.js';
+import type { LockOptions } from '../../../lib/locks/lock.options.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
@@ -22,15 +24,27 @@ function quarantineEnd(error: unknown, server: RedisServer): number {
   return cause!.untilMs!;
 }
 
+/** An acquire ends with the replies of a majority. The other node may be slower, or still in quarantine. */
+function acquireEverywhere(manager: LockManager, options: LockOptions = {}): Promise<Lock> {
+  return eventually(async () => {
+    const lock = await manager.acquire(lab.key(), options);
+    expect(await owners(servers, lock.key)).not.toContain(null);
+    return lock;
+  });
+}
+
 describe('A node that restarts without data', () => {
   it('gets the held locks and their fences back by renewals', async () => {
     const manager = await lab.createManager({ nodes: urls(servers) });
-    const key = lab.key();
-    const lock = await manager.acquire(key, { ttl: '3s' });
+    const lock = await acquireEverywhere(manager);
+    const { key } = lock;
     const [owner] = await owners(servers, key);
     for (const server of servers) {
       await server.restart();
-      await eventually(async () => expect(await owners(servers, key)).toEqual([owner, owner, owner]));
+      await eventually(async () => {
+        await lock.renew();
+        expect(await owners(servers, key)).toEqual([owner, owner, owner]);
+      });
       expect(await fences(servers, key)).toEqual([lock.fencingToken, lock.fencingToken, lock.fencingToken]);
     }
     // All nodes that granted the lock have lost it since.
@@ -43,8 +57,8 @@ describe('A node that restarts without data', () => {
 
   it('grants no locks before the end of its quarantine, which the error contains', async () => {
     const [, restarted, dead] = servers;
-    const manager = await lab.createManager({ nodes: urls(servers), quarantine: '2s' });
-    await eventually(async () => void (await (await manager.acquire(lab.key())).release()));
+    const manager = await lab.createManager({ nodes: urls(servers), quarantine: '5s' });
+    await (await acquireEverywhere(manager)).release();
     await dead.kill();
     await restarted.restart();
     let error: unknown;
@@ -66,7 +80,7 @@ describe('A node that restarts without data', () => {
     const [remaining, restarted, late] = servers;
     const manager = await lab.createManager({ nodes: urls(servers), quarantine: '3s' });
     const key = lab.key();
-    await eventually(async () => void (await (await manager.acquire(lab.key())).release()));
+    await (await acquireEverywhere(manager)).release();
     await late.kill();
     const first = await manager.acquire(key, { ttl: '3s', autoRenew: false });
     const lost = abortedAt(first.signal);
@@ -87,9 +101,8 @@ describe('FLUSHALL on all nodes', () => {
     const nodes = { nodes: urls(servers), quarantine: '3s' as const };
     const manager = await lab.createManager(nodes);
     const other = await lab.createManager(nodes);
-    const key = lab.key();
-    let first!: Lock;
-    await eventually(async () => void (first = await manager.acquire(key, { ttl: '3s' })));
+    const first = await acquireEverywhere(manager, { ttl: '3s' });
+    const { key } = first;
     const lost = abortedAt(first.signal);
     await expect(other.acquire(key)).rejects.toBeInstanceOf(LockBusyError);
     await everywhere('FLUSHALL');
@@ -107,13 +120,14 @@ describe('FLUSHALL on all nodes', () => {
     expect(second.fencingToken).toBeGreaterThan(first.fencingToken);
     expect(await first.release()).toBe(false);
     expect(second.held).toBe(true);
-    expect(new Set(await owners(servers, key)).size).toBe(1);
+    // The quarantine of one node may have ended after the grant.
+    expect(new Set((await owners(servers, key)).filter(Boolean)).size).toBe(1);
   });
 
   it('ends a lock that only a minority of the nodes still has, instead of repairing it', async () => {
     const manager = await lab.createManager({ nodes: urls(servers) });
-    const key = lab.key();
-    const lock = await manager.acquire(key);
+    const lock = await acquireEverywhere(manager);
+    const { key } = lock;
     for (const server of servers.slice(1)) await on(server, (redis) => redis.flushall());
     await expect(lock.renew()).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'taken' });
     expect(lock.held).toBe(false);

@@ -75,6 +75,10 @@ describe('A release during a renewal', () => {
 
     await eventually(() => expect([...store.renewing]).toEqual([]));
     await eventually(() => expectNoTimers(watch, '/lib/'));
+    // A release ends with the replies of a majority.
+    for (const { requests } of recorders) {
+      await eventually(() => expect(requests.filter(({ release }) => release).length).toBeGreaterThanOrEqual(ROUNDS));
+    }
     for (const server of servers) {
       const names = await on(server, (redis) => redis.keys('lock:{*'));
       expect(names.filter((name) => !name.endsWith(':fence'))).toEqual([]);

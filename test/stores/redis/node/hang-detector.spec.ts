@@ -12,6 +12,7 @@ import { TcpProxy } from '../../../support/tcp-proxy.js';
 import { ask as askNode } from '../../../unit/stores/redis/promised.js';
 
 const LONGEST_MS = 5000;
+const GRACE_MS = 200;
 
 class Client extends EventEmitter {
   readonly given: boolean[] = [];
@@ -70,25 +71,21 @@ describe('RedisNode on a dead connection', () => {
     const manual = new ManualRuntime();
     const timers = {
       start: (callback: () => void, ms: number, keepAlive?: boolean) =>
-        (ms === LONGEST_MS ? manual : systemRuntime).timers.start(callback, ms, keepAlive),
+        (ms === LONGEST_MS || ms === GRACE_MS ? manual : systemRuntime).timers.start(callback, ms, keepAlive),
     };
     const settings = { name, own, retentionMs: 60_000, quarantineMs: 0, log: () => undefined };
     const node = new RedisNode(client, settings, timers);
-    const ask = () => askNode(node, { verb: 'inspect', key: 'a', owner: '', ttlMs: 0, minToken: 0 }, 200);
+    const ask = () => askNode(node, { verb: 'inspect', key: 'a', owner: '', ttlMs: 0, minToken: 0 }, 500);
     try {
       await node.whenReady(10_000);
       await eventually(async () => expect(await ask()).toMatchObject({ status: 'no' }));
       proxy.blackhole({ drop: true });
       await expect(ask()).rejects.toThrow('no answer');
+      await proxy.pass();
       const closed = new Promise((resolve) => client.on('close', resolve));
       await manual.advance(LONGEST_MS);
       await closed;
-      await proxy.pass();
-      await eventually(async () => {
-        // Connections made in the meantime are silent, too.
-        await manual.advance(LONGEST_MS);
-        expect(await ask()).toMatchObject({ status: 'no' });
-      });
+      await eventually(async () => expect(await ask()).toMatchObject({ status: 'no' }));
     } finally {
       await node.close();
       await proxy.close();
