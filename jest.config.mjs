@@ -47,6 +47,7 @@ export default {
   workerIdleMemoryLimit: '900MB',
   // Long enough for a busy machine. Tests wait for events, so they usually end much earlier.
   testTimeout: 60_000,
+  testSequencer: './test/support/jest/sequencer.cjs',
   projects: [
     // `npm test` runs these. They need only Redis and PostgreSQL.
     project('unit', ['unit/**/*']),

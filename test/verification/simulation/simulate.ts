@@ -4,38 +4,11 @@
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  */
 import { parseArgs } from 'node:util';
-import { campaign, explainFailure, type Simulate } from './campaign.js';
-import * as failover from './failover/scenarios.js';
-import { simulate as simulateFailover } from './failover/simulation.js';
-import * as jobs from './jobs/scenarios.js';
-import { simulate as simulateJobs } from './jobs/simulation.js';
-import * as manager from './manager/scenarios.js';
-import { simulate as simulateManager } from './manager/simulation.js';
-import * as tokens from './tokens/scenarios.js';
-import { simulate as simulateTokens } from './tokens/simulation.js';
+import { campaign, explainFailure } from './campaign.js';
+import { ENTRIES, type Entry } from './entries.js';
 
 // Runs create thousands of errors for refused locks. Their stack traces are not used, and would take time.
 Error.stackTraceLimit = 0;
-
-interface Entry {
-  readonly campaign: string;
-  readonly scenario: string;
-  readonly isMutation: boolean;
-  readonly simulate: Simulate;
-}
-
-function entries<S extends { readonly name: string }>(
-  name: string,
-  simulate: (seed: number, scenario: S, ...trace: [Parameters<Simulate>[1]]) => ReturnType<Simulate>,
-  { SCENARIOS, MUTATIONS }: { readonly SCENARIOS: readonly S[]; readonly MUTATIONS: readonly S[] },
-): Entry[] {
-  return [...SCENARIOS, ...MUTATIONS].map((scenario) => ({
-    campaign: name,
-    scenario: scenario.name,
-    isMutation: MUTATIONS.includes(scenario),
-    simulate: (seed, trace) => simulate(seed, scenario, trace),
-  }));
-}
 
 const { values } = parseArgs({
   options: {
@@ -47,12 +20,7 @@ const { values } = parseArgs({
   },
 });
 const seed = Number(values.seed);
-const selected = [
-  ...entries('tokens', simulateTokens, tokens),
-  ...entries('manager', simulateManager, manager),
-  ...entries('failover', simulateFailover, failover),
-  ...entries('jobs', simulateJobs, jobs),
-].filter(({ scenario }) => scenario.includes(values.scenario));
+const selected = ENTRIES.filter(({ scenario }) => scenario.includes(values.scenario));
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
   console.log(scenario);

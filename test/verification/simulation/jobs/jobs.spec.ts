@@ -1,15 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
+import { inPlainNode } from '../../../support/plain-node.js';
 import { MUTATIONS, SCENARIOS } from './scenarios.js';
-import { simulate } from './simulation.js';
+
+const call = inPlainNode<typeof import('../run-scenario.js')>(new URL('../run-scenario.ts', import.meta.url));
 
 describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', () => {
   it.each(SCENARIOS)('violates no invariant: $name', async (scenario) => {
-    const { violations, grants } = await simulate(1, scenario);
-    expect(violations).toEqual([]);
+    const { failed, grants } = await call('run', scenario.name, 1, 1);
+    expect(failed).toEqual([]);
     expect(grants).toBeGreaterThan(2 * 365);
   });
 
   it.each(MUTATIONS)('detects the mutation: $name', async (scenario) => {
-    expect((await simulate(1, scenario)).violations).not.toEqual([]);
+    expect((await call('run', scenario.name, 1, 1)).failed).not.toEqual([]);
   });
 });

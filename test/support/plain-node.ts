@@ -1,0 +1,31 @@
+import { afterAll, beforeAll } from '@jest/globals';
+import { ChildProcess } from './child-process.js';
+
+const LONGEST_CALL_MS = 400_000;
+
+type Functions = Record<string, (...args: any[]) => unknown>;
+type Call<M extends Functions> = <N extends keyof M & string>(
+  name: N,
+  ...args: Parameters<M[N]>
+) => Promise<Awaited<ReturnType<M[N]>>>;
+
+/**
+ * Loads a module in a Node process of its own for the tests of a file, because long calculations are slow in Jest's
+ * sandbox. Returns a function that calls its exports. Arguments and results are passed as JSON.
+ */
+export function inPlainNode<M extends Functions>(module: URL): Call<M> {
+  let child: ChildProcess;
+  let calls = 0;
+  beforeAll(async () => {
+    child = await ChildProcess.start('test/support/fixtures/call-exports.ts', { args: [module.href] });
+    await child.next(undefined, LONGEST_CALL_MS);
+  });
+  afterAll(() => child.kill());
+  return async (name, ...args) => {
+    const id = ++calls;
+    child.send({ id, name, args });
+    const { result, error } = await child.next((reply) => reply.id === id, LONGEST_CALL_MS);
+    if (error !== undefined) throw new Error(error);
+    return result;
+  };
+}
