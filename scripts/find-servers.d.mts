@@ -1,5 +1,4 @@
-export declare const serverCache: string;
-export declare const postgresPackage: string;
+export declare function findProgram(name: string): string | undefined;
 export declare function findRedisServer(): string | undefined;
 export declare function findPostgresBin(): string | undefined;
 export declare function findPgBouncer(): string | undefined;

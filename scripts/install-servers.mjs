@@ -1,6 +1,5 @@
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { installFromCondaForge } from './conda-forge.mjs';
+import { installOnSystem, unpackInCache } from './debian-packages.mjs';
 import {
   findChromium,
   findEtcd,
@@ -9,24 +8,32 @@ import {
   findOpenssl,
   findPgBouncer,
   findPostgresBin,
+  findProgram,
   findRedisServer,
   findZooKeeper,
-  postgresPackage,
-  serverCache,
 } from './find-servers.mjs';
 
-const postgresVersion = '18.4.0-beta.17';
+/**
+ * @typedef {object} Server
+ * @property {() => unknown} find
+ * @property {string} debian its packages, separated by spaces
+ * @property {string} homebrew
+ * @property {string} variable
+ * @property {{ programs: string[], conda: string }} [withoutRoot] what to install in the cache of servers
+ */
 
+/** @type {Record<string, Server>} */
 const servers = {
-  'redis-server': {
+  redis: {
     find: findRedisServer,
-    debian: 'redis-server',
+    withoutRoot: { programs: ['redis-server'], conda: 'redis-server=8' },
+    debian: 'redis-server redis-tools',
     homebrew: 'redis',
     variable: 'REDIS_SERVER_BIN=/path/to/redis-server',
   },
-  PostgreSQL: {
+  postgres: {
     find: findPostgresBin,
-    fromNpm: npmInstallPostgres,
+    withoutRoot: { programs: ['initdb', 'postgres'], conda: 'postgresql=18' },
     debian: 'postgresql',
     homebrew: 'postgresql@17',
     variable: 'POSTGRES_BIN=/folder/with/initdb/and/postgres',
@@ -37,7 +44,7 @@ const servers = {
     homebrew: 'pgbouncer',
     variable: 'PGBOUNCER_BIN=/path/to/pgbouncer',
   },
-  MariaDB: {
+  mariadb: {
     find: findMariaDb,
     debian: 'mariadb-server-core',
     homebrew: 'mariadb',
@@ -49,7 +56,7 @@ const servers = {
     homebrew: 'etcd',
     variable: 'ETCD_BIN=/path/to/etcd',
   },
-  'ZooKeeper or Java': {
+  zookeeper: {
     find: findZooKeeper,
     debian: 'libzookeeper-java default-jre-headless',
     homebrew: 'zookeeper',
@@ -75,67 +82,63 @@ const servers = {
   },
 };
 
+export const SERVER_NAMES = Object.keys(servers);
+
 /**
- * Installs a server if it is missing: below node_modules, or with `onSystem` also as a system package.
- * @param {keyof typeof servers} name
+ * Installs the servers that are missing: as system packages with `onSystem` if the user is root, and otherwise in the
+ * cache of servers.
+ * @param {readonly string[]} names
  * @param {{ onSystem: boolean }} options
- * @throws Error with the commands to install it if this is not possible here.
+ * @throws Error with the commands to install them if this is not possible here.
  */
-export function ensureServer(name, { onSystem }) {
-  const { find, debian, homebrew, variable, ...others } = servers[name];
-  const installs = 'fromNpm' in others ? [others.fromNpm] : [];
-  if (onSystem) installs.push(() => aptInstall(debian));
-  if (find()) return;
-  for (const install of installs) {
-    install();
-    if (find()) return;
+export async function ensureServers(names, { onSystem }) {
+  const wanted = [...new Set(names)].map(serverOf);
+  const missing = () => wanted.filter(({ find }) => !find());
+  const hasApt = findProgram('apt-get') !== undefined;
+
+  const packages = missing().flatMap(({ debian }) => debian.split(' '));
+  if (packages.length > 0 && hasApt && onSystem && process.getuid?.() === 0) {
+    await attempt(`installing ${packages.join(' ')} with apt-get`, () => installOnSystem(packages));
   }
-  throw new Error(
-    [
-      `${name} is missing and could not be installed automatically. Install it with`,
-      `  Linux (Debian, Ubuntu): sudo apt-get update && sudo apt-get install -y ${debian}`,
-      `  macOS:                  brew install ${homebrew}`,
-      `or set its path: ${variable}`,
-    ].join('\n'),
-  );
+  for (const { name, find, debian, withoutRoot } of missing()) {
+    if (!withoutRoot) continue;
+    const { programs, conda } = withoutRoot;
+    if (hasApt)
+      await attempt(`downloading ${debian} with apt-get`, () => unpackInCache(name, debian.split(' '), programs));
+    if (!find() && findProgram('micromamba')) {
+      await attempt(`installing ${conda} from conda-forge`, () => installFromCondaForge(conda, name));
+    }
+  }
+  if (missing().length > 0) throw new Error(missing().map(instructionsFor).join('\n\n'));
 }
 
-/** @param {string} debianPackages separated by spaces */
-function aptInstall(debianPackages) {
-  const isRoot = process.getuid?.() === 0;
-  if (process.platform !== 'linux' || !isRoot || !run('apt-get', ['--version'], { stdio: 'ignore' })) return;
-  withoutServiceStart(() => {
-    const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
-    run('apt-get', ['update', '-q'], { env }) &&
-      run('apt-get', ['install', '-y', '-q', '--no-install-recommends', ...debianPackages.split(' ')], { env });
-  });
+/** @param {string} name */
+function serverOf(name) {
+  const server = servers[name];
+  if (!server) throw new Error(`Unknown program "${name}". Give --all, or any of: ${SERVER_NAMES.join(' ')}`);
+  return { name, ...server };
 }
 
-/** Prevents Debian's packages from starting a system service when they are installed. */
-function withoutServiceStart(install) {
-  const policy = '/usr/sbin/policy-rc.d';
-  if (existsSync(policy)) return install();
-  writeFileSync(policy, '#!/bin/sh\nexit 101\n', { mode: 0o755 });
+/**
+ * Only prints a failure, because the next source may have the server.
+ * @param {string} description
+ * @param {() => unknown} install
+ */
+async function attempt(description, install) {
+  console.log(`setup: ${description}`);
   try {
-    install();
-  } finally {
-    rmSync(policy, { force: true });
+    await install();
+  } catch (error) {
+    console.error(`setup: ${error.message}`);
   }
 }
 
-/** Installs to its own folder, so that package.json and the rest of node_modules don't change. */
-function npmInstallPostgres() {
-  mkdirSync(serverCache, { recursive: true });
-  writeFileSync(join(serverCache, 'package.json'), '{ "private": true }\n');
-  const flags = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts'];
-  run('npm', ['install', '--prefix', serverCache, ...flags, `${postgresPackage}@${postgresVersion}`]);
-  const folder = join(serverCache, 'node_modules', postgresPackage);
-  // npm packages can't contain symbolic links. This script of the package creates them.
-  if (existsSync(folder)) run(process.execPath, [join('scripts', 'hydrate-symlinks.js')], { cwd: folder });
-}
-
-/** @param {string} command @param {string[]} args @param {import('node:child_process').SpawnSyncOptions} [options] */
-function run(command, args, options = {}) {
-  if (options.stdio !== 'ignore') console.log(`setup: ${command} ${args.join(' ')}`);
-  return spawnSync(command, args, { stdio: ['ignore', 'inherit', 'inherit'], ...options }).status === 0;
+/** @param {Server & { name: string }} server */
+function instructionsFor({ name, debian, homebrew, variable }) {
+  return [
+    `${name} is missing and could not be installed automatically. Install it with`,
+    `  Linux (Debian, Ubuntu): sudo apt-get update && sudo apt-get install -y ${debian}`,
+    `  macOS:                  brew install ${homebrew}`,
+    `or set its path: ${variable}`,
+  ].join('\n');
 }

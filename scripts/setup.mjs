@@ -1,18 +1,13 @@
 /**
- * Installs the servers that the tests need, if they are missing. With `--zookeeper` also ZooKeeper and Java, with
- * `--browser` Chromium, and with `--clocks` libfaketime, which changes the clock of a server.
+ * Installs Redis and PostgreSQL if they are missing. Arguments name further programs, such as `etcd zookeeper`.
+ * `--all` installs everything that the tests need, except for the servers that they take from conda-forge.
  */
-import { ensureServer } from './install-servers.mjs';
+import { ensureServers, SERVER_NAMES } from './install-servers.mjs';
+
+const further = process.argv.slice(2).flatMap((name) => (name === '--all' ? SERVER_NAMES : name));
 
 try {
-  ensureServer('redis-server', { onSystem: true });
-  ensureServer('PostgreSQL', { onSystem: true });
-  ensureServer('pgbouncer', { onSystem: true });
-  ensureServer('etcd', { onSystem: true });
-  if (process.argv.includes('--zookeeper')) ensureServer('ZooKeeper or Java', { onSystem: true });
-  if (process.argv.includes('--browser')) ensureServer('chromium', { onSystem: true });
-  ensureServer('openssl', { onSystem: true });
-  if (process.argv.includes('--clocks')) ensureServer('libfaketime', { onSystem: true });
+  await ensureServers(['redis', 'postgres', ...further], { onSystem: true });
 } catch (error) {
   console.error(error.message);
   process.exitCode = 1;

@@ -16,7 +16,7 @@ export class TestBrowser {
 
   static async start(): Promise<TestBrowser> {
     const executablePath = findChromium();
-    if (!executablePath) throw new Error('Chromium was not found: run `node scripts/setup.mjs --browser`');
+    if (!executablePath) throw new Error('Chromium was not found: run `node scripts/setup.mjs chromium`');
     // Chromium has no sandbox for root.
     const sandbox = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
     return new TestBrowser(

@@ -42,7 +42,7 @@ export class CertificateAuthority {
 
 async function issue(folder: string, name: string, options: readonly string[]): Promise<Certificate> {
   const openssl = findOpenssl();
-  if (!openssl) throw new Error('openssl was not found: run `node scripts/setup.mjs`');
+  if (!openssl) throw new Error('openssl was not found: run `node scripts/setup.mjs openssl`');
   const [certFile, keyFile] = [join(folder, `${name}.crt`), join(folder, `${name}.key`)] as const;
   const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-keyout', keyFile];
   await run(openssl, ['req', '-x509', ...newKey, '-subj', `/CN=${name}`, '-days', '2', '-out', certFile, ...options]);

@@ -76,7 +76,7 @@ export async function stopEtcd(servers: readonly EtcdServer[] | undefined): Prom
 
 async function launch(args: readonly string[], folder: string): Promise<ManagedProcess> {
   const binary = findEtcd();
-  if (!binary) throw new Error('etcd was not found: run `node scripts/setup.mjs`');
+  if (!binary) throw new Error('etcd was not found: run `node scripts/setup.mjs etcd`');
   const process = await ManagedProcess.start(binary, [...args], { ownFolder: folder, cwd: folder });
   // A member of a cluster is ready when most of the others have started.
   await process.waitForOutput('ready to serve client requests');

@@ -42,7 +42,7 @@ export class PgBouncer extends ServerProcess {
 
 async function launch(port: number, folder: string, options: PgBouncerOptions): Promise<ManagedProcess> {
   const binary = findPgBouncer();
-  if (!binary) throw new Error('pgbouncer was not found: run `node scripts/setup.mjs`');
+  if (!binary) throw new Error('pgbouncer was not found: run `node scripts/setup.mjs pgbouncer`');
   const settingsFile = join(folder, 'pgbouncer.ini');
   const userList = join(folder, 'userlist.txt');
   await writeFile(userList, '"postgres" ""\n');

@@ -114,7 +114,7 @@ export async function findLeader(servers: readonly ZooKeeperServer[]): Promise<Z
 
 function launch(folder: string): Promise<ManagedProcess> {
   const found = findZooKeeper();
-  if (!found) throw new Error('ZooKeeper was not found: run `node scripts/setup.mjs --zookeeper`');
+  if (!found) throw new Error('ZooKeeper was not found: run `node scripts/setup.mjs zookeeper`');
   // Small and quick to start, because tests start many servers.
   const flags = ['-Xmx128m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1'];
   const settings = ['-Dorg.slf4j.simpleLogger.defaultLogLevel=warn'];

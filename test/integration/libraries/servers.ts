@@ -3,7 +3,7 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { findMariaDb } from '../../../scripts/find-servers.mjs';
-import { ensureServer } from '../../../scripts/install-servers.mjs';
+import { ensureServers } from '../../../scripts/install-servers.mjs';
 import { freePort } from '../../support/free-port.js';
 import { ManagedProcess, removeFolder } from '../../support/managed-process.js';
 import { runCommand } from '../packed-package/run-command.js';
@@ -29,7 +29,7 @@ export async function startMysql(): Promise<Database> {
 }
 
 export async function startMariaDb(): Promise<Database> {
-  ensureServer('MariaDB', { onSystem: true });
+  await ensureServers(['mariadb'], { onSystem: true });
   return launchMysql(findMariaDb()!, await newFolder(), '--skip-grant-tables');
 }
 
