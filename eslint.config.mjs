@@ -37,6 +37,8 @@ export default defineConfig(
     files: ['sample/**/*.ts'],
     languageOptions: { parserOptions: { projectService: false, project: 'tsconfig.json' } },
   },
+  // The site has an install of its own, so its types may be missing.
+  { files: ['docs/**/*.ts'], extends: [tseslint.configs.disableTypeChecked] },
   { files: ['test/**'], rules: { '@typescript-eslint/unbound-method': 'off' } },
   { files: ['**/*.{mjs,cjs}', 'sample/**', 'bench/**', 'test/**'], rules: { 'no-console': 'off' } },
   {

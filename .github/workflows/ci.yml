@@ -60,14 +60,14 @@ jobs:
           esac
           docker rm "$container"
           "$REDIS_SERVER_BIN" --version
-      - name: Install PostgreSQL ${{ matrix.postgres }}, pgbouncer and etcd 3.4
+      - name: Install PostgreSQL ${{ matrix.postgres }}
         run: |
           sudo apt-get install -y postgresql-common
           sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
-          sudo apt-get install -y --no-install-recommends postgresql-${{ matrix.postgres }} pgbouncer etcd-server
+          sudo apt-get install -y --no-install-recommends postgresql-${{ matrix.postgres }}
           "$POSTGRES_BIN/postgres" --version
-      - name: Install ZooKeeper, which needs Java
-        run: sudo apt-get install -y --no-install-recommends libzookeeper-java default-jre-headless
+      - name: Install the other programs that the tests need
+        run: sudo --preserve-env=REDIS_SERVER_BIN,POSTGRES_BIN "$(command -v node)" scripts/setup.mjs --all
       - name: Install micromamba, which installs further servers
         run: |
           "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
@@ -82,7 +82,6 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
         with: { node-version: 22, cache: npm }
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends redis-server postgresql pgbouncer
       - run: npm ci --no-audit --no-fund
       - run: npm start -- --once
       - run: npm start -- --redis --once

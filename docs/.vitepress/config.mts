@@ -15,7 +15,7 @@ export default defineConfig({
   head: [['link', { rel: 'icon', href: `data:image/svg+xml,${encodeURIComponent(icon)}` }]],
   rewrites: { 'README.md': 'index.md' },
   cleanUrls: true,
-  cacheDir: '../node_modules/.cache/vitepress',
+  cacheDir: 'node_modules/.cache/vitepress',
   markdown: {
     anchor: { slugify: toGitHubAnchor },
     config(md) {

@@ -1,11 +1,17 @@
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import ts from 'typescript';
+import { root } from './root.js';
 
-const { options, root } = projectOptions();
+const options = projectOptions();
+const programs = new Map<string, ts.Program>();
 
 /** Returns the compile errors of these files with the settings of the project. Treats each file as a module. */
-export function typeErrors(files: readonly string[]): string[] {
-  const program = ts.createProgram(files, { ...options, moduleDetection: ts.ModuleDetectionKind.Force });
+export function typeErrors(files: readonly string[], paths: Record<string, string[]> = {}): string[] {
+  const program = ts.createProgram(files, {
+    ...options,
+    paths: { ...options.paths, ...paths },
+    moduleDetection: ts.ModuleDetectionKind.Force,
+  });
   return files.flatMap((file) => {
     const source = program.getSourceFile(file);
     if (!source) return [`${file} is not there`];
@@ -20,7 +26,7 @@ export function typeErrors(files: readonly string[]): string[] {
 /** Returns the property names of types that this file exports, including inherited ones, without deprecated ones. */
 export function propertiesOf(file: string, ...types: string[]): string[] {
   const path = join(root, file);
-  const program = ts.createProgram([path], options);
+  const program = programOf(path);
   const checker = program.getTypeChecker();
   const exported = checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(path)!)!);
   const names = types.flatMap((type) => {
@@ -35,13 +41,20 @@ export function propertiesOf(file: string, ...types: string[]): string[] {
   return [...new Set(names)];
 }
 
-function projectOptions(): { options: ts.CompilerOptions; root: string } {
-  const path = ts.findConfigFile(import.meta.dirname, (file) => ts.sys.fileExists(file), 'tsconfig.json')!;
-  const { config } = ts.readConfigFile(path, (file) => ts.sys.readFile(file)) as { config: object };
-  const root = dirname(path);
-  // Only the compiler options are needed. A single file avoids a search for all files of the project.
-  const parsed = ts.parseJsonConfigFileContent({ ...config, include: [], files: ['package.json'] }, ts.sys, root);
-  return { options: parsed.options, root };
+/** Leaves out the types of other packages, which take most of the time and declare no options. */
+function programOf(path: string): ts.Program {
+  if (!programs.has(path)) {
+    const host = ts.createCompilerHost(options);
+    host.fileExists = (file) => !file.startsWith(join(root, 'node_modules')) && ts.sys.fileExists(file);
+    programs.set(path, ts.createProgram([path], { ...options, types: [] }, host));
+  }
+  return programs.get(path)!;
 }
 
-export { root };
+function projectOptions(): ts.CompilerOptions {
+  const path = join(root, 'tsconfig.json');
+  const { config } = ts.readConfigFile(path, (file) => ts.sys.readFile(file)) as { config: object };
+  // Only the compiler options are needed. A single file avoids a search for all files of the project.
+  const parsed = ts.parseJsonConfigFileContent({ ...config, include: [], files: ['package.json'] }, ts.sys, root);
+  return parsed.options;
+}

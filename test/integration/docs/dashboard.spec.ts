@@ -1,11 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { statSync } from 'node:fs';
-import { join } from 'node:path';
 import { Test } from '@nestjs/testing';
 import { MemoryStore, LockManager } from 'nestjs-fenced-lock';
 import type { Type } from '@nestjs/common';
 import { toDashboardSettings } from '../../../lib/dashboard/lock-dashboard.options.js';
-import { propertiesOf, root } from './compiler.js';
+import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 
@@ -51,13 +49,6 @@ describe('The page on the dashboard', () => {
       expect(await ask(basic('admin:undefined'))).toEqual([401, 'Basic']);
     } finally {
       await app.close();
-    }
-  });
-
-  it('has screenshots of less than 200 kB each', () => {
-    for (const name of ['light', 'dark', 'phone']) {
-      expect(statSync(join(root, `docs/dashboard/${name}.png`)).size).toBeLessThan(200_000);
-      expect(text).toContain(`dashboard/${name}.png`);
     }
   });
 

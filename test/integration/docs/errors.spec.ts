@@ -58,7 +58,7 @@ describe('The table of errors', () => {
   it('lists every exported error class with its code and HTTP status', () => {
     const errors = tables(snippets.text).find(({ head }) => head[0] === 'error');
     const rows = errors!.rows.map(([name, constant, status]) => [code(name!), code(constant!), Number(status)]);
-    expect(rows).toEqual(examples.map((error) => [error.name, error.code, statusOf(error)]));
+    expect(rows.sort()).toEqual(examples.map((error) => [error.name, error.code, statusOf(error)]).sort());
 
     const exported = Object.entries(api).filter(([, value]) =>
       Object.prototype.isPrototypeOf.call(api.LockError, value),

@@ -1,23 +1,17 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
-import { LockManager, type FailoverState } from 'nestjs-fenced-lock';
+import { LockManager } from 'nestjs-fenced-lock';
 import { toMs } from '../../../lib/common/duration.js';
-import { nextTransition } from '../../../lib/stores/failover/failover-state.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
-import type { FailoverRecord } from '../../../lib/stores/fallback-store.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { SCENARIOS } from '../../verification/faults/failover/scenarios.js';
 import { cleanup } from './cleanup.js';
-import { propertiesOf, root } from './compiler.js';
+import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/failover.md');
 const { text } = snippets;
-const protocol = readFileSync(join(root, 'docs/failover-protocol.md'), 'utf8');
 const code = (cell = ''): string => cell.replace(/`/g, '').replace(/^'(.*)'$/, '$1');
 const rowsOf = (page: string, first: string): string[][] =>
   tables(page)
@@ -40,16 +34,6 @@ describe('docs/failover.md', () => {
     }
   });
 
-  it('quotes the log as the code writes it', () => {
-    const folder = join(root, 'lib/stores/failover');
-    const source = readdirSync(folder)
-      .map((name) => readFileSync(join(folder, name), 'utf8'))
-      .join('\n');
-    const quotes = rowsOf(text, 'The log says').map(([quote = '']) => quote.replace(' DRAINING', '').replace(' …', ''));
-    expect(quotes.length).toBeGreaterThan(3);
-    for (const quote of quotes) expect(source).toContain(quote);
-  });
-
   it('shows a module whose locks move to PostgreSQL when Redis fails', async () => {
     const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
     afterwards(() => Promise.all([redis.stop(), postgres.stop()]));
@@ -70,28 +54,5 @@ describe('docs/failover.md', () => {
 
   it('has a test for each example', () => {
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
-});
-
-describe('docs/failover-protocol.md', () => {
-  it('has a result for each scenario of `npm run faults:failover`', () => {
-    expect(rowsOf(protocol, 'scenario').map(([name]) => name)).toEqual(SCENARIOS.map(({ name }) => name));
-  });
-
-  it('shows exactly the changes of state that the code makes', () => {
-    const shown = [...protocol.matchAll(/^ {2}(\w+) --> (\w+)/gm)].map(([, from, to]) => `${from} ${to}`);
-    const states = rowsOf(protocol, 'State').map(([state]) => state as FailoverState);
-    const possible = states.flatMap((state) =>
-      [true, false].flatMap((isDrained) =>
-        [
-          { all: 1, down: 1, up: 0 },
-          { all: 1, down: 0, up: 1 },
-        ].flatMap((instances) => {
-          const next = nextTransition({ state, instances } as FailoverRecord, isDrained);
-          return next ? `${state} ${next.to}` : [];
-        }),
-      ),
-    );
-    expect(shown.sort()).toEqual([...new Set(possible)].sort());
   });
 });

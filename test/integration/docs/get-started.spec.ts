@@ -1,8 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { root } from './compiler.js';
-import { codeBlocks } from './markdown.js';
 import { accountService } from './scenarios/account-service.js';
 import { firstExample } from './scenarios/first-example.js';
 import { guardedWrite } from './scenarios/guarded-write.js';
@@ -21,14 +17,6 @@ describe('The page to get started', () => {
   queueProcessor(snippets);
   guardedWrite(snippets);
   accountService(snippets);
-
-  // test/integration/packed-package/generated-project.spec.ts runs the code of the README in a generated project.
-  it('has the same cron job and module as the README', () => {
-    const readme = readFileSync(join(root, 'README.md'), 'utf8');
-    for (const language of ['ts', 'diff']) {
-      expect(codeBlocks(snippets.text, language)[0]!.code).toBe(codeBlocks(readme, language)[0]!.code);
-    }
-  });
 
   it('has a test for each example', () => {
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));

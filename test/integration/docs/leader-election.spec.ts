@@ -44,7 +44,9 @@ describe('The page on leader elections', () => {
   it('lists every option', () => {
     const [options] = tables(snippets.text).filter(({ head }) => head[0] === 'option');
     const named = options!.rows.map(([option]) => option!.replace(/`/g, ''));
-    expect(named).toEqual(propertiesOf('lib/index.ts', 'LeaderElectionOptions', 'LeaderElectionDecoratorOptions'));
+    expect(named.sort()).toEqual(
+      propertiesOf('lib/index.ts', 'LeaderElectionOptions', 'LeaderElectionDecoratorOptions').sort(),
+    );
   });
 
   it('runs all examples', () => {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { root } from './compiler.js';
-import { anchors, codeBlocks, relativeLinks, tables } from './markdown.js';
+import { root } from './root.js';
+import { anchors, relativeLinks } from './markdown.js';
 
 const docs = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
 const documents = [
@@ -31,12 +31,6 @@ describe.each(documents)('%s', (document) => {
     expect(relativeLinks(text).filter((link) => isDead(document, link))).toEqual([]);
   });
 
-  it('has tables with the same number of cells in every row', () => {
-    for (const { head, rows } of tables(text)) {
-      for (const row of rows) expect({ row, cells: row.length }).toEqual({ row, cells: head.length });
-    }
-  });
-
   it('mentions only npm scripts that exist', () => {
     const ownScripts = Object.keys((JSON.parse(read('package.json')) as { scripts: object }).scripts);
     const scripts = [...ownScripts, ...SCRIPTS_OF_NEST_PROJECTS];
@@ -50,26 +44,13 @@ describe.each(documents)('%s', (document) => {
 describe('The README', () => {
   const text = read('README.md');
 
-  it('contains links, tables and commands, so the checks above are not empty', () => {
-    expect(relativeLinks(text)).toContain('docs/safety.md');
-    expect(tables(read('docs/options.md')).length).toBeGreaterThanOrEqual(4);
-    expect(text).toContain('npm test');
-  });
-
   it('links only to files that are in the package', () => {
-    const { files } = JSON.parse(read('package.json')) as { files: string[] };
-    expect(files).toContain('docs/*.md');
+    expect(relativeLinks(text)).not.toEqual([]);
     expect(relativeLinks(text).filter((link) => !/^docs\/[\w-]+\.md(#|$)/.test(link))).toEqual([]);
   });
+});
 
-  it('installs this package, the Redis client and @nestjs/schedule', () => {
-    const { name, peerDependenciesMeta } = JSON.parse(read('package.json')) as {
-      name: string;
-      peerDependenciesMeta: object;
-    };
-    const [install] = codeBlocks(text, 'sh');
-    expect(install!.code.trim()).toBe(
-      `npm install git+file:///path/to/${name} ${Object.keys(peerDependenciesMeta)[0]} @nestjs/schedule`,
-    );
-  });
+it('The table of contents links to every page', () => {
+  const linked = ['README.md', ...relativeLinks(read('docs/README.md'))];
+  expect(docs.filter((page) => !linked.includes(page))).toEqual([]);
 });

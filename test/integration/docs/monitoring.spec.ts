@@ -12,7 +12,7 @@ import { DistributedLockModule, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { root } from './compiler.js';
+import { root } from './root.js';
 
 const read = (name: string): string => readFileSync(join(root, 'docs/monitoring', name), 'utf8');
 const alerts = read('alerts.yml');

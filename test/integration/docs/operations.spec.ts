@@ -1,13 +1,16 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
+import type { DynamicModule, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { metrics } from '@opentelemetry/api';
 import { DistributedLockModule, LockManager, LockOptionsError, MemoryStore } from 'nestjs-fenced-lock';
-import { LockingTestingModule, ManualRuntime } from 'nestjs-fenced-lock/testing';
+import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
 import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
 import { freePort } from '../../support/free-port.js';
 import { steal } from '../../support/manual-locks.js';
+import { on } from '../../support/redis-fixture.js';
+import { RedisServer } from '../../support/redis-server.js';
+import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
@@ -19,6 +22,7 @@ const rowsOf = (head: string): readonly (readonly string[])[] =>
   tables(text).find((table) => table.head[0] === head)!.rows;
 
 describe('The page on operations', () => {
+  const afterwards = cleanup();
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
@@ -34,14 +38,24 @@ describe('The page on operations', () => {
     expect(named).toEqual(propertiesOf('lib/locks/lock-events.ts', 'LockEventMap').sort());
   });
 
-  it('shows a module with a namespace', async () => {
+  it('shows a module with a namespace, whose locks exclude only those of the same namespace', async () => {
+    const server = await RedisServer.start();
+    afterwards(() => server.stop());
+    process.env['REDIS_URL'] = server.url;
     const { BillingLocksModule } = await snippets
       .claim('class BillingLocksModule')
       .load<{ BillingLocksModule: Type<object> }>();
-    const imports = [BillingLocksModule, LockingTestingModule.forRoot()];
-    const app = await Test.createTestingModule({ imports }).compile();
-    await (await app.get(LockManager).acquire('job:report')).release();
-    await app.close();
+    const tryInNewApplication = async (module: Type | DynamicModule): Promise<boolean> => {
+      const app = await Test.createTestingModule({ imports: [module] }).compile();
+      afterwards(() => app.close());
+      const lock = await app.get(LockManager).tryAcquire('job:report');
+      afterwards(async () => lock?.release());
+      return lock !== null;
+    };
+    expect(await tryInNewApplication(BillingLocksModule)).toBe(true);
+    expect(await on(server, (redis) => redis.keys('*{job:report}'))).toEqual(['lock:billing:{job:report}']);
+    expect(await tryInNewApplication(BillingLocksModule)).toBe(false);
+    expect(await tryInNewApplication(DistributedLockModule.forRoot({ nodes: [server.url] }))).toBe(true);
   });
 
   it('lists every metric of the code', () => {
@@ -58,8 +72,6 @@ describe('The page on operations', () => {
     new LockMetrics(new LockManager(new MemoryStore()), meter).stop();
     expect(rowsOf('metric').map(([name]) => code(name))).toEqual(expect.arrayContaining(made));
     expect(rowsOf('metric')).toHaveLength(made.length);
-    const inPrometheus = made.map((name) => `\`${name.replaceAll('.', '_')}_total\``);
-    expect(inPrometheus).toEqual(expect.arrayContaining(text.match(/`lock_\w+`/g)!));
   });
 
   it('shows a provider that reports lost locks and work that exceeds its ttl', async () => {

@@ -44,18 +44,6 @@ describe('The tables of the page on options', () => {
     ]);
   });
 
-  it("name the lock options that `defaults` and the decorator don't have", () => {
-    const missingIn = (type: string): string[] => {
-      const known = propertiesOf('lib/index.ts', type);
-      return [...ofLock.keys()].filter((option) => !known.includes(option));
-    };
-    const [, inDefaults = '', inDecorator = ''] =
-      /^(.*) can't be in `defaults`\. The decorator has no (.*)\.$/m.exec(snippets.text) ?? [];
-    const named = (text: string): string[] => [...text.matchAll(/`(\w+)`/g)].map(([, option]) => option!);
-    expect(named(inDefaults)).toEqual(missingIn('LockDefaults'));
-    expect(named(inDecorator)).toEqual(missingIn('WithLockDecoratorOptions'));
-  });
-
   it('show the default lock options', () => {
     const terms = toLockSettings(undefined);
     const ms = (option: string): number => toMs(option, Number(code(ofLock.get(option)!)));

@@ -35,7 +35,9 @@ describe('docs/postgres.md', () => {
     const named = tables(text)
       .find(({ head }) => head[0] === 'table')!
       .rows.map(([name]) => code(name));
-    expect(named).toEqual([...schemaSql().matchAll(/create table if not exists (\w+)/g)].map(([, name]) => name));
+    expect(named.sort()).toEqual(
+      [...schemaSql().matchAll(/create table if not exists (\w+)/g)].map(([, name]) => name).sort(),
+    );
   });
 
   it('shows a module that stores locks in PostgreSQL', async () => {

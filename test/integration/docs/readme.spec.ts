@@ -1,4 +1,4 @@
-import { afterAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
@@ -7,7 +7,7 @@ const snippets = new Snippets('README.md');
 await snippets.write();
 
 // These examples define tests.
-afterAll(() => void jest.restoreAllMocks());
+afterEach(() => void jest.restoreAllMocks());
 await snippets.claim("from 'vitest'").load();
 
 describe('the snippets of the README', () => {

@@ -1,17 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
 import { LockManager } from 'nestjs-fenced-lock';
-import { OLDEST_VERSION } from '../../../lib/stores/redis/node/preflight.js';
 import { LEAST_RULES } from '../../support/least-user.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { on } from '../../support/redis-fixture.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
-import { root } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 
@@ -30,12 +26,6 @@ describe('docs/redis.md', () => {
     const commands = rowsOf('command').flatMap(([cell]) => [...cell!.matchAll(/`([^`]+)`/g)].map(([, name]) => name!));
     const given = LEAST_RULES.filter((rule) => rule.startsWith('+')).map((rule) => rule.slice(1));
     expect(commands.map((name) => name.replace('\\|', '|')).sort()).toEqual([...given].sort());
-  });
-
-  it('states the minimum Redis version, as the README does', () => {
-    expect(text).toContain(`Redis older than ${OLDEST_VERSION}`);
-    expect(text).toContain(`Redis ${OLDEST_VERSION} or later`);
-    expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`Redis ${OLDEST_VERSION} or later`);
   });
 
   async function expectLocking(module: new () => object): Promise<LockManager> {

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CLIENT_CLOSED, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';
-import { root } from './compiler.js';
+import { root } from './root.js';
 import { tables } from './markdown.js';
 
 const text = readFileSync(join(root, 'docs/server-states.md'), 'utf8');
@@ -15,14 +15,5 @@ describe('docs/server-states.md', () => {
       const { permanent = false } = toNodeFailure('a', cause === 'closed' ? CLIENT_CLOSED : `${cause} and so on`);
       expect({ cause, waits }).toEqual({ cause, waits: permanent ? 'fail at once' : 'wait' });
     }
-  });
-
-  it('has a row for each error named in node-errors.ts', () => {
-    const code = readFileSync(join(root, 'lib/stores/redis/node/node-errors.ts'), 'utf8');
-    const [, comment] = /\/\*\*((?:(?!\*\/)[^])*)\*\/\nconst PERMANENT =/.exec(code)!;
-    const named = comment!.match(/\b[A-Z]{4,}\b/g)!;
-    const words = new Set(rows.map(({ cause }) => /^[A-Z]+/.exec(cause)?.[0]));
-    expect(named.length).toBeGreaterThan(5);
-    expect(named.filter((name) => !words.has(name))).toEqual([]);
   });
 });

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { toJest } from '../../support/test-dialects.js';
-import { root } from './compiler.js';
+import { root } from './root.js';
 import { codeBlocks, type CodeBlock } from './markdown.js';
 
 /** This folder is inside the repository so that the snippets can import its packages. */

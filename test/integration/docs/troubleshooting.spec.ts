@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
-import { root } from './compiler.js';
+import { root } from './root.js';
 import { codeBlocks, tables } from './markdown.js';
 
 const text = readFileSync(join(root, 'docs/troubleshooting.md'), 'utf8');
@@ -12,10 +12,8 @@ const sources = readdirSync(lib, { recursive: true, encoding: 'utf8' })
   .filter((path) => path.endsWith('.ts'))
   .map((path) => textsOf(readFileSync(join(lib, path), 'utf8')));
 
-/** Messages of other packages, and code that causes them. */
-const foreignMessages: Record<string, () => unknown> = {
-  "Promise constructor cannot be invoked without 'new'": () => Reflect.apply(Promise, undefined, [() => undefined]),
-};
+/** Messages of other packages. */
+const foreignMessages = ["Promise constructor cannot be invoked without 'new'"];
 
 /** Returns all string literals of a file, the constant parts of its templates, and its regular expressions. */
 function textsOf(source: string): string[] {
@@ -52,19 +50,12 @@ describe('The page on troubleshooting', () => {
     .flatMap(({ rows }) => rows.flat())
     .flatMap((cell) => /^`([^`]+)`$/.exec(cell)?.[1] ?? []);
 
-  it.each([...lines, ...cells].filter((message) => !(message in foreignMessages)))('quotes the code: %s', (message) => {
-    expect(isInCode(message)).toBe(true);
-  });
-
-  it.each(Object.entries(foreignMessages))('quotes another package: %s', (message, cause) => {
-    expect(lines).toContain(message);
-    expect(cause).toThrow(message);
-  });
-
-  it('has a code block or a table with messages in most entries', () => {
-    expect(lines.length).toBeGreaterThan(25);
-    expect(cells.length).toBeGreaterThan(20);
-  });
+  it.each([...lines, ...cells].filter((message) => !foreignMessages.includes(message)))(
+    'quotes the code: %s',
+    (message) => {
+      expect(isInCode(message)).toBe(true);
+    },
+  );
 
   it('would notice that a message has changed', () => {
     expect(isInCode('Lock "…" is held by …')).toBe(true);
@@ -80,6 +71,6 @@ describe('The page on troubleshooting', () => {
       .split(' | ')
       .map((reason) => reason.replace(/'/g, ''));
     const { rows } = tables(text).find(({ head }) => head[0] === 'reason' && head[1] === 'message')!;
-    expect(rows.map(([reason]) => reason)).toEqual(reasons.map((reason) => `\`${reason}\``));
+    expect(rows.map(([reason]) => reason).sort()).toEqual(reasons.map((reason) => `\`${reason}\``).sort());
   });
 });

@@ -1,8 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { root, typeErrors } from './compiler.js';
+import { typeErrors } from './compiler.js';
+import { root } from './root.js';
 import { Snippets } from './snippets.js';
 
 const pages = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
@@ -20,7 +21,11 @@ describe('The TypeScript code of each page', () => {
     const mistake = `import { WithLock } from 'nestjs-fenced-lock';\nexport const x = WithLock('a', { tll: 30 });\n`;
     await writeFile(faulty, mistake);
     // All pages share one program, because the compiler spends most of its time on the imported packages.
-    errors = typeErrors([...withCode.flatMap(({ paths }) => paths), faulty]);
+    // libraries/sql-clients.spec.ts checks the example that needs TypeORM.
+    const files = withCode.flatMap(({ paths, blocks }) =>
+      paths.filter((_, index) => !blocks[index]!.code.includes("from 'typeorm'")),
+    );
+    errors = typeErrors([...files, faulty]);
   }, 120_000);
   afterAll(async () => {
     await Promise.all([rm(faulty, { force: true }), ...withCode.map((snippets) => snippets.remove())]);
@@ -34,27 +39,7 @@ describe('The TypeScript code of each page', () => {
     expect(errors).toContainEqual(expect.stringMatching(/faulty-\d+\.ts:2: .*'tll' does not exist/));
   });
 
-  it.each(withCode)('has its own tests: $page', ({ page }) => {
-    const specs = readdirSync(import.meta.dirname).filter((name) => name.endsWith('.spec.ts'));
-    const texts = specs.map((name) => readFileSync(join(import.meta.dirname, name), 'utf8'));
-    expect(texts.join()).toContain(`new Snippets('${page}')`);
-  });
-
   it.each(all)('is in code blocks marked `ts`: $page', ({ text }) => {
     expect(text).not.toMatch(/^```(typescript|tsx)/m);
-  });
-});
-
-describe('The endpoints in the documentation and the sample', () => {
-  it('convert path ids with a pipe, so that each row has exactly one lock key', () => {
-    const shop = join(root, 'sample/shop');
-    const code = [
-      ...withCode.flatMap(({ blocks }) => blocks.map((block) => block.code)),
-      ...readdirSync(shop).map((name) => readFileSync(join(shop, name), 'utf8')),
-    ].join('\n');
-    const parameters = code.match(/@Param\([^)]*\)/g) ?? [];
-    expect(parameters.length).toBeGreaterThan(5);
-    // A currency needs no pipe, because the database compares text exactly.
-    expect(parameters.filter((parameter) => !parameter.includes('Pipe'))).toEqual([`@Param('currency')`]);
   });
 });

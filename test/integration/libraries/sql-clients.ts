@@ -1,13 +1,9 @@
 import { PGlite } from '@electric-sql/pglite';
-import { sql } from 'drizzle-orm';
-import { drizzle } from 'drizzle-orm/node-postgres';
-import type { PgDatabase } from 'drizzle-orm/pg-core';
-import knex, { type Knex } from 'knex';
 import type { SqlClient } from 'nestjs-fenced-lock';
 import pg from 'pg';
-import { DataSource } from 'typeorm';
-import { openPrisma, type RawSql } from '../../../stores/fencing/prisma-client.js';
-import type { Snippets } from '../snippets.js';
+import type { Snippets } from '../docs/snippets.js';
+import type { Load } from './application.js';
+import { LIBRARIES } from './sql-libraries.js';
 
 type AddToInvoice = (id: number, amount: number, token: number) => Promise<unknown>;
 
@@ -21,7 +17,7 @@ export interface SqlLibrary {
   close(): Promise<unknown>;
 }
 
-type Open = (url: string, snippets: Snippets) => Promise<SqlLibrary>;
+type Open = (url: string, load: Load, snippets: Snippets) => Promise<SqlLibrary>;
 
 async function byHand<T>(client: SqlClient, work: (db: SqlClient) => Promise<T>): Promise<T> {
   await client.query('BEGIN', []);
@@ -35,7 +31,23 @@ async function byHand<T>(client: SqlClient, work: (db: SqlClient) => Promise<T>)
   }
 }
 
-export const SQL_LIBRARIES: Record<string, Open> = {
+/** Opens a library behind an adapter that an application has written. */
+function adapted(
+  name: string,
+  query: (tx: any, text: string, params: unknown[], load: Load) => Promise<unknown>,
+): Open {
+  return async (url, load) => {
+    const { root, transaction, close } = await LIBRARIES[name]!(load, 'postgres', url);
+    const toSqlClient = (tx: unknown): SqlClient => ({ query: (text, params) => query(tx, text, params, load) });
+    return {
+      direct: toSqlClient(root),
+      transaction: (work) => transaction((tx) => work(toSqlClient(tx))),
+      close: async () => close(),
+    };
+  };
+}
+
+export const SQL_CLIENTS: Record<string, Open> = {
   'pg, a client': async (url) => {
     const client = new pg.Client(url);
     await client.connect();
@@ -63,11 +75,11 @@ export const SQL_LIBRARIES: Record<string, Open> = {
     };
   },
 
-  'TypeORM, a data source and its entity managers': async (url, snippets) => {
+  'TypeORM, a data source and its entity managers': async (url, load, snippets) => {
     const { addToInvoice } = await snippets
       .claim("from 'typeorm'")
-      .load<{ addToInvoice(source: DataSource, ...args: Parameters<AddToInvoice>): Promise<unknown> }>();
-    const source = await new DataSource({ type: 'postgres', url }).initialize();
+      .load<{ addToInvoice(source: unknown, ...args: Parameters<AddToInvoice>): Promise<unknown> }>();
+    const source = await new (load('typeorm').DataSource)({ type: 'postgres', url }).initialize();
     return {
       direct: source,
       transaction: (work) => source.transaction(work),
@@ -76,8 +88,8 @@ export const SQL_LIBRARIES: Record<string, Open> = {
     };
   },
 
-  'TypeORM, a query runner': async (url) => {
-    const source = await new DataSource({ type: 'postgres', url }).initialize();
+  'TypeORM, a query runner': async (url, load) => {
+    const source = await new (load('typeorm').DataSource)({ type: 'postgres', url }).initialize();
     const runner = source.createQueryRunner();
     return {
       direct: runner,
@@ -96,38 +108,9 @@ export const SQL_LIBRARIES: Record<string, Open> = {
     };
   },
 
-  Knex: async (url) => {
-    const toSqlClient = (trx: Knex): SqlClient => ({
-      query: (text, params) => trx.raw(text.replace(/\$\d/g, '?'), params),
-    });
-    const db = knex({ client: 'pg', connection: url });
-    return {
-      direct: toSqlClient(db),
-      transaction: (work) => db.transaction((trx) => work(toSqlClient(trx))),
-      close: () => db.destroy(),
-    };
-  },
-
-  Drizzle: async (url) => {
-    const toSqlClient = (tx: PgDatabase<any, any, any>): SqlClient => ({
-      query: (text, params) => tx.execute(sql(text.split(/\$\d/) as any, ...params)),
-    });
-    const pool = new pg.Pool({ connectionString: url });
-    const db = drizzle(pool);
-    return {
-      direct: toSqlClient(db),
-      transaction: (work) => db.transaction((tx) => work(toSqlClient(tx))),
-      close: () => pool.end(),
-    };
-  },
-
-  Prisma: async (url) => {
-    const toSqlClient = (tx: RawSql): SqlClient => ({ query: (text, params) => tx.$queryRawUnsafe(text, ...params) });
-    const prisma = openPrisma(url);
-    return {
-      direct: toSqlClient(prisma),
-      transaction: (work) => prisma.$transaction((tx) => work(toSqlClient(tx))),
-      close: () => prisma.$disconnect(),
-    };
-  },
+  Knex: adapted('Knex', (trx, text, params) => trx.raw(text.replace(/\$\d/g, '?'), params)),
+  Drizzle: adapted('Drizzle', (tx, text, params, load) =>
+    tx.execute(load('drizzle-orm').sql(text.split(/\$\d/), ...params)),
+  ),
+  Prisma: adapted('Prisma', (tx, text, params) => tx.$queryRawUnsafe(text, ...params)),
 };

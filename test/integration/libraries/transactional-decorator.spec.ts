@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Injectable, type INestApplicationContext } from '@nestjs/common';
+import { Inject, Injectable, type INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
   claimFence,
@@ -10,15 +10,18 @@ import {
   StaleTokenError,
   WithLock,
 } from 'nestjs-fenced-lock';
-import { DataSource, type EntitySubscriberInterface } from 'typeorm';
-import { addTransactionalDataSource, initializeTransactionalContext, Transactional } from 'typeorm-transactional';
-import { PostgresFixture } from './postgres-fixture.js';
+import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { installLibraries } from './application.js';
+
+const load = await installLibraries();
+const { DataSource } = load('typeorm');
+const { addTransactionalDataSource, initializeTransactionalContext, Transactional } = load('typeorm-transactional');
 
 const FAILURE = new Error('no');
 
 @Injectable()
 class Invoices {
-  constructor(private readonly source: DataSource) {}
+  constructor(@Inject(DataSource) private readonly source: any) {}
 
   @WithLock('invoice:{0}')
   @Transactional()
@@ -40,7 +43,7 @@ class Invoices {
 }
 
 /** TypeORM waits for it at the end of each transaction. */
-class EndWatch implements EntitySubscriberInterface {
+class EndWatch {
   readonly ends: string[] = [];
 
   constructor(private readonly locks: LockManager) {}
@@ -60,7 +63,7 @@ class EndWatch implements EntitySubscriberInterface {
 
 describe('@WithLock and @Transactional of typeorm-transactional', () => {
   let database: PostgresFixture;
-  let source: DataSource;
+  let source: any;
   let app: INestApplicationContext;
   let invoices: Invoices;
   let watch: EndWatch;

@@ -1,0 +1,113 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { appendFile } from 'node:fs/promises';
+import { claimFence, fencingSchemaSql, LockOptionsError, StaleTokenError } from 'nestjs-fenced-lock';
+import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { typeErrors } from '../docs/compiler.js';
+import { Snippets } from '../docs/snippets.js';
+import { installLibraries } from './application.js';
+import { SQL_CLIENTS, type SqlLibrary } from './sql-clients.js';
+
+const OLD = 1_795_974_096_827_585;
+const NEW = OLD + 1;
+
+const load = await installLibraries();
+const snippets = new Snippets('docs/guarded-writes.md');
+let database: PostgresFixture;
+let resource: string;
+
+beforeAll(async () => {
+  await snippets.write();
+  database = await PostgresFixture.start();
+});
+afterAll(() => Promise.all([database.stop(), snippets.remove()]));
+beforeEach(() => {
+  resource = database.resource();
+});
+
+describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => {
+  let library: SqlLibrary;
+
+  beforeAll(async () => {
+    library = await open(database.server.url, load, snippets);
+  });
+  afterAll(() => library.close());
+  afterEach(async () => {
+    await library.direct.query(fencingSchemaSql(), []);
+  });
+
+  const claim = (token: number): Promise<void> => library.transaction((db) => claimFence(db, { resource, token }));
+
+  it('claimFence names a missing table in its error, and the migration creates the table', async () => {
+    await library.direct.query('DROP TABLE IF EXISTS fencing_tokens', []);
+    await expect(claimFence(library.direct, { resource, token: OLD })).rejects.toThrow(LockOptionsError);
+    await expect(claim(OLD)).rejects.toThrow(/without table fencing_tokens.*`fencingSchemaSql\(\)`/);
+    await library.direct.query(fencingSchemaSql(), []);
+    await claim(OLD);
+  });
+
+  it('claimFence accepts the same and later holders, and rejects earlier ones', async () => {
+    for (const token of [OLD, OLD, NEW]) await claim(token);
+    await expect(claim(OLD)).rejects.toThrow(StaleTokenError);
+    await claim(NEW);
+    for (const token of [NEW, NEW + 1]) await claimFence(library.direct, { resource, token });
+    await expect(claimFence(library.direct, { resource, token: NEW })).rejects.toThrow(StaleTokenError);
+  });
+
+  it('a rollback of the transaction undoes the claim', async () => {
+    const failure = new Error('no');
+    const work = library.transaction(async (db) => {
+      await claimFence(db, { resource, token: NEW });
+      throw failure;
+    });
+    await expect(work).rejects.toBe(failure);
+    await claim(OLD);
+  });
+
+  it('claimFence passes on other errors of the server', async () => {
+    const tooLong = 'a'.repeat(3000) + Array.from({ length: 9000 }, (_, i) => (i * 7919).toString(36)).join('');
+    const refusal = claimFence(library.direct, { resource: tooLong, token: OLD });
+    await expect(refusal).rejects.toThrow();
+    await expect(refusal).rejects.not.toThrow(LockOptionsError);
+  });
+
+  if (name.startsWith('TypeORM, a data source')) {
+    it('shows an update of an invoice that rejects a stale token', async () => {
+      const { direct, addToInvoice } = library;
+      await direct.query('CREATE TABLE invoices (id int PRIMARY KEY, total int)', []);
+      await direct.query('INSERT INTO invoices VALUES (1, 100), (2, 100)', []);
+      await addToInvoice!(1, 5, NEW);
+      await expect(addToInvoice!(1, 5, OLD)).rejects.toThrow(StaleTokenError);
+      await addToInvoice!(2, 7, OLD);
+      const result: any = await direct.query('SELECT total FROM invoices ORDER BY id', []);
+      expect(result.rows ?? result).toEqual([{ total: 105 }, { total: 107 }]);
+      await direct.query('DROP TABLE invoices', []);
+      await direct.query("DELETE FROM fencing_tokens WHERE resource LIKE 'invoice:%'", []);
+    });
+  }
+
+  // PGlite has a single session, so it cannot run two transactions at once.
+  if (name === 'PGlite') return;
+
+  it('claimFence waits for a concurrent claim, and rejects if that claim has a later token', async () => {
+    const other = await database.pool.connect();
+    try {
+      await other.query('BEGIN');
+      await claimFence(other, { resource, token: NEW });
+      const stale = claim(OLD).catch((error: unknown) => error);
+      await database.waiting();
+      await other.query('COMMIT');
+      expect(await stale).toBeInstanceOf(StaleTokenError);
+    } finally {
+      other.release(true);
+    }
+  });
+});
+
+it('The types of TypeORM fit the example of the docs, and SqlClient', async () => {
+  const { path } = snippets.claim("from 'typeorm'");
+  await appendFile(
+    path,
+    "export const fit = (db: DataSource): import('nestjs-fenced-lock').SqlClient[] => [db, db.createQueryRunner()];",
+  );
+  expect(typeErrors([path], { typeorm: [load.resolve('typeorm').replace(/js$/, 'd.ts')] })).toEqual([]);
+});
