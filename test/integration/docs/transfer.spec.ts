@@ -37,7 +37,7 @@ describe('The page on transferred locks', () => {
     expect((await post()).status).toBe(409);
     const [job] = await queue.getJobs();
     await queue.resume();
-    expect(await job!.waitUntilFinished(events)).toEqual({ exported: 7, token: expect.any(Number) as number });
+    expect(await job!.waitUntilFinished(events)).toEqual({ exported: 7, token: expect.any(Number) });
     expect((await post()).status).toBe(201);
   });
 

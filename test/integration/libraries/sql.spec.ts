@@ -60,7 +60,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
     beforeAll(async () => {
       library = await open(load, family, database.url);
     });
-    afterAll(() => library?.close());
+    afterAll(async () => void (await library?.close()));
 
     const guarded = (token?: number, work?: (tx: unknown) => unknown, names: string | string[] = resource) =>
       library.transaction(async (tx) => {
