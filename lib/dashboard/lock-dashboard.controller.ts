@@ -22,6 +22,7 @@ import { LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import type { DashboardSettings } from './lock-dashboard.options.js';
 import { LockMonitor } from './lock-monitor.js';
 import { dashboardPage, pageHeaders } from './page.js';
+import { CURRENT_FIELDS_QUERY } from './protocol.js';
 import {
   DashboardRequestGuard,
   isNavigation,
@@ -64,7 +65,8 @@ export class DashboardRoutes {
     // The client has disconnected, or requests several streams on one HTTP/1.1 connection, which can only send one after the other.
     if (raw.destroyed || !raw.socket) throw new BadRequestException('Open a separate connection for each stream.');
     if ('hijack' in response) response.hijack();
-    this.monitor.addViewer(raw, request.ip ?? '');
+    const fields = request.url?.split(/[?&]/).includes(CURRENT_FIELDS_QUERY) ? 'current' : 'all';
+    this.monitor.addViewer(raw, request.ip ?? '', fields);
   }
 
   protected reply(response: AnyResponse, body: unknown, headers: Readonly<Record<string, string>>): void {

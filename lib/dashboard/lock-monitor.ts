@@ -8,11 +8,12 @@ import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 import { podName } from '../stores/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
+import { withDeprecatedFields } from './deprecated-fields.js';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from './lock-table.js';
 import { ProcessStatistics, recordLockEvents } from './process-statistics.js';
 import type { JobRequest, JobRow, ServerInfo, Update } from './protocol.js';
 import type { ReleaseRequest } from './request-checks.js';
-import { Viewers, type ComposeUpdate } from './viewers.js';
+import { Viewers, type ComposeUpdate, type Fields } from './viewers.js';
 
 export interface LockMonitorOptions {
   /** Whether the page can release locks. */
@@ -42,6 +43,7 @@ export class LockMonitor {
   private readonly stopRecording: () => void;
   private table = new LockTable(this.history);
   private lastRead: Pick<Update, 'truncated' | 'readAt' | 'readError'> | undefined;
+  private lastReadMs = 0;
   private isReading = false;
   private isCheckingHealth = false;
   private cancelScheduledRead: (() => void) | undefined;
@@ -76,8 +78,8 @@ export class LockMonitor {
    * Sends all locks, and then their changes, until the client disconnects.
    * @param client the address of the client. If there are too many streams, the client with the most streams loses one.
    */
-  addViewer(response: ServerResponse, client: string): void {
-    this.viewers.add(response, client);
+  addViewer(response: ServerResponse, client: string, fields?: Fields): void {
+    this.viewers.add(response, client, fields);
     if (this.lastRead) this.viewers.sendToNew();
     if (!this.isReading && !this.cancelScheduledRead) void this.readLocks();
   }
@@ -133,6 +135,7 @@ export class LockMonitor {
     try {
       const snapshot = await readSnapshot(this.locks, clock);
       const readAt = clock.wall();
+      this.lastReadMs = clock.monotonic() - startedAt;
       this.table.update(snapshot, readAt);
       this.lastRead = { truncated: snapshot.truncated, readAt };
     } catch (error) {
@@ -204,6 +207,7 @@ export class LockMonitor {
   private readonly composeUpdate: ComposeUpdate = (sent) => {
     const now = this.runtime.clock.wall();
     const versions = {
+      fields: sent.fields,
       table: this.table.version,
       history: this.history.version,
       statistics: this.statistics.versionAt(now),
@@ -220,7 +224,8 @@ export class LockMonitor {
       ...(sent.health === versions.health || !this.health ? {} : { health: this.health }),
       ...(sent.jobs === versions.jobs ? {} : { jobs: this.jobs }),
     };
-    return { json: JSON.stringify(update), versions };
+    const message = sent.fields === 'all' ? withDeprecatedFields(update, this.lastReadMs) : update;
+    return { json: JSON.stringify(message), versions };
   };
 }
 

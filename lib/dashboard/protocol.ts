@@ -5,6 +5,9 @@ import type { StoreHealth } from '../stores/lock-store.js';
 /** The header that a release request needs. HTML forms can't send it, and browsers send it to another site only if that site allows it. */
 export const RELEASE_HEADER = { name: 'x-lock-dashboard', value: 'release' } as const;
 
+/** With this query parameter, the event stream leaves out the deprecated fields, which double its size. */
+export const CURRENT_FIELDS_QUERY = 'fields=current';
+
 /** Upper limits of the buckets of `Statistics.waitHistogram`. The last bucket has no limit. */
 export const WAIT_LIMITS_MS = [1, 3, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000] as const;
 

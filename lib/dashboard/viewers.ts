@@ -73,8 +73,13 @@ class EventStream {
   }
 }
 
+const FIELDS = ['current', 'all'] as const;
+/** The fields of the updates that a viewer gets. `all` includes the deprecated ones. */
+export type Fields = (typeof FIELDS)[number];
+
 /** The versions of the data that a viewer was sent last. `table` is undefined if it was sent nothing yet. */
 export interface SentVersions {
+  readonly fields: Fields;
   readonly table: number | undefined;
   readonly history: number;
   readonly statistics: string;
@@ -97,9 +102,9 @@ interface Viewer {
   sent: SentVersions;
 }
 
-const NOTHING_SENT: SentVersions = { table: undefined, history: 0, statistics: '', health: 0, jobs: 0 };
+const NOTHING_SENT: Omit<SentVersions, 'fields'> = { table: undefined, history: 0, statistics: '', health: 0, jobs: 0 };
 const MAX_STREAMS = 50;
-/** A message that several clients are still reading counts once. With 10,000 locks, a message has up to 2 MB, or 7 MB with long keys. */
+/** A message that several clients are still reading counts once. With 10,000 locks, a message has up to 2 MB, or 7 MB with long keys. Deprecated fields double that. */
 const MAX_UNSENT_BYTES = 32 * 1024 * 1024;
 /** A client that reads nothing for this long counts as disconnected, although its connection is open. */
 const MAX_STALL_MS = 30_000;
@@ -111,7 +116,7 @@ const FIRST_MESSAGE_REUSE_MS = 1000;
 /** The open event streams. A client that reads slowly skips updates and later gets all changes in one update. */
 export class Viewers {
   readonly #viewers = new Set<Viewer>();
-  #firstMessage: (Message & { readonly composedAt: number }) | undefined;
+  readonly #firstMessages = new Map<Fields, Message & { readonly composedAt: number }>();
 
   constructor(
     private readonly clock: Clock,
@@ -123,9 +128,9 @@ export class Viewers {
   }
 
   /** Opens a stream. If there are too many streams, another one ends, so that old streams can't lock out new viewers. */
-  add(response: ServerResponse, client: string): void {
+  add(response: ServerResponse, client: string, fields: Fields = 'current'): void {
     const stream = new EventStream(response, this.clock, () => this.#remove(viewer));
-    const viewer: Viewer = { stream, client, sent: NOTHING_SENT };
+    const viewer: Viewer = { stream, client, sent: { ...NOTHING_SENT, fields } };
     this.#viewers.add(viewer);
     if (this.#viewers.size > MAX_STREAMS) this.#disconnectOneOf([...this.#viewers]);
   }
@@ -133,11 +138,16 @@ export class Viewers {
   /** Sends all data to the viewers that have no data yet. */
   sendToNew(): void {
     const now = this.clock.monotonic();
-    if (!this.#firstMessage || now - this.#firstMessage.composedAt > FIRST_MESSAGE_REUSE_MS) {
-      this.#firstMessage = { ...this.#composeMessage(NOTHING_SENT), composedAt: now };
+    for (const fields of FIELDS) {
+      const viewers = [...this.#viewers].filter(({ sent }) => sent.table === undefined && sent.fields === fields);
+      if (viewers.length === 0) continue;
+      let message = this.#firstMessages.get(fields);
+      if (!message || now - message.composedAt > FIRST_MESSAGE_REUSE_MS) {
+        message = { ...this.#composeMessage({ ...NOTHING_SENT, fields }), composedAt: now };
+        this.#firstMessages.set(fields, message);
+      }
+      this.#send(viewers, message);
     }
-    const viewers = [...this.#viewers].filter(({ sent }) => sent === NOTHING_SENT);
-    this.#send(viewers, this.#firstMessage);
   }
 
   /** Sends each viewer the changes since its last update. */
@@ -152,7 +162,10 @@ export class Viewers {
       this.#send(viewers, this.#composeMessage(viewers[0]!.sent));
     }
     const others = groups.slice(MAX_DELTA_MESSAGES).flat();
-    if (others.length > 0) this.#send(others, this.#composeMessage(NOTHING_SENT));
+    for (const fields of FIELDS) {
+      const viewers = others.filter(({ sent }) => sent.fields === fields);
+      if (viewers.length > 0) this.#send(viewers, this.#composeMessage({ ...NOTHING_SENT, fields }));
+    }
   }
 
   disconnectAll(): void {
@@ -198,7 +211,7 @@ export class Viewers {
 
   #remove(viewer: Viewer): void {
     this.#viewers.delete(viewer);
-    if (!this.hasAny) this.#firstMessage = undefined;
+    if (!this.hasAny) this.#firstMessages.clear();
   }
 }
 
