@@ -132,8 +132,19 @@ export class LockUnavailableError extends LockError {
     message = `Lock ${quote(key)} is unavailable: ${describeFailures(causes)}`,
   ) {
     super(message);
-    this.causes = [...causes];
+    this.causes = causes.map(withLasting);
   }
+}
+
+/** Gives a permanent cause both names, `permanent` and the deprecated `lasting`. Logs and copies have only the first. */
+function withLasting(cause: NodeFailure & { readonly lasting?: true }): NodeFailure {
+  const { lasting, ...fields } = cause;
+  if (!(cause.permanent ?? lasting)) return cause;
+  const current: NodeFailure = { ...fields, permanent: true };
+  return Object.defineProperties(current, {
+    lasting: { value: true },
+    toJSON: { value: () => ({ ...current, lasting: true }) },
+  });
 }
 
 /** Returns `error` if it names the servers that failed, or else a `LockUnavailableError` for it. */

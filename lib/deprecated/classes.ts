@@ -3,6 +3,7 @@ import type { StoreHealth } from '../stores/lock-store.js';
 import type {} from '../stores/memory.store.js';
 import type {} from '../stores/postgres/postgres.store.js';
 import type {} from '../stores/postgres/transaction.store.js';
+import type { AnyObserver } from './fields.js';
 
 declare module '../stores/memory.store.js' {
   interface MemoryStore {
@@ -15,6 +16,8 @@ declare module '../stores/memory.store.js' {
 
 declare module '../stores/postgres/postgres.store.js' {
   interface PostgresStore {
+    /** Also accepts an observer with the deprecated names. */
+    observe(observer: AnyObserver): () => void;
     /** @deprecated Use `raiseFence`. */
     raise(key: string, owner: string, fencingToken: number): Promise<boolean>;
     /** @deprecated Use `onRelease`. */
@@ -26,6 +29,8 @@ declare module '../stores/postgres/postgres.store.js' {
 
 declare module '../stores/postgres/transaction.store.js' {
   interface TransactionStore {
+    /** Also accepts an observer with the deprecated names. */
+    observe(observer: AnyObserver): () => void;
     /** @deprecated Use `raiseFence`. */
     raise(key: string, owner: string, fencingToken: number): Promise<boolean>;
     /** @deprecated Use `checkHealth`. */

@@ -1,5 +1,4 @@
-import type { LockUnavailableError, NodeFailure } from '../common/errors.js';
-import type { StoreHealth, StoreObserver } from '../stores/lock-store.js';
+import type { FailoverStateChange, StoreHealth, StoreObserver } from '../stores/lock-store.js';
 
 /** Returns the health with its failover state under both names. Both appear in JSON, which monitoring reads. */
 export function withAuthority<H extends StoreHealth>(health: H): H {
@@ -7,18 +6,16 @@ export function withAuthority<H extends StoreHealth>(health: H): H {
   return state === undefined ? health : { ...health, failoverState: state, authority: state };
 }
 
-/** Gives each permanent cause both names, `permanent` and `lasting`. Logs show only the first. */
-export function withLasting(error: LockUnavailableError): LockUnavailableError {
-  const withBoth = (cause: NodeFailure): NodeFailure =>
-    (cause.permanent ?? cause.lasting)
-      ? Object.defineProperty({ ...cause, permanent: true }, 'lasting', { value: true })
-      : cause;
-  return Object.assign(error, { causes: error.causes.map(withBoth) });
-}
-
 /** Lets a store call the observer by the deprecated names as well. */
 export function withObserverAliases(observer: StoreObserver): StoreObserver {
   observer.nodeAsked = (node) => observer.requestSent?.(node);
-  observer.authorityChanged = (change) => observer.failoverStateChanged(change);
+  observer.authorityChanged = (change: FailoverStateChange) => observer.failoverStateChanged(change);
   return observer;
 }
+
+/**
+ * An observer of any release. Stores without a fallback never report a change of the failover state.
+ * @inline
+ */
+export type AnyObserver = Pick<StoreObserver, 'nodeDown' | 'nodeUp' | 'requestSent' | 'nodeAsked'> &
+  Partial<Record<'failoverStateChanged' | 'authorityChanged', (change: FailoverStateChange) => void>>;

@@ -60,7 +60,9 @@ declare module '../stores/lock-store.js' {
     /** @deprecated Use `requestSent`. */
     nodeAsked?(node: string): (() => void) | undefined;
     /** @deprecated Use `failoverStateChanged`. */
-    authorityChanged?(change: FailoverStateChange): void;
+    // Older stores call it without a check, and newer observers leave it out. Only `any` allows both.
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any
+    authorityChanged?: any;
   }
 }
 

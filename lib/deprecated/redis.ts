@@ -3,11 +3,14 @@ import type { Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { RedisStoreOptions } from '../stores/redis/open-redlock.js';
 import type { RedlockStore } from '../stores/redis/redlock.store.js';
+import type { AnyObserver } from './fields.js';
 import { addMethodAliases } from './store-methods.js';
 
 declare module '../stores/redis/redlock.store.js' {
-  // eslint-disable-next-line @typescript-eslint/no-empty-object-type -- merged into the class
-  interface RedlockStore extends RedisAliases {}
+  interface RedlockStore extends RedisAliases {
+    /** Also accepts an observer with the deprecated names. */
+    observe(observer: AnyObserver): () => void;
+  }
 }
 
 type RedisAliases = Required<Pick<LockStore, 'renewAll' | 'raise' | 'together' | 'onFree' | 'check'>> &

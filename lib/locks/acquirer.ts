@@ -3,7 +3,6 @@ import { monotonicEnd, now, validityMs, type Timestamp } from '../common/deadlin
 import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '../common/errors.js';
 import { allTrue, pause } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
-import { withLasting } from '../deprecated/fields.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../stores/lock-store.js';
 import { Owners, readOwner } from '../stores/owner.js';
 import { HeldLock, type HeldLockContext } from './held-lock.js';
@@ -321,7 +320,7 @@ function unavailable(key: string, cause: unknown): FailedAttempt {
   return {
     busyKey: key,
     retryAfterMs: undefined,
-    kind: isPermanent(withLasting(error)) ? 'permanent' : 'unavailable',
+    kind: isPermanent(error) ? 'permanent' : 'unavailable',
     error: () => error,
   };
 }

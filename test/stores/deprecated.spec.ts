@@ -91,6 +91,13 @@ describe('A store with deprecated names', () => {
     expect([error.causes[0]!.lasting, error.causes[0]!.permanent]).toEqual([true, true]);
   });
 
+  it.each(['lasting', 'permanent'])('has both names for a `%s` failure of other calls, also in JSON', async (name) => {
+    const error = new LockUnavailableError('k', [{ node: 'db', reason: 'wrong password', [name]: true }]);
+    const locks = new LockManager({ ...requiredMethods(), inspect: () => Promise.reject(error) });
+    await expect(locks.inspect('k')).rejects.toHaveProperty('causes.0.lasting', true);
+    expect(JSON.parse(JSON.stringify(error.causes))).toMatchObject([{ node: 'db', lasting: true, permanent: true }]);
+  });
+
   it.each([
     ['check', 'authority'],
     ['checkHealth', 'failoverState'],
@@ -109,7 +116,7 @@ describe('A store with deprecated names', () => {
     locks.on('nodeAnswered', answered);
     subscribe('nestjs-fenced-lock:authorityChanged', published);
     onTestFinished(() => void unsubscribe('nestjs-fenced-lock:authorityChanged', published));
-    observer.authorityChanged!(CHANGE);
+    observer.authorityChanged(CHANGE);
     observer.nodeAsked!('db')!();
     for (const { mock } of [before, today, published]) {
       expect(mock.calls.map(([event]) => event)).toEqual([{ manager: 'default', ...CHANGE }]);
@@ -143,7 +150,7 @@ describe('The stores of the package have the deprecated methods', () => {
     const store = await connectRedis({ nodes: [server.url], ttlMs: 30_000, nodeTimeout: '10s' });
     onTestFinished(() => store.close());
     const nodeAsked = jest.fn<(node: string) => undefined>();
-    store.observe({ nodeDown: jest.fn(), nodeUp: jest.fn(), failoverStateChanged: jest.fn(), nodeAsked });
+    store.observe({ nodeDown: jest.fn(), nodeUp: jest.fn(), authorityChanged: ({ to }) => void to, nodeAsked });
     await expectAliases(store);
     expect(nodeAsked).toHaveBeenCalled();
     const renewal = new Promise((renewed, unclear) =>
