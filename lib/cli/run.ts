@@ -8,6 +8,7 @@ import { ProcessGroup } from './process-group.js';
 import { type CliArguments, EXIT } from './usage.js';
 
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const HIGHEST_SIGNAL = 64;
 const DEFAULT_GRACE = '5s';
 /** If the store doesn't respond in this time, the key becomes free when its ttl ends. */
 const RELEASE_TIMEOUT_MS = 2000;
@@ -33,10 +34,14 @@ export async function run(
   for (const signal of FORWARDED_SIGNALS) process.on(signal, forward);
   try {
     const lock = await locks.acquire(args.key, { ...lockOptionsOf(args), signal: waitAbort.signal });
+    // A shell takes a missing variable as empty, so the command can do the wrong thing and still succeed.
+    const needed = removed.filter((name) => readsVariable(args.program, name));
+    if (needed.length > 0) {
+      printError(`The command reads ${needed.join(' and ')}, which it gets only with --pass-credentials.`);
+    }
     group = new ProcessGroup(args.program, environmentOf(lock, removed), graceMs);
     const code = await waitForExit(lock, group, printError);
-    // The missing variables can be the reason for these codes. Higher codes mean that the command wasn't found or was stopped by a signal.
-    if (code > EXIT.ok && code < EXIT.commandNotExecutable && !lock.loss && removed.length > 0) {
+    if (isOwnFailure(code) && !lock.loss && removed.length > needed.length) {
       printError(`The command ran without ${removed.join(' and ')}. If it needs this, add --pass-credentials.`);
     }
     return code;
@@ -46,6 +51,17 @@ export async function run(
   } finally {
     for (const signal of FORWARDED_SIGNALS) process.off(signal, forward);
   }
+}
+
+/** Whether an argument has `$NAME`, `${NAME}` or `env.NAME`, and none sets the variable. */
+function readsVariable(program: readonly string[], name: string): boolean {
+  const text = program.join(' ');
+  return new RegExp(`(\\$\\{?|\\benv\\.)${name}\\b`).test(text) && !new RegExp(`\\b${name}=`).test(text);
+}
+
+/** Whether the command has failed by itself, and was neither missing nor stopped by a signal. */
+function isOwnFailure(code: number): boolean {
+  return code > EXIT.ok && (code < EXIT.commandNotExecutable || code > EXIT.signal + HIGHEST_SIGNAL);
 }
 
 async function waitForExit(lock: Lock, group: ProcessGroup, printError: (message: string) => void): Promise<number> {

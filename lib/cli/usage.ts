@@ -69,7 +69,7 @@ Options of run:
   --grace <time>         time between SIGTERM and SIGKILL if the lock is lost. Default 5s.
   --pass-credentials     pass the address of the lock store to the command. Default off.
 
-A time is a number of seconds below 1000, or has a unit: 30, 500ms, 2h.
+A time is a number of seconds, or has a unit: 30, 500ms, 2h.
 The command gets the fencing token in FENCING_TOKEN and the key in LOCK_KEY. It doesn't get
 the variables from which this tool reads the address or the password of the lock store.
 

@@ -1,7 +1,7 @@
 import ms from 'ms';
 import { LockOptionsError } from './errors.js';
 
-/** Text with a unit (`'500ms'`, `'5s'`, `'10m'`, `'2h'`), or seconds as a number below 1000. */
+/** Text with a unit (`'500ms'`, `'5s'`, `'10m'`, `'2h'`), or seconds as a number, which causes a warning from 1000 on. */
 export type Duration = number | string;
 
 const DAY_MS = 86_400_000;
@@ -30,8 +30,7 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
   const exact = typeof value === 'number' ? value * 1000 : parse(value);
   if (Number.isNaN(exact)) throw new LockOptionsError(option, value, howToWrite(value));
   if (typeof value === 'number' && value >= AMBIGUOUS && value <= LONGEST_MS) {
-    // The first release accepts such numbers. Whole minutes such as 3600 are rarely meant as milliseconds.
-    if (value % 60 !== 0 || value % 500 === 0) throw new LockOptionsError(option, value, explainUnits(value));
+    if (exact > LONGEST_MS) throw new LockOptionsError(option, value, explainUnits(value));
     warnOnce(option, `The ${option} ${value} has no unit: ${explainUnits(value)}`);
   }
   if (exact < leastMs || exact > LONGEST_MS) {

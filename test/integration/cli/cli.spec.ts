@@ -117,7 +117,7 @@ function testCommands(count: number): void {
   it('does not pass the address of the lock store to the command without --pass-credentials', async () => {
     const own = { ...env, DATABASE_URL: 'postgres://of-the-command' };
     const show = (code: number): string[] => {
-      return ['--', '/bin/sh', '-c', `echo "nodes=$REDIS_NODES database=$DATABASE_URL"; exit ${code}`];
+      return ['--', '/bin/sh', '-c', `echo "nodes=$(printenv REDIS_NODES) database=$DATABASE_URL"; exit ${code}`];
     };
     const kept = await cli(under('job:env', ...show(0)), own);
     expect(kept).toEqual({ code: 0, said: 'nodes= database=postgres://of-the-command\n' });
@@ -125,6 +125,20 @@ function testCommands(count: number): void {
     expect(failed.said).toContain('The command ran without REDIS_NODES. If it needs this, add --pass-credentials.');
     const passed = await cli(under('job:env', '--pass-credentials', ...show(1)), own);
     expect(passed.said).toBe(`nodes=${env['REDIS_NODES']} database=postgres://of-the-command\n`);
+  });
+
+  it.each([
+    ['true "${REDIS_NODES}"', 0, /^.*reads REDIS_NODES, which it gets only with --pass-credentials\.\n$/],
+    ['REDIS_NODES=own; true "$REDIS_NODES"', 0, /^$/],
+    ['exit 255', 255, /ran without REDIS_NODES/],
+  ])('names --pass-credentials only if the command may need it: %s', async (script, code, hint) => {
+    const result = await cli(under('job:hint', '--', '/bin/sh', '-c', script), env);
+    expect(result).toEqual({ code, said: expect.stringMatching(hint) });
+  });
+
+  it('reads a large number as seconds, with one warning', async () => {
+    const { code, said } = await cli(under('job:large', '--ttl', '30000', '--', 'true'), env);
+    expect([code, said.match(/30000 seconds are 8\.3 hours/g)?.length]).toEqual([0, 1]);
   });
 
   it('renews the lock while the command runs, and refuses a second command', async () => {
@@ -214,10 +228,10 @@ describe('The command line', () => {
       code: 64,
     });
     expect(
-      await cli(['run', 'a', '--node', 'redis://127.0.0.1:1', '--ttl', '5000', ...work('exit', '0')]),
+      await cli(['run', 'a', '--node', 'redis://127.0.0.1:1', '--ttl', '86400000', ...work('exit', '0')]),
     ).toMatchObject({
       code: 64,
-      said: expect.stringContaining("Write '5s' if you mean 5000 milliseconds"),
+      said: expect.stringContaining("Write '86400s' if you mean 86400000 milliseconds"),
     });
   });
 

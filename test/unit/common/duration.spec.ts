@@ -71,10 +71,18 @@ describe('toMs', () => {
       30_000,
       "30000 seconds are 8.3 hours. Write '30s' if you mean 30000 milliseconds, or '30000s' if you mean seconds.",
     ],
-    [86_400_000, "86400000 seconds are 1000 days. Write '86400s' if you mean 86400000 milliseconds."],
-  ])('refuses %d, which may be seconds or milliseconds, and says how to write both', (value, message) => {
-    expect(() => toMs('ttl', value)).toThrow(`Invalid ttl ${value}: a number is in seconds, and ${message}`);
+  ])('reads %d as seconds, and warns once with both ways to write it', (value, message) => {
+    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+    const option = `option${value}`;
+    expect([toMs(option, value), toMs(option, value)]).toEqual([value * 1000, value * 1000]);
+    expect(warn.mock.calls).toEqual([
+      [`The ${option} ${value} has no unit: a number is in seconds, and ${message}`, 'LockOptionsWarning'],
+    ]);
     for (const [, text] of message.matchAll(/'(.*?)'/g)) expect([value, value * 1000]).toContain(toMs('ttl', text!));
+  });
+
+  it('refuses a number above 366 days, and says how to write milliseconds', () => {
+    expect(() => toMs('ttl', 86_400_000)).toThrow("1000 days. Write '86400s' if you mean 86400000 milliseconds.");
   });
 
   it('accepts the same numbers with a unit, and smaller ones without', () => {
@@ -89,7 +97,7 @@ describe('toMs', () => {
   });
 });
 
-it('accepts whole minutes in seconds as the first release does, with one warning', () => {
+it('warns once for each option, also if its numbers differ', () => {
   using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
   expect([toMs('old option', 3600), toMs('old option', 86_400)]).toEqual([3_600_000, 86_400_000]);
   expect(warn.mock.calls).toEqual([[expect.stringContaining("'3600s' if you mean seconds"), 'LockOptionsWarning']]);
