@@ -143,7 +143,7 @@ export class Viewers {
       if (viewers.length === 0) continue;
       let message = this.#firstMessages.get(fields);
       if (!message || now - message.composedAt > FIRST_MESSAGE_REUSE_MS) {
-        message = { ...this.#composeMessage({ ...NOTHING_SENT, fields }), composedAt: now };
+        message = { ...this.#composeMessage({ ...NOTHING_SENT, fields }), composedAt: this.clock.monotonic() };
         this.#firstMessages.set(fields, message);
       }
       this.#send(viewers, message);

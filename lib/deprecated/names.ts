@@ -61,7 +61,6 @@ declare module '../stores/lock-store.js' {
     nodeAsked?(node: string): (() => void) | undefined;
     /** @deprecated Use `failoverStateChanged`. */
     // Older stores call it without a check, and newer observers leave it out. Only `any` allows both.
-    // eslint-disable-next-line @typescript-eslint/no-explicit-any
     authorityChanged?: any;
   }
 }

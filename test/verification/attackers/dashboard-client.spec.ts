@@ -116,10 +116,10 @@ describe('A client that passes the guard', () => {
     };
     const before = usedBytes();
 
-    // Each of them is sent 6 MB.
+    // Each of them is sent 12 MB.
     await Promise.all(Array.from({ length: MOST_STREAMS - 1 }, () => openUnread(port)));
-    const growth = (usedBytes() - before) / MB;
-    expect(growth).toBeLessThan(32);
+    // Ended streams free their message a little later. The timeout is shorter than the time after which stalled streams end.
+    await eventually(() => expect((usedBytes() - before) / MB).toBeLessThan(32), { timeoutMs: 15_000 });
     await operator.close();
   });
 
