@@ -1,4 +1,11 @@
-import { hasSameSchedule, type JobEvents, type JobNote, type RecordedRun, type StoredEvent } from './job-events.js';
+import {
+  announcesNextTime,
+  hasSameSchedule,
+  type JobEvents,
+  type JobNote,
+  type RecordedRun,
+  type StoredEvent,
+} from './job-events.js';
 
 /** The latest scheduled time of a job, if it has no completed run. */
 export interface IncompleteRun {
@@ -48,11 +55,12 @@ export function timeOf({ scheduledAt, startedAt }: RecordedRun): number {
 export function findDueTime(events: JobEvents, now: number): number | undefined {
   let latest = -Infinity;
   for (const event of events.toReversed()) {
-    const { run, note, nextAt = Infinity, mode, schedule } = event;
+    const { run, note, nextAt = Infinity, schedule } = event;
     if (run) latest = Math.max(latest, timeOf(run));
-    if (note && note.kind !== 'unclear') latest = Math.max(latest, note.scheduledAt);
-    // An interval has no common times, and the work of `once` may be done already.
-    const isExpected = nextAt + START_GRACE_MS <= now && mode !== 'once' && !schedule.startsWith('every ') && !note;
+    const mayStillStart = note?.kind === 'called' && now < note.scheduledAt + START_GRACE_MS;
+    if (note && note.kind !== 'unclear' && !mayStillStart) latest = Math.max(latest, note.scheduledAt);
+    // An interval has no common times.
+    const isExpected = nextAt + START_GRACE_MS <= now && !schedule.startsWith('every ') && announcesNextTime(event);
     if (isExpected && nextAt > latest && !isReplaced(event, events, nextAt)) latest = nextAt;
   }
   return latest === -Infinity ? undefined : latest;
@@ -60,7 +68,7 @@ export function findDueTime(events: JobEvents, now: number): number | undefined 
 
 /** Whether the last deployment before `time` has brought another schedule. Old instances can still run the job after it. */
 function isReplaced(event: StoredEvent, events: JobEvents, time: number): boolean {
-  const before = events.filter(({ at, note }) => at < time && !note);
+  const before = events.filter((each) => each.at < time && announcesNextTime(each));
   return [before.at(-1), before.findLast(({ type }) => type === 'scheduled')].some(
     (later) => later && !hasSameSchedule(later, event),
   );
@@ -82,8 +90,8 @@ export function findIncompleteRun(events: JobEvents, time: number, now: number):
   const last = findDecidingRun(events, time);
   const notes = events.flatMap(({ note }) => (note?.scheduledAt === time ? note : []));
   const hasNote = (kind: JobNote['kind']): boolean => notes.some((note) => note.kind === kind);
-  if (last?.type === 'done' || last?.type === 'running' || isResolved(events, time) || (!last && hasNote('marked')))
-    return undefined;
+  if (last?.type === 'done' || last?.type === 'running' || isResolved(events, time)) return undefined;
+  if (!last && (hasNote('marked') || hasNote('unneeded'))) return undefined;
   const overlaps = ({ type, at, run }: RunEvent): boolean => run.startedAt < time && (type === 'running' || at > time);
   const result =
     (last?.type as 'failed' | 'lost' | undefined) ?? (runsOf(events).some(overlaps) ? 'skipped' : 'missed');

@@ -47,12 +47,14 @@ export interface RecordedRun {
 export interface JobNote {
   /**
    * - `due`: it has passed. Events only name the next time, and a downtime can last longer.
+   * - `called`: a job has called the method for it. Only such a call reveals the schedule of a method with `oncePerTick`.
+   * - `unneeded`: the work that the job names with `once` was done already.
    * - `marked`: its mark exists, although the end of its run is not recorded.
    * - `unclear`: a process held the key that may have run the job without a record.
    * - `exhausted`: all automatic attempts are used.
    * - `retry`, `resolved`: the decision of an operator.
    */
-  readonly kind: 'due' | 'marked' | 'unclear' | 'exhausted' | 'retry' | 'resolved';
+  readonly kind: 'due' | 'called' | 'unneeded' | 'marked' | 'unclear' | 'exhausted' | 'retry' | 'resolved';
   readonly scheduledAt: number;
   /** The token of the last run at that moment, or 0. */
   readonly afterToken?: number;
@@ -71,6 +73,16 @@ const LATEST_TIME = 8.64e15;
 
 export function keyOf({ key, run }: JobEvent): string {
   return run?.key ?? key ?? '';
+}
+
+/** Whether the job has to start at `nextAt` of this event. Notes that don't come from a tick can be written at any time. */
+export function announcesNextTime({ note }: JobEvent): boolean {
+  return !note || note.kind === 'called' || note.kind === 'unneeded';
+}
+
+/** Returns the note of the last tick that has found the work of `once` done. */
+export function lastUnneeded(events: JobEvents): StoredEvent | undefined {
+  return events.findLast(({ note }) => note?.kind === 'unneeded');
 }
 
 export function hasSameSchedule(one: Pick<JobEvent, 'schedule' | 'zone'>, other: typeof one): boolean {

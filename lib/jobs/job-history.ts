@@ -74,8 +74,8 @@ export class JobHistory {
       .require('logs')
       .appendToLog(`${log} ${type}`, entry, keepForMs)
       .catch(throwHistoryError);
-    // Without this, the change is only visible in a minute. Runs are too frequent for it.
-    if (!run) this.#recentUntil = Number.NEGATIVE_INFINITY;
+    // Without this, the change is only visible in a minute. Ticks are too frequent for it.
+    if (!run && event.note?.kind !== 'unneeded') this.#recentUntil = Number.NEGATIVE_INFINITY;
   }
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */

@@ -1,12 +1,13 @@
 import { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/promises.js';
 import { findDecidingRun, runsOf, START_GRACE_MS } from './incomplete-run.js';
+import { announcesNextTime, type JobNote } from './job-events.js';
 import type { JobHistory } from './job-history.js';
 import { workName } from './job-identity.js';
 import type { JobRecorder } from './job-recorder.js';
 import type { JobRecord } from './job-status.js';
 import { JobWarnings } from './job-warnings.js';
-import { hasMark, type JobContext, type RegisteredJob } from './job.js';
+import { hasMark, type Job, type JobContext, type JobSchedule, type RegisteredJob } from './job.js';
 
 /** The scheduler adds its jobs only when the application has started. */
 const FIRST_CHECK_MS = 1000;
@@ -19,7 +20,9 @@ const WATCH_MS = 2000;
 /** Compares the history with the schedules: reports incomplete runs, and starts those that are to be repeated. */
 export class JobMonitor {
   readonly #warnings: JobWarnings;
-  readonly #watchedKeys = new Set<string>();
+  readonly #watches = new Map<string, Promise<void>>();
+  /** The methods with `oncePerTick` that a job has called on this instance, by their ids. */
+  readonly #calledJobs = new Map<string, Job>();
   /** By the id of the job: the last scheduled time that has reached its method, and the calls in progress. */
   readonly #calls = new Map<string, { time: number; open: number; pausedUntil: number }>();
   #records = new Map<string | undefined, JobRecord>();
@@ -67,6 +70,30 @@ export class JobMonitor {
     Object.assign(this.#callsOf(id), { time, pausedUntil: 0 });
   }
 
+  isLastTick(id: string, time: number): boolean {
+    return this.#calls.get(id)?.time === time;
+  }
+
+  /** Must be called when a job calls a method with `oncePerTick`. Before that, nothing tells when the method is due. */
+  called(job: Job, schedule: JobSchedule, scheduledAt: number): void {
+    const note: JobNote = { kind: 'called', scheduledAt };
+    if (!this.#jobs || !this.recorder.rememberTick(job, schedule, note)) return;
+    this.#calledJobs.set(job.id, job);
+    const status = this.#records.get(job.id)?.status;
+    // The previous run has announced this time.
+    if (status && !status.incomplete && !status.resolved) return;
+    void this.recorder.note(job, schedule, note);
+    this.checkWithin(START_GRACE_MS);
+  }
+
+  /** Must be called when a tick finds the work of `once` done. Other instances can't tell that from a missed time. */
+  foundDone(job: Job, schedule: JobSchedule, scheduledAt: number): void {
+    const note: JobNote = { kind: 'unneeded', scheduledAt };
+    if (!this.recorder.rememberTick(job, schedule, note)) return;
+    void this.recorder.note(job, schedule, note);
+    if (this.#isChecking || this.#records.get(job.id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
+  }
+
   /** Must be called when the work of a job starts. Returns the function to call at its end. */
   working(id: string): (isDone: boolean) => void {
     const calls = this.#callsOf(id);
@@ -79,9 +106,13 @@ export class JobMonitor {
 
   /** Checks the history when the present holder of the key has ended, unless it has left this mark. */
   async watch(key: string, mark?: string): Promise<void> {
+    if (!this.#jobs || this.history.isPaused) return;
+    if (!this.#watches.has(key)) this.#watches.set(key, this.#watch(key, mark));
+    await this.#watches.get(key);
+  }
+
+  async #watch(key: string, mark: string | undefined): Promise<void> {
     const { context, stopped } = this;
-    if (!this.#jobs || this.history.isPaused || this.#watchedKeys.has(key)) return;
-    this.#watchedKeys.add(key);
     try {
       for (let holder: string | undefined; ;) {
         await pause(context.runtime, WATCH_MS, stopped, true);
@@ -93,7 +124,7 @@ export class JobMonitor {
     } catch {
       this.checkWithin(URGENT_CHECK_MS);
     } finally {
-      this.#watchedKeys.delete(key);
+      this.#watches.delete(key);
     }
   }
 
@@ -113,7 +144,7 @@ export class JobMonitor {
       const ownJobs = new Map(this.#jobs!.map((job) => [this.#records.get(job.id), job]));
       for (const cancel of this.#cancelDueTimers.splice(0)) cancel();
       for (const record of records) {
-        this.#warnings.report(record.status);
+        this.#warnings.report(record.status, record.events.at(-1)!.mode === undefined);
         this.#follow(record, ownJobs.get(record));
       }
       await Promise.all(this.#jobs!.map((job) => this.#repeat(job)));
@@ -136,6 +167,10 @@ export class JobMonitor {
       this.#warnings.compareZones(job, schedule, events);
       return this.recorder.complete(job, schedule, events, readAt);
     });
+    for (const job of this.#calledJobs.values()) {
+      if (this.stopped.aborted || forgotten.some(({ id }) => id === job.id)) this.#calledJobs.delete(job.id);
+      else writes.push(...this.recorder.restore(job, this.#records.get(job.id)?.events ?? [], readAt));
+    }
     if (writes.length === 0) return records;
     await Promise.allSettled(writes);
     // A write may have failed, and another instance may have started at the same moment.
@@ -156,7 +191,11 @@ export class JobMonitor {
       overdueAt = Infinity,
       catchUpMs,
       mode,
-    } = events.findLast(({ note }) => !note) ?? events[0]!;
+      note,
+    } = events.findLast(announcesNextTime) ?? events[0]!;
+    // The time may have become due while the history was read.
+    if (note?.kind === 'called' && this.history.now < note.scheduledAt + START_GRACE_MS + FIRST_CHECK_MS)
+      this.checkWithin(FIRST_CHECK_MS);
     // The next run of a frequent job comes before the next check. `overdueAt` is a period and a minute after `nextAt`.
     if (overdueAt - nextAt <= 2 * IDLE_CHECK_MS && !catchUpMs) return;
     const { type, name, run } = runsOf(events).at(-1) ?? {};
@@ -165,8 +204,10 @@ export class JobMonitor {
       void this.watch(key, run!.attempt || !run!.scheduledAt ? undefined : workName(name!, run!.scheduledAt));
     const dueInMs = nextAt + START_GRACE_MS - this.history.now;
     if (dueInMs < -FIRST_CHECK_MS || dueInMs > IDLE_CHECK_MS + URGENT_CHECK_MS || mode === 'interval') return;
+    // A tick asks for one check if it starts no run. That may have been this one, which has come too early.
+    const hasPassed = dueInMs < START_GRACE_MS;
     const checkUnlessTicked = (): void => {
-      if (!job || this.#callsOf(job.id).time < nextAt) this.checkWithin(0);
+      if (!job || hasPassed || this.#callsOf(job.id).time < nextAt) this.checkWithin(0);
     };
     this.#cancelDueTimers.push(
       this.context.runtime.timers.start(checkUnlessTicked, dueInMs > 0 ? dueInMs + 10 : FIRST_CHECK_MS),

@@ -2,7 +2,9 @@ import { waitAtMost } from '../common/promises.js';
 import { podName } from '../stores/owner.js';
 import { findDueTime, START_GRACE_MS } from './incomplete-run.js';
 import {
+  announcesNextTime,
   hasSameSchedule,
+  lastUnneeded,
   type JobEvent,
   type JobEvents,
   type JobEventType,
@@ -28,6 +30,8 @@ export type RecordEnd = (result: 'done' | 'failed' | 'lost', error?: unknown) =>
 export class JobRecorder {
   /** The latest run or decision of each job that this instance has written or read. */
   readonly #known = new Map<string, StoredEvent>();
+  /** The latest `called` or `unneeded` note of each job, which the store may lack. */
+  readonly #ticks = new Map<string, StoredEvent>();
   /** The schedule that this instance has last registered for each job. */
   readonly #registered = new Map<string, string>();
 
@@ -88,10 +92,24 @@ export class JobRecorder {
     });
   }
 
+  /** Keeps the note of a tick for `restore`. Returns false if it is not new, as in a loop over keys. */
+  rememberTick(job: Job, schedule: JobSchedule, note: JobNote): boolean {
+    if (covers(this.#ticks.get(job.id), note)) return false;
+    const event = toEvent(job, schedule, this.context.runtime.clock.wall());
+    this.#ticks.set(job.id, { ...event, note, type: 'note', name: job.name });
+    return true;
+  }
+
+  /** Writes the last run and the last tick of a job if its events lack them. Returns the writes. */
+  restore(job: Job, events: JobEvents, readAt: number): Promise<void>[] {
+    const writes = [this.#restoreRun(job, events, readAt), this.#restoreTick(job, events, readAt)];
+    return writes.filter((write) => write !== undefined);
+  }
+
   /** Adds what the events of a job lack. `readAt` is the time before they were read. Returns the writes. */
   complete(job: Job, schedule: JobSchedule, events: JobEvents, readAt: number): Promise<void>[] {
     const writes = [
-      this.#restore(job, events, readAt),
+      ...this.restore(job, events, readAt),
       this.#noteDueTime(job, schedule, events),
       this.#register(job, schedule, events),
     ];
@@ -102,7 +120,7 @@ export class JobRecorder {
     return this.#registered.has(id);
   }
 
-  #restore(job: Job, events: JobEvents, readAt: number): Promise<void> | undefined {
+  #restoreRun(job: Job, events: JobEvents, readAt: number): Promise<void> | undefined {
     const known = this.#known.get(job.id);
     if (known && known.at >= readAt) return undefined;
     const stored = events.findLast(({ run, note }) => run ?? note?.kind === 'resolved');
@@ -112,18 +130,20 @@ export class JobRecorder {
     return this.history.record(name, type, { ...event, catchUpMs: undefined });
   }
 
+  #restoreTick({ id }: Job, events: JobEvents, readAt: number): Promise<void> | undefined {
+    const stored = lastUnneeded(events);
+    if (stored && !covers(this.#ticks.get(id), stored.note!)) this.#ticks.set(id, stored);
+    const known = this.#ticks.get(id);
+    if (!known || known.at >= readAt || events.some((event) => covers(event, known.note!))) return undefined;
+    const { name, type, ...event } = known;
+    return this.history.record(name, type, event);
+  }
+
   #noteDueTime(job: Job, schedule: JobSchedule, events: JobEvents): Promise<void> | undefined {
     const { text, zone, timeAfter } = schedule;
     const { now } = this.history;
-    const last = events.findLast(({ note }) => !note);
-    if (
-      !timeAfter ||
-      job.mode === 'interval' ||
-      job.mode === 'once' ||
-      !last?.nextAt ||
-      last.nextAt > now - START_GRACE_MS
-    )
-      return undefined;
+    const last = events.findLast(announcesNextTime);
+    if (!timeAfter || job.mode === 'interval' || !last?.nextAt || last.nextAt > now - START_GRACE_MS) return undefined;
     const dueAt = hasSameSchedule(last, { schedule: text, zone }) ? findDueTime(events, now) : undefined;
     if (dueAt === undefined || timeAfter(dueAt) > now - START_GRACE_MS) return undefined;
     return this.note(job, schedule, { kind: 'due', scheduledAt: latestTime(timeAfter, now - START_GRACE_MS) });
@@ -150,6 +170,13 @@ export class JobRecorder {
       .append(job.name, 'scheduled', toEvent(job, schedule, at))
       .then(() => void this.#registered.set(job.id, schedule.text));
   }
+}
+
+/** Whether the note of a tick adds nothing to this event. */
+function covers(event: JobEvent | undefined, { kind, scheduledAt }: JobNote): boolean {
+  const { run, note } = event ?? {};
+  const time = note?.kind === kind || note?.kind === 'unneeded' ? note.scheduledAt : run?.scheduledAt;
+  return time !== undefined && time >= scheduledAt;
 }
 
 function toEvent(

@@ -7,7 +7,14 @@ import {
   type IncompleteRun,
   type RunEvent,
 } from './incomplete-run.js';
-import { keyOf, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
+import {
+  announcesNextTime,
+  keyOf,
+  lastUnneeded,
+  type JobEvent,
+  type JobEvents,
+  type StoredEvent,
+} from './job-events.js';
 
 /** One run of a scheduled job. */
 export interface JobRun {
@@ -86,7 +93,7 @@ export function toJobRecords(jobs: readonly JobEvents[], now: number): JobRecord
 }
 
 function toStatus(name: string, events: JobEvents, now: number): JobStatus {
-  const { schedule, nextAt } = events.findLast(({ note }) => !note) ?? events.at(-1)!;
+  const { schedule, nextAt } = events.findLast(announcesNextTime) ?? events.at(-1)!;
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
   const dueAt = findDueTime(events, now);
@@ -95,7 +102,7 @@ function toStatus(name: string, events: JobEvents, now: number): JobStatus {
     name,
     schedule,
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
-    overdue: now > findOverdueTime(events, success),
+    overdue: now > Math.max(findOverdueTime(events, success), lastUnneeded(events)?.overdueAt ?? 0),
     ...(incomplete ? { incomplete } : {}),
     ...(isResolved(events, dueAt) ? { resolved: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
@@ -136,8 +143,11 @@ function findMissedTimes(events: JobEvents, now: number): readonly MissedTimes[]
     if (time !== undefined) runs.set(time, [...(runs.get(time) ?? []), event]);
   }
   const missed: MissedTimes[] = [];
-  const add = (result: MissedTimes['result'], from: number, until: number): void => {
-    if (from >= until) return;
+  // The store keeps only the last notes, so each earlier time may also have found its work done.
+  const neededFrom = lastUnneeded(events)?.nextAt ?? -Infinity;
+  const add = (result: MissedTimes['result'], first: number, until: number): void => {
+    const from = Math.max(first, neededFrom);
+    if (from >= until || now < neededFrom + START_GRACE_MS) return;
     missed.unshift({ result, scheduledAt: new Date(from), ...(until === Infinity ? {} : { until: new Date(until) }) });
   };
   const times = [...runs.keys()].sort((one, other) => one - other);

@@ -18,7 +18,7 @@ export class JobWarnings {
     this.#startedAt = context.runtime.clock.wall();
   }
 
-  report(job: JobStatus): void {
+  report(job: JobStatus, canRetry: boolean): void {
     const { log, runtime } = this.context;
     const { name, overdue, incomplete } = job;
     if (overdue && !this.#overdue.has(name)) log.warn(describeOverdue(job));
@@ -33,7 +33,7 @@ export class JobWarnings {
     };
     if (last && (last.time === next.time ? last.state === next.state : next.at - last.at < QUIET_MS)) return;
     this.#incomplete.set(name, next);
-    log.warn(describeIncomplete(job));
+    log.warn(describeIncomplete(job, canRetry));
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times. */
@@ -62,12 +62,13 @@ export class JobWarnings {
 }
 
 /** Returns a sentence that names the incomplete run of a job, and others with the cause and what to do. */
-export function describeIncomplete(job: JobStatus): string {
+export function describeIncomplete(job: JobStatus, canRetry = true): string {
   const { scheduledAt, retry } = job.incomplete!;
   const command = `npx nestjs-fenced-lock jobs ${JSON.stringify(job.name)}`;
-  const advice = retry
-    ? ''
-    : ` Check what was done. Then run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do.`;
+  const action = canRetry
+    ? `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`
+    : `do the rest in another way, and run \`${command} --resolve\``;
+  const advice = retry ? '' : ` Check what was done. Then ${action}.`;
   return `No run of ${job.name} (${job.schedule}) is completed for ${formatTime(scheduledAt)}: ${explainIncomplete(job)}${advice}`;
 }
 

@@ -82,7 +82,11 @@ export interface JobContext {
   readonly runtime: Runtime;
   readonly shutdown: { waitFor(task: Promise<unknown>): void };
   readonly completedWork: {
-    isDone(keys: [string], work: string, settings: { ttlMs: number; usesFirstKeyOnly: true }): Promise<boolean>;
+    isDone(
+      keys: JobCall['keys'],
+      work: string,
+      settings: { ttlMs: number; usesFirstKeyOnly: boolean },
+    ): Promise<boolean>;
   };
   /** An application replaces it by a logger that has these levels. */
   log: Readonly<Record<'debug' | 'warn' | 'error', (message: string) => void>>;
@@ -93,6 +97,11 @@ const LONGEST_MARK_CHECK_MS = 10_000;
 /** @throws LockUnavailableError */
 export function hasMark({ completedWork }: JobContext, key: string, mark: string): Promise<boolean> {
   return completedWork.isDone([key], mark, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: true });
+}
+
+/** Whether the work that a call names with `once` is done. False if the store does not say. */
+export function isWorkDone({ completedWork }: JobContext, keys: JobCall['keys'], work: string): Promise<boolean> {
+  return completedWork.isDone(keys, work, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: false }).catch(() => false);
 }
 
 /** What jobs use of a lock. */

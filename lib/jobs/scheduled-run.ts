@@ -7,7 +7,7 @@ import { shortHash, workName } from './job-identity.js';
 import type { JobMonitor } from './job-monitor.js';
 import type { JobOutages } from './job-outages.js';
 import type { JobCall, JobLock, JobSchedule, RunSettings, Tick } from './job.js';
-import { currentTick } from './job.js';
+import { currentTick, isWorkDone } from './job.js';
 import { claimAttempt, type AttemptContext } from './run-attempts.js';
 import { type UnfinishedRuns } from './unfinished-runs.js';
 
@@ -59,8 +59,10 @@ export class ScheduledRun {
     const { time, nextTime, schedule, repeat, isFalseStart } = this.tick;
     if (isFalseStart) return undefined;
     monitor.ticked(job.id, time);
+    if (job.mode === 'called' && time !== undefined) monitor.called(job, schedule, time);
     try {
-      if (settings.oncePerTick === false || settings.once !== undefined) return await this.#attempt({});
+      if (settings.once !== undefined) return await this.#attemptNamedWork(settings.once);
+      if (settings.oncePerTick === false) return await this.#attempt({});
       if (time === undefined || !context.capabilities.find('marks')) {
         return await this.#attempt({
           minHoldMs: minHoldOf(this.call, schedule, nextTime - context.runtime.clock.wall()),
@@ -80,6 +82,27 @@ export class ScheduledRun {
         const mayHaveRun = minHoldMs > 0 && Number(error.holder?.since ?? time) > time - minHoldMs;
         if (job.catchUpMs && mayHaveRun) void recorder.note(job, schedule, { kind: 'unclear', scheduledAt: time });
       }
+      throw error;
+    }
+  }
+
+  /** The job names its work with `once`, so a scheduled time needs no run if that work is done. */
+  async #attemptNamedWork(work: string): Promise<unknown> {
+    const { context, monitor, stopped } = this.jobs;
+    const { job, keys } = this.call;
+    const { time, schedule } = this.tick;
+    if (time === undefined) return this.#attempt({});
+    try {
+      const result = await this.#attempt({});
+      if (!this.#hasStarted) monitor.foundDone(job, schedule, time);
+      return result;
+    } catch (error) {
+      if (this.#hasStarted || !(error instanceof LockBusyError)) throw error;
+      // The holder may be doing this work, for an earlier time or for a call of the application.
+      void monitor.watch(keys[0]).then(async () => {
+        if (stopped.aborted || !monitor.isLastTick(job.id, time)) return;
+        if (await isWorkDone(context, keys, work)) monitor.foundDone(job, schedule, time);
+      });
       throw error;
     }
   }

@@ -52,8 +52,8 @@ export function toJob(
 export function modeOf({ prototype, name, workOf, oncePerTick }: LockedMethod): JobMode | undefined {
   const handler = decoratedMethod(prototype, name);
   if (intervalOf(handler) !== undefined) return 'interval';
-  if (workOf) return 'once';
   if (!hasCron(handler)) return 'called';
+  if (workOf) return 'once';
   return oncePerTick === false ? 'each' : undefined;
 }
 

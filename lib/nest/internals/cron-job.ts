@@ -7,11 +7,18 @@ export interface CronJob {
   readonly isActive?: boolean;
   /** The name of `isActive` in version 3. */
   readonly running?: boolean;
+  readonly onComplete?: unknown;
   start(): void;
+  stop(): unknown;
   fireOnTick(...args: unknown[]): unknown;
   /** When the scheduler has started the last run, by the clock of this process. */
   lastDate(): Date | null;
   nextDate(): { toMillis(): number };
+}
+
+interface DateTime {
+  toMillis(): number;
+  plus(ms: number): DateTime;
 }
 
 export interface CronTime {
@@ -22,6 +29,8 @@ export interface CronTime {
   readonly utcOffset?: number | undefined;
   /** Returns the first scheduled time after the second of `start`. Wrong around the end of summer time. */
   getNextDateFrom(start: Date, timeZone: string): { toMillis(): number };
+  /** Returns when the scheduler starts the job next. With a number, it returns a list instead. */
+  sendAt(): DateTime;
   /** Returns the six fields, each as `*` or a list of numbers. */
   toJSON(): readonly string[];
 }
@@ -42,7 +51,16 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
   // The application can replace the times of a job.
   let cached: readonly [CronTime, CronSchedule] | undefined;
   const schedule = (): CronSchedule =>
-    (cached = cached?.[0] === job.cronTime ? cached : [job.cronTime, toSchedule(job.cronTime)])[1];
+    (cached = cached?.[0] === job.cronTime ? cached : [job.cronTime, enforceSchedule(job.cronTime)])[1];
+  const isActive = (): boolean => job.isActive ?? job.running ?? false;
+  // The first timer may be set already. Stopping the job would call its `onComplete`.
+  if (isActive() && !job.cronTime.realDate && !job.onComplete) {
+    const plannedAt = job.nextDate().toMillis();
+    if (schedule().zoned && job.nextDate().toMillis() < plannedAt) {
+      job.stop();
+      job.start();
+    }
+  }
   let lastDate = job.lastDate();
   let overtaken: Date | null | undefined;
   const start = job.start.bind(job);
@@ -50,6 +68,8 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
   job.start = () => {
     const startedAt = job.lastDate();
     const isBeforeRun = startedAt !== lastDate;
+    // Corrects new times before the scheduler uses them.
+    schedule();
     start();
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
@@ -64,7 +84,7 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
   };
   return {
     schedule,
-    isActive: () => job.isActive ?? job.running ?? false,
+    isActive,
     fire: (tick) => void runWithTick(tick, fireOnTick),
   };
 }
@@ -82,7 +102,26 @@ export function tickAt(cronTime: CronTime, startedAt: number, schedule = toSched
   };
 }
 
-export function toSchedule(cronTime: CronTime): CronSchedule {
+/**
+ * Returns the schedule, and keeps the scheduler from passing over one of its times. It would do that if clocks go back
+ * by two hours, as in Antarctica/Troll.
+ */
+export function enforceSchedule(cronTime: CronTime): CronSchedule {
+  const schedule = toSchedule(cronTime);
+  const { zoned } = schedule;
+  if (!zoned) return schedule;
+  const sendAt = cronTime.sendAt.bind(cronTime);
+  cronTime.sendAt = (...args) => {
+    // This comes first, because the scheduler skips a time that passes between its search and its timer.
+    const dueAt = zoned.timeAfter(Date.now());
+    const planned = sendAt(...args);
+    if (Array.isArray(planned)) return planned;
+    return Date.now() < dueAt && dueAt < planned.toMillis() ? planned.plus(dueAt - planned.toMillis()) : planned;
+  };
+  return schedule;
+}
+
+function toSchedule(cronTime: CronTime): CronSchedule {
   if (cronTime.realDate) return { text: 'once' };
   const text = String(cronTime.source);
   const inZone =

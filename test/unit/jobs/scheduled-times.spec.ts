@@ -1,127 +1,166 @@
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import { tickAt, toSchedule } from '../../../lib/nest/internals/cron-job.js';
+import { MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
-const [STEP_MS, HOUR_MS, DAY_MS] = [900_000, 3_600_000, 86_400_000];
-const [START, END] = [Date.UTC(2026, 0, 2), Date.UTC(2027, 0, 2)];
+const world = setUpApplications();
+const { start, linesWith } = world;
+const [NAME, HOURLY, HOUR_MS] = ['Billing.bill', '0 * * * *', 3_600_000];
+let runs: Date[];
 
-/** Each expression, with a pattern for the wall times that it means, such as `Sun, 01 Nov 2026 02:00`. */
-const FIXED = {
-  '0 2 1 * *': /, 01 .* 02:00/,
-  '0 3 * * 0': /^Sun.* 03:00/,
-  '0 0 * * *': / 00:00/,
-  '30 1 * * *': / 01:30/,
-  '0 2 * * *': / 02:00/,
-  '30 2 * * *': / 02:30/,
-  '0 3 * * *': / 03:00/,
-};
-const PERIODIC = { '0 * * * *': /:00$/, '30 * * * *': /:30$/, '*/15 * * * *': /./ };
+beforeEach(() => void (runs = []));
 
-/** Reads the clock of a zone, without `cron` and without the code under test. */
-function clockOf(timeZone: string) {
-  const format = new Intl.DateTimeFormat('sv', { timeZone, dateStyle: 'short', timeStyle: 'medium' });
-  const offsetAt = (time: number) => Date.parse(`${format.format(time)}Z`) - time;
-  const changes: [time: number, offset: number][] = [[0, offsetAt(START)]];
-  for (let week = START; week < END; week += 7 * DAY_MS) {
-    const [, offset] = changes.at(-1)!;
-    if (offsetAt(week + 7 * DAY_MS) === offset) continue;
-    let time = week;
-    for (const step of [DAY_MS, STEP_MS]) while (offsetAt(time + step) === offset) time += step;
-    changes.push([time + STEP_MS, offsetAt(time + STEP_MS)]);
+const billing = (...decorators: unknown[]) => jobClass(NAME, decorators, (time) => runs.push(time), [ScheduledTime()]);
+const hour = (count: number) => new Date(Number(DUE) + count * HOUR_MS);
+const passUntil = (time: Date, laterMs: number) => pass(Number(time) + laterMs - Date.now());
+const status = async () => (await world.operator.jobs())[0]!;
+const holdKey = (ms: number, options = {}) => void world.operator.withLock('billing', options, () => sleep(ms));
+
+describe('An hourly job when the clocks go back', () => {
+  const hours = () => runs.map((time) => time.getUTCHours());
+
+  it.each([
+    ['Europe/Berlin', '24T23:30', [0, 1, 2, 3]],
+    ['Antarctica/Troll', '24T23:30', [0, 1, 2, 3]],
+    ['Antarctica/Troll', '25T00:30', [1, 2, 3]],
+    ['Antarctica/Troll', '25T01:30', [2, 3]],
+  ])('runs in each hour in %s, after a start at %s', async (timeZone, time, expected) => {
+    jest.setSystemTime(new Date(`2026-10-${time}Z`));
+    await start(billing(Cron(HOURLY, { timeZone }), WithLock('billing')));
+    await pass(expected.length * HOUR_MS);
+    expect([hours(), linesWith(NAME)]).toEqual([expected, []]);
+  });
+
+  it('runs in each hour of a schedule that the application sets later', async () => {
+    jest.setSystemTime(new Date('2026-10-25T00:30Z'));
+    const { app } = await start(billing(Cron('0 0 1 1 *', { name: 'billing' }), WithLock('billing')));
+    const job = app.get(SchedulerRegistry).getCronJob('billing');
+    job.setTime(new CronTime(HOURLY, 'Antarctica/Troll'));
+    await pass(3 * HOUR_MS);
+    expect([hours(), job.nextDates(2).length]).toEqual([[1, 2, 3], 2]);
+  });
+});
+
+describe('A job with its own `once`', () => {
+  const ONCE = { once: 'january', rememberFor: '31d' };
+  const job = () => billing(Cron(HOURLY, UTC), WithLock('billing', ONCE));
+
+  it('is neither missed nor overdue while its work is done', async () => {
+    for (const cronJobs of [true, true, false]) await start(job(), { cronJobs });
+    await passUntil(hour(3), 10_000);
+    expect([runs, linesWith(NAME), (await status()).incomplete]).toEqual([[DUE], [], undefined]);
+    expect(await status()).toMatchObject({ overdue: false, missed: [], nextAt: hour(4) });
+  });
+
+  it.each([0, 1, 2])('is reported within seconds if no instance has it after %i ticks', async (ticks) => {
+    const [worker, observer] = [await start(job()), await start(job(), { cronJobs: false })];
+    await passUntil(hour(ticks), -5000);
+    await worker.stop();
+    await passUntil(hour(ticks), 5000);
+    expect(await observer.health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
+    expect(linesWith(NAME)).toEqual([expect.stringMatching(/it was missed.*jobs "Billing.bill" --resolve/)]);
+    expect((await status()).incomplete?.scheduledAt).toEqual(hour(ticks));
+  });
+
+  it('is reported for the latest time of a downtime, until a tick finds its work done', async () => {
+    const first = await start(job());
+    await passUntil(hour(1), 5000);
+    await first.stop();
+    await passUntil(hour(4), 30_000);
+    const next = await start(job());
+    await pass(2000);
+    expect(await status()).toMatchObject({ incomplete: { scheduledAt: hour(4) }, missed: [{ scheduledAt: hour(2) }] });
+    await passUntil(hour(5), 2000);
+    expect((await next.health()).status).toBe('up');
+  });
+
+  it.each([
+    ['other work for a moment', 11_000, {}, 'degraded'],
+    ['other work', 30_000, {}, 'degraded'],
+    ['the same work', 30_000, ONCE, 'up'],
+  ])('finds its key taken by %s', async (_, ms, options, expected) => {
+    const { health } = await start(job());
+    holdKey(ms, options);
+    await pass(ms + 4000);
+    expect([runs, (await health()).status]).toEqual([[], expected]);
+  });
+
+  it('is not reported if its key is taken and its work is done', async () => {
+    await start(job());
+    await passUntil(hour(1), -1000);
+    holdKey(100_000);
+    await pass(120_000);
+    expect(linesWith(NAME)).toEqual([]);
+  });
+
+  it('is not reported if the store refuses or loses the note of a tick', async () => {
+    const { store } = await start(job());
+    await passUntil(hour(1), -1000);
+    store.fail('appendToLog', 'reject');
+    await pass(2000);
+    store.heal();
+    await pass(120_000);
+    world.memory = new MemoryStore();
+    await pass(120_000);
+    expect([linesWith(NAME), (await status()).incomplete]).toEqual([[], undefined]);
+  });
+});
+
+describe('A method with `oncePerTick`', () => {
+  async function startCaller(options: WithLockDecoratorOptions = {}) {
+    const Billing = billing(WithLock('billing', { oncePerTick: true, ...options }));
+    const Tasks = jobClass('Tasks.tick', [Cron(HOURLY, UTC)], (): unknown => instance.app.get(Billing).bill());
+    const instance = await start([Billing, Tasks]);
+    return instance;
   }
-  const wallAt = (time: number) => time + changes.findLast(([from]) => from <= time)![1];
-  return { timeZone, changes, wallAt };
-}
 
-type Clock = ReturnType<typeof clockOf>;
+  it.each([11_000, 20_000])('is reported within seconds if its first calls find the key taken (%i ms)', async (ms) => {
+    const { health } = await startCaller();
+    for (const time of [hour(0), hour(1), hour(2)]) {
+      await passUntil(time, -10_000);
+      holdKey(ms);
+      await pass(15_000);
+      expect(await health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
+      expect(await world.operator.resolveJob(NAME, time)).toBe(true);
+    }
+  });
 
-/** Returns the times of all runs, and the ends of gaps in which a run would have been. */
-function expectedRuns({ wallAt }: Clock, pattern: RegExp, isPeriodic: boolean, from: number, to: number) {
-  const matches = (wall: number) => pattern.test(new Date(wall).toUTCString().slice(0, 22));
-  const [times, gaps] = [[] as number[], new Set<number>()];
-  let highest = wallAt(from - DAY_MS);
-  for (let time = from - DAY_MS; time <= to; time += STEP_MS) {
-    const wall = wallAt(time);
-    for (let skipped = highest + STEP_MS; skipped < wall; skipped += STEP_MS)
-      if (time > from && matches(skipped)) gaps.add(time);
-    if (time > from && (isPeriodic || wall > highest) && matches(wall)) times.push(time);
-    highest = Math.max(highest, wall);
-  }
-  return { times, gaps: [...gaps] };
-}
+  it('is reported when the store returns after its first call', async () => {
+    const { store } = await startCaller({ retryFor: 1 });
+    for (const method of ['acquire', 'appendToLog', 'readLogs'] as const) store.fail(method, 'reject');
+    await pass(30_000);
+    store.heal();
+    await pass(4000);
+    expect([runs, linesWith('03:00:00 UTC: it was missed').length]).toEqual([[], 1]);
+  });
 
-/** Returns the scheduled times of the runs of an instance that starts shortly after `from`. */
-function actualRuns(cronTime: CronTime, from: number, to: number) {
-  const [times, schedule] = [[] as number[], toSchedule(cronTime)];
-  for (let now = from + 5; ;) {
-    jest.setSystemTime(now);
-    now = cronTime.sendAt().toMillis() + 5;
-    if (now - 5 > to) return times;
-    jest.setSystemTime(now);
-    const { time, isFalseStart } = tickAt(cronTime, now, schedule);
-    if (!isFalseStart) times.push(time!);
-  }
-}
+  it('is reported if its instance crashes while its first call waits', async () => {
+    const { crash } = await startCaller({ wait: 60 });
+    holdKey(12_000);
+    await pass(11_000);
+    crash();
+    expect((await status()).incomplete).toBeUndefined();
+    await pass(3000);
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: DUE, result: 'missed' });
+  });
 
-function findDifferences(clock: Clock, expression: string, pattern: RegExp, from: number, to: number) {
-  const isPeriodic = expression in PERIODIC;
-  const { times, gaps } = expectedRuns(clock, pattern, isPeriodic, from, to);
-  const actual = actualRuns(new CronTime(expression, clock.timeZone), from, to);
-  const extra = actual.filter((time, index) => !times.includes(time) || actual[index - 1] === time);
-  // A time that does not exist has one run soon after the gap.
-  const replacements = gaps.map((gap) => extra.find((time) => time >= gap && time <= gap + 2 * HOUR_MS));
-  const describe = (what: string) => (time: number) =>
-    `${clock.timeZone} ${expression}: ${what} at ${new Date(time).toISOString()}, from ${new Date(from).toISOString()}`;
-  return [
-    ...extra.filter((time) => !replacements.includes(time)).map(describe('extra run')),
-    ...times.filter((time) => !actual.includes(time)).map(describe('no run')),
-    ...gaps.filter((_, index) => !isPeriodic && !replacements[index]).map(describe('no run for the gap')),
-  ];
-}
+  it.each([
+    [{}, 3],
+    [{ once: 'january', rememberFor: '31d' }, 1],
+  ])('is not reported if it runs, and is restored after a loss of data: %j', async (options, count) => {
+    for (const _ of [1, 2]) await startCaller(options);
+    await passUntil(hour(2), 120_000);
+    world.memory = new MemoryStore();
+    await pass(120_000);
+    expect([runs.length, linesWith(NAME), (await status()).runs[0]?.result]).toEqual([count, [], 'done']);
+  });
 
-function aroundChanges(clock: Clock, starts = [-12, -3, -1, 0, 2]) {
-  return clock.changes
-    .slice(1)
-    .flatMap(([change]) =>
-      Object.entries({ ...FIXED, ...PERIODIC }).flatMap(([expression, pattern]) =>
-        starts.flatMap((steps) =>
-          findDifferences(clock, expression, pattern, change + steps * STEP_MS, change + 3 * HOUR_MS),
-        ),
-      ),
-    );
-}
-
-describe('The runs of a cron job', () => {
-  afterEach(() => void jest.useRealTimers());
-
-  it.each(['America/New_York', 'Europe/Berlin', 'Australia/Sydney'])(
-    'are right when clocks change in %s, whenever an instance starts',
-    (zone) => {
-      const clock = clockOf(zone);
-      expect(clock.changes).toHaveLength(3);
-      expect(aroundChanges(clock)).toEqual([]);
-    },
-  );
-
-  it('are right for a year in all time zones', () => {
-    // Zones whose clocks agree for the whole year are tested once.
-    const clocks = new Map(
-      Intl.supportedValuesOf('timeZone')
-        .map(clockOf)
-        .map((clock) => [String(clock.changes), clock]),
-    );
-    const wholeYear = (clock: Clock) =>
-      (process.env.ALL_EXPRESSIONS ? Object.entries(FIXED) : Object.entries(FIXED).slice(0, 2)).flatMap(
-        ([expression, pattern]) => findDifferences(clock, expression, pattern, START, END),
-      );
-    expect(clocks.size).toBeGreaterThan(40);
-    const differences = [...clocks.values()].flatMap((clock) => [
-      ...aroundChanges(clock, [-12, 0]),
-      ...wholeYear(clock),
-    ]);
-    // `cron` starts nothing in the two hours that repeat at this station.
-    expect(differences.filter((line) => !/^Antarctica\/Troll \S+ \* .*no run at 2026-10-25T0[12]/.test(line))).toEqual(
-      [],
-    );
-  }, 600_000);
+  it('stays forgotten until its next call', async () => {
+    await startCaller();
+    await pass(30_000);
+    expect(await world.operator.forgetJob(NAME)).toBe(true);
+    await pass(120_000);
+    expect(await world.operator.jobs()).toEqual([]);
+  });
 });
