@@ -76,7 +76,7 @@ describe('A job runs once', () => {
   });
 
   it('when summer time ends', async () => {
-    jest.setSystemTime('2026-11-01T05:59Z');
+    jest.setSystemTime(new Date('2026-11-01T05:59Z'));
     await start(job('Billing.bill', Cron('0 2 1 * *', { timeZone: 'America/New_York' }), WithLock('billing')));
     await pass(3_700_000);
     expect(await world.operator.jobs()).toMatchObject([{ runs: [{ startedAt: new Date('2026-11-01T07:00Z') }] }]);
