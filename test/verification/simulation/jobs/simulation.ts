@@ -71,6 +71,8 @@ class Simulation {
       this.#planFaults();
       await this.#advance(AWAKE_MS);
       for (const key of ['billing', 'report'] as const) this.#check(key, EPOCH_MS + day * DAY_MS + DUE_MS);
+      // A crash loop would go on for the whole day.
+      if (this.violations.length > 0) return;
       for (const { process } of this.#instances) process.pause(DAY_MS - AWAKE_MS);
       await this.#advance(DAY_MS - AWAKE_MS);
     }
