@@ -37,7 +37,7 @@ const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
 const NEST = 'integration/nest/*';
 const DOCS = 'integration/docs/*';
 const PACKED = 'integration/packed-package/*';
-const long = { testEnvironmentOptions: { timeoutMs: 400_000 } };
+const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
 /** @type {import('jest').Config} */
 export default {

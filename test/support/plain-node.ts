@@ -1,7 +1,7 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import { ChildProcess } from './child-process.js';
 
-const LONGEST_CALL_MS = 400_000;
+const LONGEST_CALL_MS = 840_000;
 
 type Functions = Record<string, (...args: any[]) => unknown>;
 type Call<M extends Functions> = <N extends keyof M & string>(

@@ -38,6 +38,10 @@ describe('A project that the latest `nest new` generates, after the first steps 
     await writeFile(join(folder, 'src/billing.service.ts'), example!.code);
     await writeFile(join(folder, 'src/billing.service.spec.ts'), unitTest!.code);
     await edit('src/app.module.ts', (text) => applyDiff(text, appModule!.code));
+    // The generated module would send its telemetry to a hosted service.
+    await edit('src/app.module.ts', (text) =>
+      text.replace('ObserveModule.forRoot({', "$& endpoint: 'http://127.0.0.1:9',"),
+    );
     await edit('src/main.ts', (text) => text.replace('await app.listen', `${hooks}\n  await app.listen`));
     await edit('test/app.e2e-spec.ts', (text) => applyDiff(text, e2eTest!.code));
     const command = install!.code

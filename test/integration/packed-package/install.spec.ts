@@ -7,9 +7,6 @@ import { Application, packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
-/** From git, npm first installs all development dependencies, and builds the package. */
-const INSTALL_MS = 800_000;
-
 const COMMANDS: Readonly<Record<string, () => [string, ...string[]]>> = {
   // This installs the last commit, without the changes of the working tree.
   'npm from a git URL': () => ['npm', 'install', `git+${pathToFileURL(resolve(root)).href}`],
@@ -22,7 +19,7 @@ describe('The cron job of the README', () => {
     onTestFinished(() => app.remove());
     const [command, ...args] = COMMANDS[name]!();
     const env = { npm_config_prefer_offline: 'true', npm_config_audit: 'false' };
-    await app.install((folder) => runCommand(command, args, folder, env, INSTALL_MS));
+    await app.install((folder) => runCommand(command, args, folder, env));
     const [example] = codeBlocks(await readFile(join(root, 'README.md'), 'utf8'), 'ts');
     await writeFile(join(app.folder, 'readme/billing.service.ts'), example!.code);
     await app.tsc('-p', 'readme');

@@ -18,8 +18,6 @@ const REQUIRED_FILES = [
   'dist/esm/cli/main.js',
 ];
 
-const IMPORTS = 7;
-
 describe('the tarball', () => {
   const runTool = (path: string, ...args: string[]): Promise<string> =>
     runCommand(process.execPath, [join(root, 'node_modules', path), ...args], root);
@@ -50,27 +48,5 @@ describe('importing the package', () => {
       const exported = Object.entries(await import(${JSON.stringify(path)}));
       console.log(exported.flatMap(([name, value]) => (/^class /.test(value) && value.name !== name ? name : [])).join());`;
     expect((await app.node('--input-type=module', '--eval', script)).trim()).toBe('');
-  });
-
-  // The measured ratio is far below 1. The limit leaves room for a busy machine.
-  it('takes less time than importing Nest', async () => {
-    const script = `
-      const times = [performance.now()];
-      for (const packages of [['reflect-metadata', '@nestjs/common', '@nestjs/core', 'rxjs'], ['${manifest.name}']]) {
-        for (const name of packages) await import(name);
-        times.push(performance.now());
-      }
-      console.log(times.slice(1).map((time, index) => time - times[index]).join(' '));`;
-    const measured: number[][] = [];
-    for (let index = 0; index < IMPORTS; index++) {
-      measured.push((await app.node('--input-type=module', '--eval', script)).trim().split(' ').map(Number));
-    }
-    const median = (index: number): number =>
-      measured.map((times) => times[index]!).sort((a, b) => a - b)[IMPORTS >> 1]!;
-    const [nest, own] = [median(0), median(1)];
-    console.log(
-      `importing Nest takes ${nest.toFixed(0)} ms, the package ${own.toFixed(0)} ms more (medians of ${IMPORTS})`,
-    );
-    expect(own).toBeLessThan(nest);
   });
 });

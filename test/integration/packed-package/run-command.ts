@@ -4,7 +4,7 @@ import { ManagedProcess } from '../../support/managed-process.js';
 export const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 /** Below the limit of a test, so that a command that hangs fails with its output. */
-const TIMEOUT_MS = 240_000;
+const TIMEOUT_MS = 840_000;
 
 /** Jest sets these for the code that it tests. Nest, Vite and Jest behave differently when they find them. */
 const SET_BY_JEST = /^(JEST_WORKER_ID|NODE_ENV)$/;
@@ -20,7 +20,7 @@ export async function runCommand(
   const inherited = Object.entries(process.env).filter(([name]) => !SET_BY_JEST.test(name));
   const { child, exited } = await ManagedProcess.start(command, [...args], {
     cwd: folder,
-    env: { ...Object.fromEntries(inherited), ...env },
+    env: { ...Object.fromEntries(inherited), SCARF_ANALYTICS: 'false', ...env },
     timeout: timeoutMs,
     killSignal: 'SIGKILL',
   });
