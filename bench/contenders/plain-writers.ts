@@ -47,7 +47,11 @@ export function openKubernetesWriter(options: KubernetesOptions): PlainWriter {
   return {
     async write(owner) {
       const lease = { name: 'bench', version, key: 'bench', token: 1, owner, isReleased: false, durationMs: 30_000 };
-      const body = toLeaseObject(lease, undefined, Date.now());
+      const body = {
+        apiVersion: 'coordination.k8s.io/v1',
+        kind: 'Lease',
+        ...toLeaseObject(lease, undefined, Date.now()),
+      };
       const { body: answer } = await api.request(
         version ? { method: 'PUT', path: `${path}/bench`, body } : { method: 'POST', path, body },
       );

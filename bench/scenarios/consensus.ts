@@ -26,9 +26,7 @@ export function lockOnZooKeeper(settings: ScenarioSettings): Promise<Table> {
 export function lockOnKubernetes(settings: ScenarioSettings): Promise<Table> {
   const { serverUrl, serviceAccount } = settings;
   const options = { server: serverUrl, serviceAccount: serviceAccount! };
-  return compare(settings, 'Kubernetes, simulated API server', kubernetes(options), async () =>
-    openKubernetesWriter(options),
-  );
+  return compare(settings, 'Kubernetes', kubernetes(options), async () => openKubernetesWriter(options));
 }
 
 /** No lock can need less than two writes, because its release must be as durable as its grant. */

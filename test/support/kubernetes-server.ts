@@ -181,7 +181,12 @@ export class KubernetesServer extends ServerProcess {
 function adminOf(port: number, ca: string, token: string): Admin {
   return async (method, path, body) => {
     const isYaml = typeof body === 'string';
-    const headers = { authorization: `Bearer ${token}`, 'content-type': `application/${isYaml ? 'yaml' : 'json'}` };
+    // The server records the time of the last write for each user agent.
+    const headers = {
+      'user-agent': 'admin',
+      authorization: `Bearer ${token}`,
+      'content-type': `application/${isYaml ? 'yaml' : 'json'}`,
+    };
     const sent = request({ host: '127.0.0.1', port, path, method, headers, ca, signal: AbortSignal.timeout(60_000) });
     const [response] = (await once(sent.end(isYaml ? body : JSON.stringify(body)), 'response')) as [IncomingMessage];
     const content = await text(response);

@@ -3,12 +3,24 @@ import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { Backoff, RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { LockOptionsError, type NodeFailure } from '../../common/errors.js';
+import { pause } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
-import { realTime, startPause, type Runtime } from '../../common/runtime.js';
+import { realTime, type Runtime } from '../../common/runtime.js';
 import { Reachability } from '../reachability.js';
 import { ServerClock } from '../server-clock.js';
+import {
+  ApiError,
+  CONFLICT,
+  isUndecided,
+  NOT_FOUND,
+  toApiError,
+  toCertificateError,
+  UNAUTHORIZED,
+} from './api-error.js';
 import { serverOfPod, type KubernetesSettings } from './kubernetes.options.js';
+import type { LeaseObject } from './lease-object.js';
 
 export interface ApiRequest {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
@@ -20,43 +32,40 @@ export interface ApiResponse {
   readonly status: number;
   /** The object, or the reason why the server has refused the request. */
   readonly body: any;
+  /** The time of the server, rounded down. */
+  readonly serverMs: number;
+  /** False if a proxy has removed that time. Then `serverMs` is from the clock of this process. */
+  readonly hasServerTime: boolean;
 }
 
-const OK = [200, 201];
-export const NOT_FOUND = 404;
-export const CONFLICT = 409;
-export const GONE = 410;
-export const TOO_MANY_REQUESTS = 429;
-const UNAUTHORIZED = 401;
-const FORBIDDEN = 403;
-const INTERNAL_ERROR = 500;
+interface WriteOptions {
+  readonly limitMs?: number | undefined;
+  /** The server checks the request, but stores nothing. */
+  readonly isDryRun?: boolean;
+}
+
+const OK = 200;
+const CREATED = 201;
 /** The kubelet replaces the token long before it expires. */
 const READ_FILES_EVERY_MS = 60_000;
 /** More requests wait in this process, so that it can't overload the API server. */
 const MAX_CONNECTIONS = 10;
 /** The server rounds its time down to a second. */
-const HALF_SECOND_MS = 500;
-
-/** The API server has refused a request. */
-export class ApiError extends Error {
-  constructor(
-    readonly status: number,
-    { message = `status ${status}` }: { readonly message?: string } = {},
-  ) {
-    super(message);
-  }
-}
-
-/** Whether the server may have executed the request. */
-export function isUndecided(error: unknown): boolean {
-  return !(error instanceof ApiError) || error.status >= INTERNAL_ERROR;
-}
+export const ROUNDING_MS = 1000;
+/** The server reads accounts and roles from caches, which lag behind. */
+const CONFIRM_REFUSAL_AFTER_MS = 500;
+const CONFLICT_BACKOFF = new Backoff(10, 500);
+const MAX_CONFLICTS = 12;
 
 /** Sends requests to the API server, with the token of the service account. */
 export class ApiClient {
   readonly reachability: Reachability;
   readonly clock: ServerClock;
+  /** The path of all `Lease` objects in the Kubernetes namespace. */
+  readonly path: string;
   isClosed = false;
+  /** Whether the server has failed to store the last object. */
+  hasFailedWrite = false;
   readonly #server: URL;
   readonly #runtime: Runtime;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS });
@@ -71,6 +80,7 @@ export class ApiClient {
   ) {
     this.#runtime = realTime(runtime);
     this.#server = settings.server ?? serverOfPod(process.env);
+    this.path = `/apis/coordination.k8s.io/v1/namespaces/${settings.leaseNamespace ?? this.readFile('namespace')}/leases`;
     const node = `kubernetes ${this.#server.host}`;
     this.reachability = new Reachability(node, log);
     this.clock = new ServerClock(node, runtime, log);
@@ -96,21 +106,16 @@ export class ApiClient {
    * @throws ApiError for all other refusals; Error if there is no answer in time
    */
   async request(apiRequest: ApiRequest, mostMs = Number.POSITIVE_INFINITY): Promise<ApiResponse> {
-    const { clock, random } = this.#runtime;
     const limitMs = Math.min(this.settings.timeoutMs, mostMs);
-    const endsAt = clock.monotonic() + limitMs;
     const abort = new AbortController();
     const stopTimer = this.startTimeout(abort, limitMs);
     try {
-      for (;;) {
-        const response = await this.open(apiRequest, abort.signal);
-        const body = parse(await text(response));
-        const status = response.statusCode!;
-        if ([...OK, NOT_FOUND, CONFLICT].includes(status)) return { status, body };
-        const pauseMs = Number(response.headers['retry-after'] ?? Number.NaN) * 1000 * (1 + random.fraction() / 4);
-        if (!(clock.monotonic() + pauseMs < endsAt)) throw new ApiError(status, body);
-        await new Promise<void>((resolve) => startPause(this.#runtime, resolve, pauseMs));
-      }
+      const response = await this.open(apiRequest, abort.signal, limitMs);
+      const [status, body] = [response.statusCode!, parse(await text(response))];
+      // The 404 of a proxy must not count as a missing lock or mark.
+      if (!body.metadata) throw new Error(`the response with status ${status} is not from a Kubernetes API server`);
+      const time = timeOf(response);
+      return { status, body, serverMs: time ?? this.#runtime.clock.wall(), hasServerTime: time !== undefined };
     } catch (error) {
       throw abort.signal.aborted ? abort.signal.reason : error;
     } finally {
@@ -118,22 +123,69 @@ export class ApiClient {
     }
   }
 
-  /** Resolves with the head of the response, whatever its status is. */
-  async open(apiRequest: ApiRequest, signal: AbortSignal): Promise<IncomingMessage> {
-    const onResponse = this.reachability.requestSent();
-    const compareClock = this.clock.requestSent();
-    let response = await this.#send(apiRequest, signal);
-    if (response.statusCode === UNAUTHORIZED) {
-      // The token has expired, and there may be a new one.
-      response.resume();
-      this.#files = undefined;
-      response = await this.#send(apiRequest, signal);
+  /** Creates the object, or replaces this version of it. Returns undefined if there is another version by now. */
+  async write(object: LeaseObject, { limitMs, isDryRun }: WriteOptions = {}): Promise<LeaseObject | undefined> {
+    const { name, uid } = object.metadata;
+    const path = `${this.path}${uid ? `/${name}` : ''}${isDryRun ? '?dryRun=All' : ''}`;
+    try {
+      const { status, body } = await this.request(
+        {
+          method: uid ? 'PUT' : 'POST',
+          path,
+          body: { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease', ...object },
+        },
+        limitMs,
+      );
+      if (status === CONFLICT) return undefined;
+      if (status === NOT_FOUND) throw new ApiError(status, body, body.details?.kind === 'namespaces');
+      if (body.metadata.name !== name) throw new Error('the response does not contain the Lease');
+      if (!isDryRun) this.hasFailedWrite = false;
+      return body as LeaseObject;
+    } catch (error) {
+      if (!isDryRun && isUndecided(error)) this.hasFailedWrite = true;
+      throw error;
     }
-    onResponse?.();
-    this.reachability.up();
-    const time = Date.parse(response.headers.date ?? '');
-    if (!Number.isNaN(time)) compareClock(time + HALF_SECOND_MS);
-    return response;
+  }
+
+  /** Deletes this version of an object. Returns false if there is another version by now. */
+  async delete({ name, uid, resourceVersion }: LeaseObject['metadata']): Promise<boolean> {
+    const body = { kind: 'DeleteOptions', apiVersion: 'v1', preconditions: { uid, resourceVersion } };
+    return (await this.request({ method: 'DELETE', path: `${this.path}/${name}`, body })).status !== CONFLICT;
+  }
+
+  /** Repeats `write` while it returns undefined for a conflict. */
+  async retryConflicts<T>(write: () => Promise<T | undefined>): Promise<T> {
+    for (let conflicts = 0; conflicts < MAX_CONFLICTS; conflicts++) {
+      const result = await write();
+      if (result !== undefined) return result;
+      if (conflicts > 0) await pause(this.#runtime, CONFLICT_BACKOFF.pauseMs(conflicts, this.#runtime.random));
+    }
+    throw new ApiError(CONFLICT, { message: 'other clients keep changing the Lease' });
+  }
+
+  /** Like `request`, but resolves with the head of the response. The caller aborts it after `limitMs`. */
+  async open(apiRequest: ApiRequest, signal: AbortSignal, limitMs = this.settings.timeoutMs): Promise<IncomingMessage> {
+    const { clock, random } = this.#runtime;
+    const endsAt = clock.monotonic() + limitMs;
+    for (let failures = 0, wasRefused = false; ; failures++) {
+      const response = await this.#exchange(apiRequest, signal);
+      const status = response.statusCode!;
+      if ([OK, CREATED, NOT_FOUND, CONFLICT].includes(status)) return response;
+      const body = parse(await text(response));
+      const error = toApiError(status, body);
+      if (error.isPermanent && !(await this.#isReady(signal))) {
+        throw new ApiError(status, { message: `the API server is not ready: ${new ApiError(status, body).message}` });
+      }
+      const leftMs = endsAt - clock.monotonic();
+      const askedMs = Number(response.headers['retry-after'] ?? Number.NaN) * 1000 * (1 + random.fraction() / 4);
+      let pauseMs = Math.max(askedMs, RECONNECT_BACKOFF.pauseMs(failures, random));
+      if ((error.isPermanent || status === UNAUTHORIZED) && !wasRefused) {
+        wasRefused = true;
+        pauseMs = Math.min(CONFIRM_REFUSAL_AFTER_MS, leftMs / 2);
+      }
+      if (!(pauseMs < leftMs)) throw error;
+      await pause(this.#runtime, pauseMs, signal);
+    }
   }
 
   /** Aborts a request after `limitMs`, unless the returned function is called before. */
@@ -149,15 +201,33 @@ export class ApiClient {
   toFailure(error: unknown): NodeFailure {
     const { node } = this.reachability;
     const reason = messageOf(error);
-    if (!(error instanceof ApiError) || error.status !== FORBIDDEN) return { node, reason };
-    const remedy = 'Give the service account the rights in docs/kubernetes.md';
-    return { node, reason: `${reason}. ${remedy}`, permanent: true };
+    return error instanceof ApiError && error.isPermanent ? { node, reason, permanent: true } : { node, reason };
   }
 
   /** Ends all requests. Further ones fail. */
   close(): void {
     this.isClosed = true;
     this.#agent.destroy();
+  }
+
+  /** A server that is starting refuses everything until it has loaded the roles. Then every account may ask this. */
+  async #isReady(signal: AbortSignal): Promise<boolean> {
+    const { statusCode } = (await this.#send({ path: '/readyz' }, signal)).resume();
+    // A proxy may not know this path.
+    return statusCode === OK || statusCode === NOT_FOUND;
+  }
+
+  async #exchange(apiRequest: ApiRequest, signal: AbortSignal): Promise<IncomingMessage> {
+    const onResponse = this.reachability.requestSent();
+    const compareClock = this.clock.requestSent();
+    const response = await this.#send(apiRequest, signal);
+    // The token has expired, and there may be a new one.
+    if (response.statusCode === UNAUTHORIZED) this.#files = undefined;
+    onResponse?.();
+    this.reachability.up();
+    const time = timeOf(response);
+    if (time !== undefined) compareClock(time + ROUNDING_MS / 2);
+    return response;
   }
 
   async #send(apiRequest: ApiRequest, signal: AbortSignal): Promise<IncomingMessage> {
@@ -175,8 +245,19 @@ export class ApiClient {
     return new Promise((resolve, reject) => {
       const url = `${this.#server.href.replace(/\/$/, '')}${path}`;
       const sent = request(url, { method, headers, ca, signal, agent: this.#agent });
-      sent.on('response', resolve);
+      let hasResponse = false;
+      sent.on('response', (response) => {
+        hasResponse = true;
+        resolve(response);
+      });
       sent.on('error', (error: NodeJS.ErrnoException) => {
+        // The reader of the response gets this error too.
+        if (hasResponse) return;
+        const untrusted = toCertificateError(error);
+        if (untrusted) {
+          this.#files = undefined;
+          return reject(untrusted);
+        }
         // The server has closed an idle connection in this moment. Each write has a condition, so it can be repeated.
         const canRepeat = sent.reusedSocket && error.code === 'ECONNRESET' && !signal.aborted;
         if (canRepeat) return resolve(this.#send(apiRequest, signal));
@@ -200,8 +281,12 @@ export class ApiClient {
 /** A proxy in front of the server can answer with HTML. */
 function parse(content: string): any {
   try {
-    return JSON.parse(content);
+    return JSON.parse(content) ?? {};
   } catch {
     return {};
   }
+}
+
+function timeOf({ headers }: IncomingMessage): number | undefined {
+  return Date.parse(headers.date ?? '') || undefined;
 }

@@ -18,7 +18,7 @@ export function kubernetes(options?: KubernetesOptions): StoreSource<KubernetesS
 
 /**
  * Opens the store without Nest. If the API server is unreachable, the store connects as soon as it is back.
- * @throws LockOptionsError for invalid options, outside of a pod, and if the service account lacks rights.
+ * @throws LockOptionsError for invalid options, outside of a pod, and for missing rights or wrong credentials.
  */
 export async function connectKubernetes(
   options?: KubernetesOptions,

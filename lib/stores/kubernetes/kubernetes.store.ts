@@ -4,13 +4,18 @@ import { checkNamespace } from '../../common/lock-key.js';
 import { queueMicrotask, realTime, startPause, type Runtime } from '../../common/runtime.js';
 import { KeyedMutex } from '../keyed-mutex.js';
 import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
-import { toStoreHealth, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
+import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
+import type { SharedLogs } from '../shared-logs.js';
 import { KeyedListeners } from '../support/keyed-listeners.js';
-import { ApiClient, ApiError, GONE, isUndecided } from './api-client.js';
+import { AccessCheck } from './access-check.js';
+import { ApiClient } from './api-client.js';
+import { ApiError, BAD_REQUEST, CredentialsError, GONE, isUndecided } from './api-error.js';
 import type { KubernetesSettings } from './kubernetes.options.js';
 import { LeaseClient, SPREAD_MS } from './lease-client.js';
-import { isHeld, type KeyLease } from './lease-object.js';
+import { FREE, isHeld, type KeyLease } from './lease-object.js';
 import { LeaseWatch, type LeaseEvent } from './lease-watch.js';
+import { Logs } from './logs.js';
+import { Marks } from './marks.js';
 
 /** A key that this process has locked. */
 interface HeldKey {
@@ -19,18 +24,19 @@ interface HeldKey {
   readonly name: string;
   readonly owner: string;
   lease: Deadline;
+  /** Written with the next renewal or the release, which saves a request. */
+  lastDone?: string;
+  usesMarks?: boolean;
   readonly lossListeners: Set<(reason: 'taken') => void>;
 }
 
 /** A renewal takes at most this part of the ttl, so that it can be repeated. */
 const RENEWAL_SHARE = 1 / 3;
-const FREE = { owner: undefined, isReleased: false, durationMs: 0 };
 /** After so many lost races for a key, others are certainly using it. */
 const MAX_CONFLICTS = 5;
 const FIRST_PAUSE_MS = 50;
 const LONGEST_PAUSE_MS = 1000;
 const CLEANUP_INTERVAL_MS = 3_600_000;
-const BAD_REQUEST = 400;
 
 /**
  * Locks keys with `Lease` objects. Every write names the version that it replaces, so the API server refuses all but one
@@ -41,6 +47,10 @@ export class KubernetesStore implements LockStore {
   readonly #api: ApiClient;
   readonly #leases: LeaseClient;
   readonly #watch: LeaseWatch;
+  readonly #access: AccessCheck;
+  readonly #marks: Marks;
+  readonly #logs: Logs;
+  readonly #log: StoreContext['log'];
   /** By name of the object. */
   readonly #held = new Map<string, HeldKey>();
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
@@ -52,9 +62,13 @@ export class KubernetesStore implements LockStore {
     if (context.namespace !== undefined) checkNamespace(context.namespace);
     this.#runtime = realTime(runtime);
     this.#api = new ApiClient(settings, runtime, context.log);
-    const leaseNamespace = settings.leaseNamespace ?? this.#api.readFile('namespace');
-    this.#leases = new LeaseClient(this.#api, leaseNamespace, context.namespace, this.#runtime);
-    this.#watch = new LeaseWatch(this.#api, this.#leases.listPath, (event) => this.#onEvent(event), this.#runtime);
+    this.#log = context.log;
+    this.#leases = new LeaseClient(this.#api, context.namespace, this.#runtime);
+    this.#access = new AccessCheck(this.#api, this.#leases, this.#runtime.clock);
+    this.#marks = new Marks(this.#api, context);
+    this.#logs = new Logs(this.#api, context.namespace);
+    const listener = { readAll: () => this.#readAll(), onEvent: this.#onEvent.bind(this), log: context.log };
+    this.#watch = new LeaseWatch(this.#api, this.#leases.listPath, listener, this.#runtime);
   }
 
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
@@ -62,12 +76,15 @@ export class KubernetesStore implements LockStore {
     this.#scheduleCleanup(CLEANUP_INTERVAL_MS * this.#runtime.random.fraction());
     try {
       await this.#watch.start();
-      await this.#leases.checkProtocol();
+      this.#leases.checkProtocol();
+      await this.#access.checkRights();
     } catch (error) {
       if (error instanceof LockOptionsError) throw error;
-      const { reason, permanent } = this.#api.toFailure(error);
-      if (permanent) throw new LockOptionsError('store', 'kubernetes', `${reason}.`);
-      this.#api.reachability.down(reason);
+      const { node, reason, permanent } = this.#api.toFailure(error);
+      if (permanent || error instanceof CredentialsError)
+        throw new LockOptionsError('store', 'kubernetes', `${reason}.`);
+      if (error instanceof ApiError) this.#log(`${node} refuses new locks for now: ${reason}`);
+      else this.#api.reachability.down(reason);
     }
   }
 
@@ -96,9 +113,9 @@ export class KubernetesStore implements LockStore {
   async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
     const held = this.#findHeld(key, owner);
     if (!held) return false;
-    const { name, lease, lossListeners } = held;
+    const { name, lease, lossListeners, usesMarks = false } = held;
     lossListeners.clear();
-    const change = { isReleased: true, durationMs: keepForMs };
+    const change = { isReleased: true, durationMs: keepForMs, usesMarks };
     const isReleased = await this.#repeat(() => this.#change(held, change), lease.remaining);
     this.#lose(held);
     // If the answer to an earlier try was lost, the object already has the change.
@@ -113,10 +130,46 @@ export class KubernetesStore implements LockStore {
     return this.#change(held, { token: fencingToken });
   }
 
+  /** @inheritDoc */
+  async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
+    const held = this.#findHeld(key, owner);
+    if (!held) return false;
+    held.lastDone = work;
+    held.usesMarks = true;
+    return this.#runFor(key, async () => {
+      // No transaction spans two objects. The mark is true anyway: the owner still had the key after its work.
+      if (!isHeldBy(await this.#leases.read(held.name), owner)) return false;
+      await this.#marks.add(key, work, rememberForMs);
+      // The next holder may have missed the mark.
+      if (!this.#findHeld(key, owner)) throw new Error('the lock ended while its work was marked as done');
+      return true;
+    });
+  }
+
+  /** @inheritDoc */
+  isDone(key: string, work: string): Promise<boolean> {
+    const held = this.#held.get(this.#leases.nameOf(key));
+    if (held) held.usesMarks = true;
+    return this.#runFor(key, () => this.#marks.has(key, work));
+  }
+
+  /** @inheritDoc */
+  appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
+    return this.#runFor(log, () => this.#logs.append(log, entry, keepForMs));
+  }
+
+  /** @inheritDoc */
+  readLogs(): Promise<SharedLogs> {
+    return this.#runFor('', () => this.#logs.read());
+  }
+
   inspect(key: string): Promise<LockState> {
     return this.#runFor(key, async () => {
       const lease = await this.#leases.read(this.#leases.nameOf(key));
-      return lease ? this.#toState(lease) : { locked: false };
+      if (!lease) return { locked: false };
+      const state = this.#toState(lease);
+      const lastDone = this.#held.get(lease.name)?.lastDone ?? lease.lastDone;
+      return lastDone !== undefined && (await this.#marks.has(key, lastDone)) ? { ...state, lastDone } : state;
     });
   }
 
@@ -135,17 +188,17 @@ export class KubernetesStore implements LockStore {
 
   forceRelease(key: string, owner?: string): Promise<boolean> {
     const name = this.#leases.nameOf(key);
-    return this.#runFor(key, async () => {
-      for (;;) {
+    return this.#runFor(key, () =>
+      this.#api.retryConflicts(async () => {
         const lease = await this.#leases.read(name);
         const isOther = owner !== undefined && lease?.owner !== owner;
         if (!lease || isOther || this.#leases.remainingMs(name) === 0) return false;
-        if (!(await this.#leases.write({ ...lease, ...FREE }))) continue;
+        if (!(await this.#leases.write({ ...lease, ...FREE }))) return undefined;
         const held = this.#held.get(name);
         if (held) this.#lose(held);
         return true;
-      }
-    });
+      }),
+    );
   }
 
   onRelease(key: string, wake: () => void): () => void {
@@ -169,28 +222,21 @@ export class KubernetesStore implements LockStore {
     return this.#api.reachability.observe(observer);
   }
 
-  async checkHealth(): Promise<StoreHealth> {
-    const { clock } = this.#runtime;
-    const { node } = this.#api.reachability;
-    const sentAt = clock.monotonic();
-    try {
-      await this.#leases.list(1);
-      const latencyMs = clock.monotonic() - sentAt;
-      const { offsetMs } = this.#api.clock;
-      const offset = offsetMs === undefined ? {} : { clockOffsetMs: offsetMs };
-      return toStoreHealth([{ node, state: 'up', latencyMs, ...offset }], 1);
-    } catch (error) {
-      return toStoreHealth([{ node, state: 'down', reason: this.#api.toFailure(error).reason }], 1);
-    }
+  checkHealth(): Promise<StoreHealth> {
+    return this.#access.checkHealth();
   }
 
   clockCorrection(): number {
     return this.#api.clock.correctionMs;
   }
 
-  /** Deletes the objects of keys that nobody has locked for an hour. Each process does that from time to time. */
+  /** Deletes the objects of keys that nobody has locked for an hour, and expired marks and logs. Runs hourly. */
   deleteUnusedLeases(unusedForMs?: number): Promise<void> {
-    return this.#runFor('', () => this.#leases.deleteUnused(unusedForMs));
+    return this.#runFor('', async () => {
+      await this.#leases.deleteUnused(unusedForMs);
+      await this.#marks.prune();
+      await this.#logs.prune();
+    });
   }
 
   async close(): Promise<void> {
@@ -216,15 +262,15 @@ export class KubernetesStore implements LockStore {
       }
       const lease = this.#startLease(ttlMs);
       const token = this.#leases.nextToken();
-      const version = this.#leases.find(name)?.version;
+      const { version, lastDone } = this.#leases.find(name) ?? {};
       try {
         const isWritten = await this.#leases.write(
-          { ...attempt, version, token, isReleased: false, durationMs: ttlMs },
+          { ...attempt, version, lastDone, token, isReleased: false, durationMs: ttlMs },
           ttlMs,
         );
         // After a conflict, the key can belong to this attempt, if the answer to its first request was lost.
         const latest = isWritten ? undefined : await this.#leases.read(name, ttlMs);
-        if (isWritten || (latest && isHeld(latest) && latest.owner === owner)) {
+        if (isWritten || isHeldBy(latest, owner)) {
           this.#held.set(name, { ...attempt, lease, lossListeners: new Set() });
           return { acquired: true, fencingToken: token };
         }
@@ -241,22 +287,25 @@ export class KubernetesStore implements LockStore {
   #undo(name: string, owner: string, ttlMs: number): void {
     const release = async (): Promise<void> => {
       const lease = await this.#leases.read(name);
-      if (lease && isHeld(lease) && lease.owner === owner) await this.#leases.write({ ...lease, ...FREE });
+      if (lease && isHeldBy(lease, owner)) await this.#leases.write({ ...lease, ...FREE });
     };
     this.#repeat(release, ttlMs).catch(() => undefined);
   }
 
   /** Changes the object of a held key. Returns false if the lock is lost. */
   #change(held: HeldKey, change: Partial<KeyLease>, limitMs?: number): Promise<boolean> {
-    return this.#runFor(held.key, async () => {
-      let lease: KeyLease | undefined = this.#leases.find(held.name);
-      while (lease && isHeld(lease) && lease.owner === held.owner) {
-        if (await this.#leases.write({ ...lease, ...change }, limitMs)) return true;
-        lease = await this.#leases.read(held.name, limitMs);
+    const write = async (): Promise<boolean | undefined> => {
+      const lease = this.#leases.find(held.name);
+      if (!lease || !isHeldBy(lease, held.owner)) {
+        this.#lose(held);
+        return false;
       }
-      this.#lose(held);
-      return false;
-    });
+      if (await this.#leases.write({ ...lease, lastDone: held.lastDone ?? lease.lastDone, ...change }, limitMs))
+        return true;
+      await this.#leases.read(held.name, limitMs);
+      return undefined;
+    };
+    return this.#runFor(held.key, () => this.#api.retryConflicts(write));
   }
 
   /** Tries again while the server does not answer, for `limitMs`. */
@@ -282,12 +331,20 @@ export class KubernetesStore implements LockStore {
     }
   }
 
+  /** Finds the changes that happened while there was no watch. */
+  async #readAll(): Promise<string> {
+    const version = await this.#leases.readAll();
+    for (const held of this.#held.values()) if (!isHeldBy(this.#leases.find(held.name), held.owner)) this.#lose(held);
+    for (const name of this.#wakeCallbacks.keys()) this.#wakeIfFree(name);
+    return version;
+  }
+
   #onEvent({ type, object }: LeaseEvent): void {
     const isDeleted = type === 'DELETED';
     const held = this.#held.get(object.metadata.name);
     const lease = this.#leases.apply(object, isDeleted);
     if (!lease) return;
-    if (held && (isDeleted || !isHeld(lease) || lease.owner !== held.owner)) this.#lose(held);
+    if (held && (isDeleted || !isHeldBy(lease, held.owner))) this.#lose(held);
     this.#wakeIfFree(lease.name);
   }
 
@@ -342,4 +399,8 @@ export class KubernetesStore implements LockStore {
       this.deleteUnusedLeases().catch(() => undefined); // it runs again in an hour
     }, delayMs);
   }
+}
+
+function isHeldBy(lease: KeyLease | undefined, owner: string): boolean {
+  return lease !== undefined && isHeld(lease) && lease.owner === owner;
 }

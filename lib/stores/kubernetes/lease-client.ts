@@ -3,8 +3,9 @@ import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import { tokenAfter } from '../lock-store.js';
 import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
-import { ApiError, CONFLICT, NOT_FOUND, type ApiClient } from './api-client.js';
-import { fromLeaseObject, isHeld, leaseName, NAMESPACE_LABEL, toLeaseObject } from './lease-object.js';
+import { ROUNDING_MS, type ApiClient, type ApiResponse } from './api-client.js';
+import { NOT_FOUND } from './api-error.js';
+import { fromLeaseObject, hashedName, isHeld, labelValue, NAMESPACE_LABEL, toLeaseObject } from './lease-object.js';
 import type { KeyLease, LeaseObject } from './lease-object.js';
 
 /** A lock as this process knows it. Times are on the monotonic clock. */
@@ -23,37 +24,41 @@ const LONGEST_TRUST_MS = 15_000;
 /** Tokens follow the clock, so the next token of a deleted key is higher unless clocks differ by more than this. */
 const KEEP_UNUSED_MS = 3_600_000;
 const PAGE_SIZE = 500;
+/** How far the clocks of the API servers of a cluster may differ. */
+const SERVER_SKEW_MS = 1000;
 
 /**
  * Reads and writes the `Lease` objects of an application, and remembers them.
  *
  * The API server never ends a lease. So a key is free when this process has seen the same version of its object for the
- * whole duration. The clocks of other processes don't matter.
+ * whole duration. For versions from before its start, it asks the clock of the server how much of that has passed. The
+ * wall clocks of clients don't matter.
  */
 export class LeaseClient {
   readonly #known = new Map<string, KnownLease>();
-  readonly #path: string;
+  /** Whether this process has read all objects. From then on, it sees each version when it is new. */
+  #hasListed = false;
   /** The highest token that this process has seen. All new ones are above it, also if an object was deleted. */
   #highestToken = 0;
 
   constructor(
     private readonly api: ApiClient,
-    /** The Kubernetes namespace. */
-    leaseNamespace: string,
     /** The `namespace` of the application. */
     private readonly namespace: string | undefined,
     private readonly runtime: Runtime,
-  ) {
-    this.#path = `/apis/coordination.k8s.io/v1/namespaces/${leaseNamespace}/leases`;
+  ) {}
+
+  get size(): number {
+    return this.#known.size;
   }
 
   /** The path of all objects of the application, with a query. */
   get listPath(): string {
-    return `${this.#path}?labelSelector=${encodeURIComponent(`${NAMESPACE_LABEL}=${this.namespace ?? ''}`)}`;
+    return `${this.api.path}?labelSelector=${encodeURIComponent(`${NAMESPACE_LABEL}=${labelValue(this.namespace)}`)}`;
   }
 
   nameOf(key: string): string {
-    return leaseName(key, this.namespace);
+    return hashedName('lock', key, this.namespace);
   }
 
   /** Returns the last known version. */
@@ -84,9 +89,9 @@ export class LeaseClient {
 
   async read(name: string, limitMs?: number): Promise<KnownLease | undefined> {
     const before = this.#known.get(name);
-    const { status, body } = await this.api.request({ path: `${this.#path}/${name}` }, limitMs);
-    if (status === NOT_FOUND) this.#onDeleted(name, before);
-    else this.#onAnswer(fromLeaseObject(body as LeaseObject), before);
+    const response = await this.api.request({ path: `${this.api.path}/${name}` }, limitMs);
+    if (response.status === NOT_FOUND) this.#onDeleted(name, before);
+    else this.#onAnswer(fromLeaseObject(response.body as LeaseObject), before, response);
     return this.#known.get(name);
   }
 
@@ -99,37 +104,50 @@ export class LeaseClient {
     if (reason !== undefined) {
       throw new LockUnavailableError(lease.key, [{ node: this.api.reachability.node, reason, permanent: true }]);
     }
-    const body = toLeaseObject(lease, this.namespace, this.#wallMs);
-    const { status, body: answer } = await this.api.request(
-      lease.version
-        ? { method: 'PUT', path: `${this.#path}/${lease.name}`, body }
-        : { method: 'POST', path: this.#path, body },
-      limitMs,
-    );
-    if (status === CONFLICT) return false;
-    if (status === NOT_FOUND) throw new ApiError(status, answer); // There is no such namespace.
-    this.#onAnswer(fromLeaseObject(answer as LeaseObject), before);
-    return true;
+    const answer = await this.api.write(toLeaseObject(lease, this.namespace, this.#wallMs), { limitMs });
+    if (answer) this.#onAnswer(fromLeaseObject(answer), before);
+    return answer !== undefined;
+  }
+
+  /** Rejects if the server would refuse to write the object for another reason than its version. */
+  async dryRun(lease: KeyLease): Promise<void> {
+    await this.api.write(toLeaseObject(lease, this.namespace, this.#wallMs), { isDryRun: true });
   }
 
   /** Returns a page of all objects, also those of free keys. */
-  async list(limit: number, cursor = ''): Promise<{ leases: readonly KeyLease[]; cursor: string | undefined }> {
+  async list(
+    limit: number,
+    cursor = '',
+  ): Promise<{ leases: readonly KeyLease[]; cursor: string | undefined; version: string }> {
     const before = new Map(this.#known);
     const path = `${this.listPath}&limit=${limit}&continue=${encodeURIComponent(cursor)}`;
-    const { body } = await this.api.request({ path });
-    const leases = (body.items as readonly LeaseObject[]).map(fromLeaseObject);
-    for (const lease of leases) this.#onAnswer(lease, before.get(lease.name));
-    return { leases, cursor: (body.metadata.continue as string) || undefined };
+    const response = await this.api.request({ path });
+    const { items, metadata } = response.body;
+    if (!Array.isArray(items) || (cursor && metadata.continue === cursor)) {
+      throw new Error(`the response with status ${response.status} is not the requested list`);
+    }
+    const leases = (items as readonly LeaseObject[]).map(fromLeaseObject);
+    // Later pages are from the time of the first one, so they can be older than what was known before the request.
+    for (const lease of leases) this.#onAnswer(lease, cursor ? undefined : before.get(lease.name), response);
+    return { leases, cursor: (metadata.continue as string) || undefined, version: metadata.resourceVersion as string };
   }
 
-  /** @throws LockOptionsError if the objects belong to instances that can't work together with this one. */
-  async checkProtocol(): Promise<void> {
-    let highest = 0;
-    for (let cursor: string | undefined = ''; cursor !== undefined;) {
-      const page = await this.list(PAGE_SIZE, cursor);
-      for (const { protocol = 0 } of page.leases) highest = Math.max(highest, protocol);
-      cursor = page.cursor;
+  /** Reads all objects. Returns the version from which a watch continues. */
+  async readAll(): Promise<string> {
+    const missing = new Map(this.#known);
+    for (let page = await this.list(PAGE_SIZE); ; page = await this.list(PAGE_SIZE, page.cursor)) {
+      for (const { name } of page.leases) missing.delete(name);
+      if (page.cursor !== undefined) continue;
+      for (const [name, before] of missing) this.#onDeleted(name, before);
+      this.#hasListed = true;
+      return page.version;
     }
+  }
+
+  /** @throws LockOptionsError if the known objects belong to instances that can't work together with this one. */
+  checkProtocol(): void {
+    let highest = 0;
+    for (const { protocol = 0 } of this.#known.values()) highest = Math.max(highest, protocol);
     const conflict = highest > 0 ? this.#describeConflict(highest) : undefined;
     if (conflict !== undefined) throw new LockOptionsError('store', 'kubernetes', `${conflict}.`);
   }
@@ -142,9 +160,7 @@ export class LeaseClient {
       if (protocol > PROTOCOL_VERSION + 1) continue;
       if (this.remainingMs(name) > 0 || token > (this.#wallMs - unusedForMs) * 1000) continue;
       // Another process may lock the key in this moment. Then it has a new version.
-      const body = { kind: 'DeleteOptions', apiVersion: 'v1', preconditions: version };
-      const answer = version && (await this.api.request({ method: 'DELETE', path: `${this.#path}/${name}`, body }));
-      if (answer?.status !== CONFLICT) this.#onDeleted(name, lease);
+      if (!version || (await this.api.delete({ name, ...version }))) this.#onDeleted(name, lease);
     }
   }
 
@@ -160,7 +176,7 @@ export class LeaseClient {
   }
 
   #describeConflict(protocol: number): string | undefined {
-    return describeConflict(protocol, `the leases with the label "${NAMESPACE_LABEL}=${this.namespace ?? ''}"`);
+    return describeConflict(protocol, `the leases with the label "${NAMESPACE_LABEL}=${labelValue(this.namespace)}"`);
   }
 
   get #wallMs(): number {
@@ -171,9 +187,10 @@ export class LeaseClient {
    * Applies an answer. `before` is what was known when the request was sent. If that has changed since, the answer can be
    * older than the change. Otherwise, it is the latest version, also after a restore from a backup.
    */
-  #onAnswer(lease: KeyLease, before: KnownLease | undefined): void {
+  #onAnswer(lease: KeyLease, before: KnownLease | undefined, response?: ApiResponse): void {
     const known = this.#known.get(lease.name);
-    if (known === before || !isEarlier(lease, known)) this.#update(lease);
+    const ageMs = response && !known && !this.#hasListed ? leastAgeMs(lease, response) : 0;
+    if (known === before || !isEarlier(lease, known)) this.#update(lease, ageMs);
   }
 
   /** Like `onAnswer`, for an object that does not exist. */
@@ -181,13 +198,13 @@ export class LeaseClient {
     if (this.#known.get(name) === before) this.#remove(name);
   }
 
-  #update(lease: KeyLease): void {
+  #update(lease: KeyLease, ageMs = 0): void {
     const { clock, random } = this.runtime;
     const seenAt = clock.monotonic();
     const known = this.#known.get(lease.name);
     const isSame = known?.version?.resourceVersion === lease.version?.resourceVersion;
     const untilFreeMs = lease.durationMs > 0 ? withClockDrift(lease.durationMs) + SPREAD_MS * random.fraction() : 0;
-    const endsAt = known && isSame ? known.endsAt : seenAt + untilFreeMs;
+    const endsAt = known && isSame ? known.endsAt : seenAt - ageMs + untilFreeMs;
     this.#known.set(lease.name, { ...lease, endsAt, confirmedAt: seenAt });
     this.#highestToken = Math.max(this.#highestToken, lease.token);
   }
@@ -207,4 +224,10 @@ export class LeaseClient {
 function isEarlier(lease: KeyLease, known: KeyLease | undefined): boolean {
   if (!known || lease.token > known.token) return false;
   return lease.token < known.token || (isHeld(lease) && !isHeld(known));
+}
+
+/** Returns how long ago the version was written at least. Its holder counts the ttl from before that. */
+function leastAgeMs({ writtenAt }: KeyLease, { serverMs, hasServerTime }: ApiResponse): number {
+  if (writtenAt === undefined || !hasServerTime) return 0;
+  return Math.max(0, serverMs - writtenAt - ROUNDING_MS - SERVER_SKEW_MS);
 }

@@ -7,9 +7,18 @@ export interface LeaseObject {
     readonly name: string;
     readonly uid?: string;
     readonly resourceVersion?: string;
+    readonly managedFields?: readonly {
+      readonly time?: string;
+      readonly fieldsV1?: Readonly<Record<string, object>>;
+    }[];
+    readonly labels?: Readonly<Record<string, string>>;
     readonly annotations?: Readonly<Record<string, string>>;
   };
-  readonly spec?: { readonly holderIdentity?: string | null; readonly leaseDurationSeconds?: number | null };
+  readonly spec?: {
+    readonly holderIdentity?: string | null;
+    readonly leaseDurationSeconds?: number | null;
+    readonly renewTime?: string;
+  };
 }
 
 /** The lock in a `Lease` object. */
@@ -29,42 +38,64 @@ export interface KeyLease {
   readonly durationMs: number;
   /** The protocol version of the last writer. Undefined before the object is written. */
   readonly protocol?: number;
+  /** The work that was marked as done last. Its mark may have expired. */
+  readonly lastDone?: string | undefined;
+  /** When the server has stored the last renewal, on its own clock and rounded down. */
+  readonly writtenAt?: number | undefined;
+  /** Set for the release of a lock whose holder has read or written a mark. */
+  readonly usesMarks?: boolean;
 }
 
-/** The label of all objects of this module. Its value is the `namespace` of the application, or empty. */
+export const FREE = { owner: undefined, isReleased: false, durationMs: 0 };
+
+/** The label of all locks. `labelValue` returns its value. */
 export const NAMESPACE_LABEL = 'nestjs-fenced-lock/namespace';
 const KEY = 'nestjs-fenced-lock/key';
 const TOKEN = 'nestjs-fenced-lock/token';
 /** The exact duration. `leaseDurationSeconds` has whole seconds. */
 const DURATION = 'nestjs-fenced-lock/duration-ms';
 const RELEASED_BY = 'nestjs-fenced-lock/released-by';
+const LAST_DONE = 'nestjs-fenced-lock/last-done';
+/**
+ * Earlier releases know no marks, and would repeat a cron run as soon as its key is free. So `DURATION` keeps them away
+ * for a while after the release, and this annotation, which they don't read, has the real duration.
+ */
+const KEPT = 'nestjs-fenced-lock/kept-ms';
+const KEEP_FROM_EARLIER_RELEASES_MS = 5000;
 /** Objects without this annotation have protocol 1. */
 const PROTOCOL = 'nestjs-fenced-lock/protocol';
 /** 160 bits, so that nobody can find two keys with the same name. */
 const HASH_DIGITS = 40;
 
 /** Returns the name of the object for a key, which can contain characters that Kubernetes refuses in names. */
-export function leaseName(key: string, namespace = ''): string {
-  return `lock-${hash('sha256', `${namespace}\0${key}`).slice(0, HASH_DIGITS)}`;
+export function hashedName(kind: 'lock' | 'marks' | 'log', key: string, namespace = ''): string {
+  return `${kind}-${hash('sha256', `${namespace}\0${key}`).slice(0, HASH_DIGITS)}`;
+}
+
+/** A label can't begin or end with a hyphen. Namespaces have no capital letters, so the result is unique. */
+export function labelValue(namespace = ''): string {
+  return namespace.replace(/^-/, 'X-').replace(/-$/, '-X');
 }
 
 /** Returns the object to send. `wallMs` is only for people who read the object. */
-export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wallMs: number): object {
-  const { name, version, key, token, owner, isReleased, durationMs } = lease;
+export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wallMs: number): LeaseObject {
+  const { name, version, key, token, owner = '', isReleased, durationMs, lastDone, usesMarks } = lease;
   const isTaken = durationMs > 0;
   return {
-    apiVersion: 'coordination.k8s.io/v1',
-    kind: 'Lease',
     metadata: {
       name,
       ...version,
-      labels: { [NAMESPACE_LABEL]: namespace ?? '' },
+      labels: { [NAMESPACE_LABEL]: labelValue(namespace) },
       annotations: {
         [KEY]: key,
         [TOKEN]: String(token),
         [PROTOCOL]: String(PROTOCOL_VERSION),
         ...(isTaken ? { [DURATION]: String(durationMs) } : {}),
         ...(isReleased ? { [RELEASED_BY]: owner } : {}),
+        ...(usesMarks
+          ? { [KEPT]: String(durationMs), [DURATION]: String(Math.max(durationMs, KEEP_FROM_EARLIER_RELEASES_MS)) }
+          : {}),
+        ...(lastDone === undefined ? {} : { [LAST_DONE]: lastDone }),
       },
     },
     spec: {
@@ -77,7 +108,8 @@ export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wa
 
 /** Reads an object, which anybody with the right to update it can have edited. */
 export function fromLeaseObject({ metadata, spec }: LeaseObject): KeyLease {
-  const { name, uid, resourceVersion, annotations = {} } = metadata;
+  const { name, uid, resourceVersion, annotations = {}, managedFields = [] } = metadata;
+  const renewal = managedFields.findLast(({ fieldsV1 }) => 'f:renewTime' in (fieldsV1?.['f:spec'] ?? {}));
   return {
     name,
     version: { uid: uid!, resourceVersion: resourceVersion! },
@@ -85,9 +117,11 @@ export function fromLeaseObject({ metadata, spec }: LeaseObject): KeyLease {
     token: toNumber(annotations[TOKEN]),
     protocol: toNumber(annotations[PROTOCOL]) || 1,
     owner: spec?.holderIdentity ?? annotations[RELEASED_BY],
+    lastDone: annotations[LAST_DONE],
+    writtenAt: Date.parse(renewal?.time ?? '') || undefined,
     isReleased: annotations[RELEASED_BY] !== undefined,
     // If an operator removes only the holder, the key stays taken until the holder has noticed that.
-    durationMs: toNumber(annotations[DURATION]) || (spec?.leaseDurationSeconds ?? 0) * 1000,
+    durationMs: toNumber(annotations[KEPT] ?? annotations[DURATION]) || (spec?.leaseDurationSeconds ?? 0) * 1000,
   };
 }
 

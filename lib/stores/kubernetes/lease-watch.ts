@@ -1,7 +1,10 @@
 import type { IncomingMessage } from 'node:http';
-import { text } from 'node:stream/consumers';
+import { Backoff } from '../../common/backoff.js';
+import { pause } from '../../common/promises.js';
+import { messageOf } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
-import { ApiError, TOO_MANY_REQUESTS, type ApiClient } from './api-client.js';
+import type { ApiClient } from './api-client.js';
+import { ApiError } from './api-error.js';
 import type { LeaseObject } from './lease-object.js';
 
 /** A change that the server reports. */
@@ -9,6 +12,13 @@ export interface LeaseEvent {
   /** With `DELETED`, the object is in its last state. */
   readonly type: 'ADDED' | 'MODIFIED' | 'DELETED';
   readonly object: LeaseObject;
+}
+
+interface WatchListener {
+  /** Reads all objects, and returns the version of the list. */
+  readAll(): Promise<string>;
+  onEvent(event: LeaseEvent): void;
+  log(message: string): void;
 }
 
 type WatchEvent =
@@ -19,23 +29,27 @@ type WatchEvent =
 /** The server ends a watch after this time. If it doesn't, the connection is broken. */
 const WATCH_S = 300;
 const SPARE_MS = 10_000;
-const FIRST_PAUSE_MS = 50;
-const LONGEST_PAUSE_MS = 5000;
+const BACKOFF = new Backoff(100, 5000);
+/** The server also accepts a watch that it then fails, so only one that lasts this long counts as a success. */
+const STABLE_MS = 10_000;
 
 /**
- * Reports all changes of the locks of an application, with one request that stays open. After a broken connection, it
- * continues where it has stopped.
+ * Reports all changes of the locks of an application, with one request that stays open. It always starts from the
+ * version of a list: without one, the server refuses to send bookmarks if its etcd is older than 3.4.31 or 3.5.13.
  */
 export class LeaseWatch {
-  /** The server knows all changes since this version. Undefined: it first reports all present objects. */
+  /** The server knows all changes since this version. Undefined: all objects must be read first. */
   #version: string | undefined;
   #connection: AbortController | undefined;
+  /** Both count from the last stable watch. */
+  #failures = 0;
+  readonly #loggedStatuses = new Set<number | undefined>();
 
   constructor(
     private readonly api: ApiClient,
     /** Of the objects, with a query. */
     private readonly path: string,
-    private readonly onEvent: (event: LeaseEvent) => void,
+    private readonly listener: WatchListener,
     private readonly runtime: Runtime,
   ) {}
 
@@ -47,41 +61,50 @@ export class LeaseWatch {
     return new Promise((resolve, reject) => void this.#run(resolve, reject));
   }
 
-  /** Call this if the watch has missed a change. The server then reports all present objects again. */
+  /** Call this if the watch has missed a change. It then reads all objects again. */
   restart(): void {
     this.#version = undefined;
     this.#connection?.abort();
   }
 
   async #run(onConnected: () => void, onFailed: (error: unknown) => void): Promise<void> {
-    for (let pauseMs = FIRST_PAUSE_MS; !this.api.isClosed; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
+    while (!this.api.isClosed) {
       try {
-        await this.#watch(() => {
-          pauseMs = FIRST_PAUSE_MS;
-          onConnected();
-        });
+        this.#version ??= await this.listener.readAll();
+        await this.#watch(this.#version, onConnected);
       } catch (error) {
-        // The server has forgotten the changes since this version, or was restored from a backup that is older.
-        if (error instanceof ApiError && error.status !== TOO_MANY_REQUESTS) this.#version = undefined;
+        // The server may have forgotten the changes since this version, or come back from an older backup.
+        this.#version = undefined;
+        this.#log(error);
         onFailed(error);
       }
-      // Random, because a restart of the server breaks the watches of all processes together.
-      const randomMs = pauseMs * this.runtime.random.fraction();
-      if (!this.api.isClosed) await new Promise<void>((resolve) => this.runtime.timers.start(resolve, randomMs));
+      const pauseMs = BACKOFF.pauseMs(this.#failures++, this.runtime.random);
+      if (!this.api.isClosed) await pause(this.runtime, pauseMs, undefined, true);
     }
   }
 
+  #log(error: unknown): void {
+    const { node, downReason } = this.api.reachability;
+    const status = error instanceof ApiError ? error.status : undefined;
+    // Proxies cut idle connections, and an unreachable server is already logged.
+    if (status === undefined && (this.#failures < 2 || downReason !== undefined)) return;
+    if (this.api.isClosed || this.#loggedStatuses.has(status)) return;
+    this.#loggedStatuses.add(status);
+    this.listener.log(
+      `The watch of ${node} has failed: ${messageOf(error)}. Until it works again, releases are noticed later.`,
+    );
+  }
+
   /** Resolves when the server ends the watch. */
-  async #watch(onConnected: () => void): Promise<void> {
+  async #watch(version: string, onConnected: () => void): Promise<void> {
     const connection = (this.#connection = new AbortController());
     let stopTimer = this.api.startTimeout(connection);
+    let stableAt = Number.POSITIVE_INFINITY;
     try {
-      const since = this.#version === undefined ? '' : `&resourceVersion=${this.#version}`;
-      const path = `${this.path}&watch=true&allowWatchBookmarks=true&timeoutSeconds=${WATCH_S}${since}`;
+      const path = `${this.path}&watch=true&allowWatchBookmarks=true&timeoutSeconds=${WATCH_S}&resourceVersion=${version}`;
       const response = await this.api.open({ path }, connection.signal);
-      if (response.statusCode !== 200) {
-        throw new ApiError(response.statusCode!, JSON.parse(await text(response)) as { message?: string });
-      }
+      if (response.statusCode !== 200) throw new ApiError(response.statusCode!);
+      stableAt = this.runtime.clock.monotonic() + STABLE_MS;
       stopTimer();
       stopTimer = this.runtime.timers.start(() => this.restart(), WATCH_S * 1000 + SPARE_MS);
       onConnected();
@@ -89,13 +112,17 @@ export class LeaseWatch {
     } finally {
       stopTimer();
       connection.abort();
+      if (this.runtime.clock.monotonic() >= stableAt) {
+        this.#failures = 0;
+        this.#loggedStatuses.clear();
+      }
     }
   }
 
   #handle(event: WatchEvent): void {
     if (event.type === 'ERROR') throw new ApiError(event.object.code, event.object);
     this.#version = event.object.metadata.resourceVersion;
-    if (event.type !== 'BOOKMARK') this.onEvent(event);
+    if (event.type !== 'BOOKMARK') this.listener.onEvent(event);
   }
 }
 

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { eventually } from '../../support/eventually.js';
 import { storesOf, today } from './deployments.js';
 
-const stores = storesOf('f471796').filter(({ features }) => features.includes('marks'));
+const stores = storesOf('f471796');
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
 it.concurrent.each(stores)('`catchUp` completes a run that a deployment has interrupted, on $name', async (store) => {

@@ -1,22 +1,17 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { toMs } from '../../../lib/common/duration.js';
-import { connectKubernetes } from '../../../lib/stores/kubernetes/index.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
-import { KubernetesServer, type Verb } from '../../support/kubernetes-server-simulated.js';
-import { cleanup } from '../../integration/docs/cleanup.js';
+import { VERBS } from '../../support/kubernetes-server.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';
 import { documentedOptions } from '../../integration/docs/store-page.js';
 
-const TTL_MS = 60_000;
 const snippets = new Snippets('docs/kubernetes.md');
 const { text } = snippets;
 
 describe('docs/kubernetes.md', () => {
-  const afterwards = cleanup();
-
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
@@ -36,36 +31,12 @@ describe('docs/kubernetes.md', () => {
     await expect(app).rejects.toThrow(/does not run in a pod/);
   });
 
-  it('gives the service account exactly the rights that the store uses', async () => {
+  // The API server of all other tests has this role, and access.cases.ts removes each right from it.
+  it('asks for the same rights as the released docs', () => {
     const [, apiGroup, resource, verbs = ''] =
       /apiGroups: \[(.*)\]\n\s+resources: \[(.*)\]\n\s+verbs: \[(.*)\]/.exec(codeBlocks(text, 'yaml')[0]!.code) ?? [];
     expect([apiGroup, resource]).toEqual(['coordination.k8s.io', 'leases']);
-    const rights = verbs.split(', ') as Verb[];
-    const server = await KubernetesServer.start();
-    afterwards(() => server.stop());
-
-    async function useAllMethods(): Promise<void> {
-      const store = await connectKubernetes({ server: server.url, serviceAccount: server.serviceAccount });
-      try {
-        await store.acquire('a', 'o', TTL_MS);
-        await store.renew('a', 'o', TTL_MS);
-        await store.inspect('a');
-        await store.list({ prefix: '', limit: 10 });
-        await store.release('a', 'o');
-        await store.deleteUnusedLeases(-TTL_MS);
-      } finally {
-        await store.close();
-      }
-    }
-
-    server.rights = rights;
-    await useAllMethods();
-    expect(server.objects).toEqual([]);
-    for (const right of rights) {
-      server.rights = rights.filter((other) => other !== right);
-      await expect(useAllMethods()).rejects.toThrow(`cannot ${right} resource "leases"`);
-      server.edit(() => undefined);
-    }
+    expect(verbs.split(', ')).toEqual(VERBS);
   });
 
   it('has a test for each example', () => {

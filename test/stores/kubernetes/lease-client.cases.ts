@@ -1,29 +1,18 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { beforeEach, expect, it, jest } from '@jest/globals';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { ApiClient } from '../../../lib/stores/kubernetes/api-client.js';
-import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
+import type { ApiClient } from '../../../lib/stores/kubernetes/api-client.js';
 import { LeaseClient } from '../../../lib/stores/kubernetes/lease-client.js';
-import { leaseName, type KeyLease } from '../../../lib/stores/kubernetes/lease-object.js';
-import { KubernetesServer } from '../../support/kubernetes-server-simulated.js';
+import { hashedName, type KeyLease } from '../../../lib/stores/kubernetes/lease-object.js';
+import type { KubernetesLab } from './kubernetes-lab.js';
 
-const NAME = leaseName('k');
+const NAME = hashedName('lock', 'k');
 
-describe('LeaseClient, if an answer arrives after those to later requests,', () => {
-  let server: KubernetesServer;
+export function leaseClientCases(lab: KubernetesLab): void {
   let api: ApiClient;
   let leases: LeaseClient;
-  beforeAll(async () => {
-    server = await KubernetesServer.start();
-    const { url, serviceAccount } = server;
-    api = new ApiClient(toKubernetesSettings({ server: url, serviceAccount }), systemRuntime, () => undefined);
-  });
   beforeEach(() => {
-    server.edit(() => undefined);
-    leases = new LeaseClient(api, 'shop', undefined, systemRuntime);
-  });
-  afterAll(async () => {
-    api?.close();
-    await server?.stop();
+    api = lab.openClient();
+    leases = new LeaseClient(api, undefined, systemRuntime);
   });
 
   /** Locks the key for a new owner, renews its lock, or releases it. */
@@ -79,10 +68,10 @@ describe('LeaseClient, if an answer arrives after those to later requests,', () 
 
   it('otherwise uses the answer, also if it is from an older backup', async () => {
     await lock(1);
-    await server.backUp();
+    const { annotations = {} } = (await lab.server.objects())[0]!.metadata;
     await release();
     await lock(2);
-    await server.restore();
+    await lab.server.edit((lease) => ({ ...lease, metadata: { ...lease.metadata, annotations } }));
     expect(await leases.read(NAME)).toMatchObject({ token: 1 });
   });
-});
+}

@@ -1,22 +1,18 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import { ChildProcess } from '../../support/child-process.js';
-import type { StoredLease } from '../../support/kubernetes-server-simulated.js';
-import { KubernetesLab, waits } from './kubernetes-lab.js';
+import { eventually } from '../../support/eventually.js';
+import { START_LIMIT_MS, type StoredLease } from '../../support/kubernetes-server.js';
+import { waits, type KubernetesLab } from './kubernetes-lab.js';
 
 const TTL = '3s';
 
-describe('Locks in Kubernetes', () => {
-  let lab: KubernetesLab;
-  beforeAll(async () => void (lab = await KubernetesLab.start()));
-  afterEach(() => lab.endTest());
-  afterAll(() => lab?.stop());
-
+export function lossCases(lab: KubernetesLab): void {
   /** Lets another instance wait for a held lock. Resolves with its lock, and with the state of the first one then. */
   async function awaitNext(lock: Lock, locks: LockManager) {
     const waiting = waits(locks);
-    const next = locks.acquire(lock.keys, { ttl: TTL, wait: '60s' }).then((granted) => ({
+    const next = locks.acquire(lock.keys, { ttl: TTL, wait: '300s' }).then((granted) => ({
       ...{ wasHeld: lock.held, wasAborted: lock.signal.aborted, reason: lock.loss?.reason },
       rose: granted.fencingToken > lock.fencingToken,
     }));
@@ -33,15 +29,15 @@ describe('Locks in Kubernetes', () => {
   ])('abort before another instance gets the key, if an operator %s', async (_, change) => {
     const lock = await (await lab.openManager()).acquire('edited', { ttl: TTL });
     // So the holder notices it only at its next renewal.
-    lab.server.silenceWatches();
+    lab.api.silenceWatches();
     const { next } = await awaitNext(lock, await lab.openManager());
-    lab.server.edit(change);
+    await lab.server.edit(change);
     expect(await next).toEqual({ wasHeld: false, wasAborted: true, reason: 'taken', rose: true });
   });
 
   it('stay held if an operator changes something else', async () => {
     const lock = await (await lab.openManager()).acquire('labelled', { ttl: '600s' });
-    lab.server.edit((lease) => ({
+    await lab.server.edit((lease) => ({
       ...lease,
       metadata: { ...lease.metadata, annotations: { ...lease.metadata.annotations, team: 'shop' } },
     }));
@@ -68,26 +64,39 @@ describe('Locks in Kubernetes', () => {
     expect(await next).toEqual({ wasHeld: false, wasAborted: true, reason: 'expired', rose: true });
   });
 
-  it('survive a restart of the API server, which forgets all watches', async () => {
-    const [holder, other] = [await lab.openManager(), await lab.openManager()];
-    const lock = await holder.acquire('kept', { ttl: '20s' });
-    const { next } = await awaitNext(lock, other);
-    await lab.server.kill();
-    await expect(lock.renew()).rejects.toThrow(/could not be renewed: kubernetes 127\.0\.0\.1:\d+: .*ECONNREFUSED/);
-    await expect(other.acquire('new')).rejects.toThrow(/ECONNREFUSED/);
-    await lab.server.restart();
-    await lock.renew();
-    expect(lock.held).toBe(true);
-    await lock.release();
-    expect(await next).toMatchObject({ wasHeld: false, reason: undefined, rose: true });
+  it(
+    'survive a restart of the API server, which forgets all watches',
+    async () => {
+      const [holder, other] = [await lab.openManager(lab.server.options), await lab.openManager(lab.server.options)];
+      const lock = await holder.acquire('kept', { ttl: '600s' });
+      const { next } = await awaitNext(lock, other);
+      await lab.server.kill();
+      await expect(lock.renew()).rejects.toThrow(/could not be renewed: kubernetes 127\.0\.0\.1:\d+: .*ECONNREFUSED/);
+      await expect(other.acquire('new')).rejects.toThrow(/ECONNREFUSED/);
+      await lab.server.restart();
+      await lock.renew();
+      expect(lock.held).toBe(true);
+      await lock.release();
+      expect(await next).toMatchObject({ wasHeld: false, reason: undefined, rose: true });
+    },
+    START_LIMIT_MS,
+  );
+
+  it('survive an outage that begins at their renewal and lasts for half of the ttl', async () => {
+    const lock = await (await lab.openManager()).acquire('kept', { ttl: '24s' });
+    lab.api.close();
+    await eventually(() => expect(lock.remaining).toBeLessThan(4000), { timeoutMs: 30_000, everyMs: 100 });
+    await lab.api.listen();
+    await eventually(() => expect(lock.remaining).toBeGreaterThan(12_000));
   });
 
   it('are released as soon as the API server is back, if it was down in that moment', async () => {
     const lock = await (await lab.openManager()).acquire('late', { ttl: '600s' });
     const { next } = await awaitNext(lock, await lab.openManager());
-    await lab.server.kill();
+    lab.api.close();
     const released = lock.release();
-    await lab.server.restart();
+    await eventually(() => expect(lab.log.join()).toContain('unreachable'));
+    await lab.api.listen();
     expect(await released).toBe(true);
     expect(await next).toMatchObject({ rose: true });
   });
@@ -152,8 +161,8 @@ describe('Locks in Kubernetes', () => {
     expect(await store.raiseFence('k', 'a', farAhead)).toBe(true);
     expect(await store.release('k', 'a')).toBe(true);
     expect(await other.inspect('k')).toEqual({ locked: false, fencingToken: farAhead });
-    lab.server.edit(() => undefined);
+    await lab.server.edit(() => undefined);
     const next = (await other.acquire('k', 'b', 60_000)) as { fencingToken: number };
     expect(next.fencingToken).toBeGreaterThan(farAhead);
   });
-});
+}

@@ -1,18 +1,12 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { expect, it } from '@jest/globals';
 import { PROTOCOL_VERSION } from '../../../lib/stores/protocol-version.js';
-import { KubernetesLab } from './kubernetes-lab.js';
+import type { KubernetesLab } from './kubernetes-lab.js';
 
-describe('The protocol version in Kubernetes', () => {
-  let lab: KubernetesLab;
-
-  beforeAll(async () => void (lab = await KubernetesLab.start()));
-  afterEach(() => lab.endTest());
-  afterAll(() => lab.stop());
-
+export function protocolCases(lab: KubernetesLab): void {
   /** Leaves a free key that looks as if an instance with this protocol had used it last. */
   async function useWith(protocol: number): Promise<void> {
     await (await lab.openManager()).withLock('k', () => undefined);
-    lab.server.edit((lease) => {
+    await lab.server.edit((lease) => {
       expect(lease.metadata.annotations).toMatchObject({ 'nestjs-fenced-lock/protocol': String(PROTOCOL_VERSION) });
       const annotations = { ...lease.metadata.annotations, 'nestjs-fenced-lock/protocol': String(protocol) };
       return { ...lease, metadata: { ...lease.metadata, annotations } };
@@ -28,17 +22,17 @@ describe('The protocol version in Kubernetes', () => {
     await useWith(PROTOCOL_VERSION + 2);
     await expect(lab.open()).rejects.toThrow(/a newer version.*delete the leases with the label/);
     await lab.open({}, 'other');
-    lab.server.edit(() => undefined);
+    await lab.server.edit(() => undefined);
     await lab.open();
   });
 
   it('keeps a running instance from overwriting or deleting a lease that it may misread', async () => {
     const store = await lab.open();
     await useWith(PROTOCOL_VERSION + 2);
-    const before = structuredClone(lab.server.objects);
+    const before = await lab.server.objects();
     const causes = [{ permanent: true, reason: expect.stringContaining('a newer version') }];
     await expect(store.acquire('k', 'owner', 30_000)).rejects.toMatchObject({ causes });
     await store.deleteUnusedLeases(0);
-    expect(lab.server.objects).toEqual(before);
+    expect(await lab.server.objects()).toEqual(before);
   });
-});
+}

@@ -1,24 +1,14 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { describe, expect, it } from '@jest/globals';
 import { eventually } from '../../support/eventually.js';
-import { KubernetesLab, waits } from './kubernetes-lab.js';
+import { refusal } from './api-proxy.js';
+import { waits, type KubernetesLab } from './kubernetes-lab.js';
 
 const TTL_MS = 600_000;
 
-describe('The requests of KubernetesStore', () => {
-  let lab: KubernetesLab;
-  beforeAll(async () => void (lab = await KubernetesLab.start()));
-  afterEach(async () => {
-    lab.server.rights = ['get', 'list', 'watch', 'create', 'update', 'delete'];
-    await lab.endTest();
-  });
-  afterAll(() => lab?.stop());
-
+export function requestsCases(lab: KubernetesLab): void {
   /** Returns the requests since the last call, without those that open a watch. */
   function takeRequests(): string {
-    return lab.server.requests
+    return lab.api.requests
       .splice(0)
       .filter((verb) => verb !== 'watch')
       .join(' ');
@@ -75,7 +65,7 @@ describe('The requests of KubernetesStore', () => {
   it('are repeated after the time that an overloaded server asks for', async () => {
     const store = await lab.open();
     takeRequests();
-    lab.server.overloadedRequests = 1;
+    lab.api.replyOnce('create', refusal(429, 'Too many requests', { 'retry-after': '1' }));
     const startedAt = performance.now();
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
     expect(performance.now() - startedAt).toBeGreaterThan(990);
@@ -83,33 +73,32 @@ describe('The requests of KubernetesStore', () => {
   });
 
   it('fail with the reason if the server stays overloaded', async () => {
-    const store = await lab.open({ timeout: '500ms' });
-    lab.server.overloadedRequests = 1;
+    const store = await lab.open({ timeout: '20s' });
+    lab.api.replyOnce('create', refusal(429, 'Too many requests', { 'retry-after': '30' }));
     await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(/Too many requests/);
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
   });
 
-  it('use the new token of the service account when the old one has expired', async () => {
+  it('back off if the server asks for no pause', async () => {
+    const store = await lab.open();
+    lab.api.script = () => refusal(429, 'Too many requests', { 'retry-after': '0' });
+    await expect(store.acquire('k', 'a', 1000)).rejects.toThrow(/Too many requests|no answer/);
+    expect(lab.count('create')).toBeLessThan(10);
+  });
+
+  it('end if each write has a conflict', async () => {
     const store = await lab.open();
     await store.acquire('k', 'a', TTL_MS);
-    await lab.server.rotateToken();
-    expect(await store.renew('k', 'a', TTL_MS)).toBe(true);
-    lab.server.endWatches();
-    await eventually(() => expect(lab.server.watches).toBe(1));
+    lab.api.script = (kind) => (kind === 'update' ? refusal(409, 'Conflict') : undefined);
+    const calls = [store.renew('k', 'a', TTL_MS), store.forceRelease('k')];
+    await Promise.all(calls.map((call) => expect(call).rejects.toThrow('keep changing the Lease')));
   });
 
   it('leave no lock behind if the server has executed an attempt, but its answer was lost', async () => {
     const store = await lab.open({ timeout: '2s' });
-    lab.server.lostAnswers = 1;
+    lab.api.replyOnce('create', 'lost');
     await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(/no answer in time/);
     await eventually(async () => expect(await store.acquire('k', 'b', TTL_MS)).toMatchObject({ acquired: true }));
-  });
-
-  it('are refused with the missing right, and waiting calls give up', async () => {
-    const locks = await lab.openManager();
-    lab.server.rights = ['get', 'list', 'watch'];
-    const attempt = locks.acquire('k', { wait: '60s' });
-    await expect(attempt).rejects.toThrow(/cannot create resource "leases".*docs\/kubernetes\.md/);
   });
 
   describe('to watch for changes', () => {
@@ -127,37 +116,32 @@ describe('The requests of KubernetesStore', () => {
 
     it('continue where the last one ended, without reading all objects again', async () => {
       await expectWake(async () => {
-        lab.server.sendBookmarks();
-        lab.server.endWatches();
-        await eventually(() => expect(lab.server.watches).toBe(2));
+        lab.api.endWatches();
+        await eventually(() => expect(lab.api.watches.size).toBe(2));
       });
-      expect(lab.server.continuedWatches).toBeGreaterThanOrEqual(2);
+      expect([lab.count('watch'), lab.count('list'), lab.log]).toEqual([4, 2, []]);
     });
 
-    it('start again if the server has forgotten the last changes (410 Gone)', async () => {
-      await expectWake(() => {
-        lab.server.edit((lease) => ({
-          ...lease,
-          metadata: { ...lease.metadata, annotations: { ...lease.metadata.annotations, x: '' } },
-        }));
-        lab.server.forgetChanges();
-        lab.server.endWatches();
-      });
+    it.each([410, 500])('back off and log after an ERROR with code %i, and miss no forced release', async (code) => {
+      const body = { type: 'ERROR', object: { code, message: 'the reason' } };
+      lab.api.script = (kind) => (kind === 'watch' ? { status: 200, body } : undefined);
+      const startedAt = performance.now();
+      const lock = await (await lab.openManager()).acquire('k', { ttl: '600s' });
+      await (await lab.open(lab.server.options)).forceRelease('k');
+      await eventually(() => expect(lock.loss).toMatchObject({ reason: 'taken' }));
+      await eventually(() => expect(lab.count('watch')).toBeGreaterThan(5));
+      expect(performance.now() - startedAt).toBeGreaterThan(1500);
+      expect(lab.log).toEqual([expect.stringMatching(/The watch of kubernetes .* has failed: the reason/)]);
     });
 
     it('are replaced if they are open, but silent', async () => {
-      await expectWake(() => lab.server.silenceWatches(), '6s');
+      await expectWake(() => lab.api.silenceWatches(), '6s');
       // The waiting instance has found a change that the watch has not reported.
-      await eventually(() => expect(lab.server.speakingWatches).toBe(1));
+      await eventually(() => expect(lab.api.watches.size).toBe(1));
     });
   });
 
   describe('at startup', () => {
-    it('say which right is missing', async () => {
-      lab.server.rights = [];
-      await expect(lab.open()).rejects.toThrow(/cannot watch resource "leases".*docs\/kubernetes\.md/);
-    });
-
     it('say that the service account is missing', async () => {
       await expect(lab.open({ serviceAccount: '/missing' })).rejects.toThrow(
         /Invalid serviceAccount "\/missing": .*ENOENT.*automountServiceAccountToken/,
@@ -165,21 +149,13 @@ describe('The requests of KubernetesStore', () => {
     });
 
     it('are repeated until the server responds', async () => {
-      await lab.server.kill();
+      lab.api.close();
       const store = await lab.open();
       expect(lab.log).toEqual([expect.stringMatching(/^kubernetes .* is unreachable: .*ECONNREFUSED/)]);
       expect(await store.checkHealth()).toMatchObject({ status: 'down', nodes: [{ state: 'down' }] });
-      await lab.server.restart();
+      await lab.api.listen();
       expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
       expect(await store.checkHealth()).toMatchObject({ status: 'up', nodes: [{ state: 'up' }] });
     });
-
-    it('refuse a server whose certificate the cluster has not signed', async () => {
-      const folder = await mkdtemp(join(tmpdir(), 'service-account-'));
-      lab.onEnd(() => rm(folder, { recursive: true }));
-      for (const name of ['token', 'ca.crt', 'namespace']) await writeFile(join(folder, name), 'shop');
-      await lab.open({ serviceAccount: folder });
-      expect(lab.log).toEqual([expect.stringMatching(/certificate/)]);
-    });
   });
-});
+}

@@ -1,0 +1,66 @@
+export const BAD_REQUEST = 400;
+export const UNAUTHORIZED = 401;
+export const FORBIDDEN = 403;
+export const NOT_FOUND = 404;
+export const CONFLICT = 409;
+export const GONE = 410;
+const INTERNAL_ERROR = 500;
+
+/** The API server has refused a request. */
+export class ApiError extends Error {
+  constructor(
+    readonly status: number,
+    { message = `status ${status}` }: { readonly message?: string } = {},
+    /** Whether the request fails until somebody changes the cluster. */
+    readonly isPermanent = false,
+  ) {
+    super(message);
+  }
+}
+
+/** The token or the certificate is wrong. That is not permanent, because the kubelet replaces both files. */
+export class CredentialsError extends ApiError {
+  constructor(message: string) {
+    super(UNAUTHORIZED, { message });
+  }
+}
+
+/** The namespace has no room for another object. Existing ones can still be changed. */
+export class QuotaError extends ApiError {
+  constructor(reason: string) {
+    const remedy = 'Raise `count/leases.coordination.k8s.io` in the ResourceQuota, or use fewer different keys';
+    super(FORBIDDEN, { message: `${reason}. ${remedy}` });
+  }
+}
+
+/** Returns the error for a refusal, with its remedy. */
+export function toApiError(status: number, body: { readonly message?: string }): ApiError {
+  const { message = `status ${status}` } = body;
+  if (status === UNAUTHORIZED) {
+    return new CredentialsError(
+      'the API server refuses the `token` of the service account. Check that it belongs to this cluster and has not ' +
+        'expired, and that the account still exists',
+    );
+  }
+  if (status !== FORBIDDEN) return new ApiError(status, body);
+  if (/ quota: /.test(message)) return new QuotaError(message);
+  // Admission policies and a namespace that is being deleted have this status too.
+  const remedy = /cannot \w+ resource/.test(message)
+    ? '. Give the service account the rights in docs/kubernetes.md'
+    : '';
+  return new ApiError(status, { message: message + remedy }, true);
+}
+
+/** Returns undefined if the connection has failed for another reason than the certificate of the server. */
+export function toCertificateError({ code = '', message }: NodeJS.ErrnoException): CredentialsError | undefined {
+  if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return undefined;
+  return new CredentialsError(
+    `the certificate of the API server is not trusted (${message}). Check that \`ca.crt\` of the service account ` +
+      'belongs to this cluster, and that `server` is a name in the certificate',
+  );
+}
+
+/** Whether the server may have executed the request. */
+export function isUndecided(error: unknown): boolean {
+  return !(error instanceof ApiError) || error.status >= INTERNAL_ERROR;
+}

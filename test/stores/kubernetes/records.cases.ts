@@ -1,0 +1,105 @@
+import { expect, it } from '@jest/globals';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import type * as kubernetes from '../../../lib/stores/kubernetes/index.js';
+import { Logs } from '../../../lib/stores/kubernetes/logs.js';
+import { MARKS_PER_BUCKET } from '../../../lib/stores/kubernetes/marks.js';
+import { eventually } from '../../support/eventually.js';
+import { START_LIMIT_MS } from '../../support/kubernetes-server.js';
+import { loadRelease } from '../../support/releases.js';
+import type { KubernetesLab } from './kubernetes-lab.js';
+
+const TTL_MS = 600_000;
+const VALUE = 'nestjs-fenced-lock/value';
+
+export function recordsCases(lab: KubernetesLab): void {
+  it('runs work once, also after the object of its key is deleted', async () => {
+    const run = async () => (await lab.openManager()).withLock('k', { once: 'import' }, () => 'ran');
+    expect(await run()).toBe('ran');
+    const store = await lab.open();
+    expect(await store.inspect('k')).toMatchObject({ locked: false, lastDone: 'import' });
+    await store.deleteUnusedLeases(-TTL_MS);
+    expect(await store.inspect('k')).toEqual({ locked: false });
+    expect(await run()).toBeUndefined();
+  });
+
+  it('marks nothing for a holder that has not noticed its loss', async () => {
+    const store = await lab.open();
+    await store.acquire('k', 'a', TTL_MS);
+    lab.api.silenceWatches();
+    await (await lab.open()).forceRelease('k');
+    expect([await store.markDone('k', 'a', 'w', TTL_MS), await store.isDone('k', 'w')]).toEqual([false, false]);
+  });
+
+  it('does not take the 404 of a proxy for a missing mark', async () => {
+    const store = await lab.open();
+    lab.api.replyOnce('get', { status: 404, body: {} });
+    await expect(store.isDone('k', 'w')).rejects.toThrow('not from a Kubernetes API server');
+  });
+
+  it('keeps the entries of instances that append together', async () => {
+    const stores = await Promise.all([1, 2, 3, 4].map(() => lab.open()));
+    await Promise.all(stores.map((store, index) => store.appendToLog('log', `${index}`, TTL_MS)));
+    expect((await stores[0]!.readLogs()).get('log')!.toSorted()).toEqual(['0', '1', '2', '3']);
+  });
+
+  it('has at most 64 objects for marks, and deletes expired marks and logs', async () => {
+    const store = await lab.open();
+    await store.acquire('k', 'a', TTL_MS);
+    for (let work = 0; work < 70; work++) await store.markDone('k', 'a', `${work}`, TTL_MS);
+    await store.appendToLog('log', 'entry', TTL_MS);
+    expect((await lab.server.objects()).length).toBeLessThanOrEqual(64 + 2);
+    lab.api.clockJumpMs = 2 * TTL_MS;
+    await store.deleteUnusedLeases();
+    expect(await lab.server.objects()).toMatchObject([{ spec: { holderIdentity: 'a' } }]);
+  });
+
+  it('warns before an object is full of marks, and then refuses more until some expire', async () => {
+    const store = await lab.open();
+    await store.acquire('k', 'a', TTL_MS);
+    const markBeside = async (length: number, expiresAt = Date.now() + TTL_MS): Promise<boolean> => {
+      const marks = Object.fromEntries(Array.from({ length }, (_, id) => [`${id}`.padEnd(22, '_'), expiresAt]));
+      await lab.server.edit((lease) => {
+        lease.metadata.annotations![VALUE] &&= JSON.stringify(marks);
+        return lease;
+      });
+      return store.markDone('k', 'a', 'w', TTL_MS);
+    };
+    await markBeside(0);
+    expect(await markBeside(MARKS_PER_BUCKET - 1)).toBe(true);
+    expect(lab.log).toEqual([expect.stringContaining('will soon have no room')]);
+    await expect(markBeside(MARKS_PER_BUCKET)).rejects.toThrow(/no room.*`rememberFor`/);
+    expect(await markBeside(MARKS_PER_BUCKET, 1)).toBe(true);
+    expect((await lab.server.objects())[1]!.metadata.annotations![VALUE]!.length).toBeLessThan(50);
+  });
+
+  it('deletes the log that expires first if there are too many', async () => {
+    const logs = new Logs(lab.openClient(), undefined, 2);
+    for (const times of [2, 1, 3]) await logs.append(`${times}`, 'entry', times * TTL_MS);
+    expect([...(await logs.read()).keys()].sort()).toEqual(['2', '3']);
+  });
+
+  it(
+    'keeps f471796, which knows neither, from repeating a run and from deleting them',
+    async () => {
+      const release = await loadRelease<typeof kubernetes>('f471796', './kubernetes');
+      const [locks, store] = [await lab.openManager(), await lab.open()];
+      await store.appendToLog('log', 'entry', TTL_MS);
+      await locks.withLock('k', { once: 'tick' }, () => undefined);
+      let monotonicMs = 0;
+      const runtime = { ...systemRuntime, clock: { wall: Date.now, monotonic: () => monotonicMs } };
+      const old = await release.connectKubernetes({ ...lab.server.options, timeout: '20s' }, undefined, runtime);
+      lab.onEnd(() => old.close());
+      expect(await old.acquire('k', 'old', TTL_MS)).toMatchObject({ acquired: false, released: true });
+      monotonicMs += 6000;
+      expect(await old.acquire('k', 'old', TTL_MS)).toMatchObject({ acquired: true });
+      expect(await locks.tryAcquire('k')).toBeNull();
+      await old.release('k', 'old');
+      await eventually(async () => {
+        await old.deleteUnusedLeases(-TTL_MS);
+        expect(await store.inspect('k')).toEqual({ locked: false });
+      });
+      expect([await locks.isDone('k', 'tick'), (await store.readLogs()).get('log')]).toEqual([true, ['entry']]);
+    },
+    START_LIMIT_MS,
+  );
+}
