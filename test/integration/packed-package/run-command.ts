@@ -15,13 +15,12 @@ export async function runCommand(
   args: readonly string[],
   folder: string,
   env: Readonly<Record<string, string>> = {},
-  timeoutMs = TIMEOUT_MS,
 ): Promise<string> {
   const inherited = Object.entries(process.env).filter(([name]) => !SET_BY_JEST.test(name));
   const { child, exited } = await ManagedProcess.start(command, [...args], {
     cwd: folder,
     env: { ...Object.fromEntries(inherited), SCARF_ANALYTICS: 'false', ...env },
-    timeout: timeoutMs,
+    timeout: TIMEOUT_MS,
     killSignal: 'SIGKILL',
   });
   let output = '';
