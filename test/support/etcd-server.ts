@@ -5,6 +5,8 @@ import { systemRuntime } from '../../lib/common/runtime.js';
 import { EtcdMember } from '../../lib/stores/etcd/etcd-member.js';
 import { toEtcdSettings } from '../../lib/stores/etcd/etcd.options.js';
 import { loadGrpc } from '../../lib/stores/etcd/grpc.js';
+import { Login } from '../../lib/stores/etcd/login.js';
+import { encode, type Message } from '../../lib/stores/etcd/protobuf.js';
 import { findEtcd } from '../../scripts/find-servers.mjs';
 import { freePort } from './free-port.js';
 import { ManagedProcess, removeFolder } from './managed-process.js';
@@ -41,6 +43,8 @@ export class EtcdServer extends ServerProcess {
       ...['--listen-client-urls', url, '--advertise-client-urls', url],
       ...['--listen-peer-urls', member.peerUrl, '--initial-advertise-peer-urls', member.peerUrl],
       ...['--initial-cluster', members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join()],
+      // Tests don't wait for the check of a password.
+      ...['--bcrypt-cost', '4'],
       ...args,
     ];
     try {
@@ -95,4 +99,32 @@ export async function findLeader(servers: readonly EtcdServer[]): Promise<EtcdSe
     if (status.number(4) === status.messages(1)[0]!.number(2)) return server;
   }
   throw new Error('The cluster has no leader');
+}
+
+/** Sends a request, as root if the server has authentication. */
+export async function sendToEtcd(
+  { url }: EtcdServer,
+  method: string,
+  request: Parameters<typeof encode>[0] = {},
+): Promise<Message> {
+  const grpc = await loadGrpc(toEtcdSettings(url));
+  const member = new EtcdMember(grpc, new URL(url), 30_000, systemRuntime);
+  const login = new Login(member, { username: 'root', password: 'root' }, grpc, systemRuntime.clock);
+  return login.send((metadata) => member.call(method, encode(request), metadata)).finally(() => member.close());
+}
+
+/** Adds root, and the user `app` with the password `secret` and the role from the docs. */
+export async function addLocksUser(server: EtcdServer): Promise<void> {
+  await sendToEtcd(server, 'Auth/UserAdd', { 1: 'root', 2: 'root' });
+  await sendToEtcd(server, 'Auth/UserGrantRole', { 1: 'root', 2: 'root' });
+  await sendToEtcd(server, 'Auth/UserAdd', { 1: 'app', 2: 'secret' });
+  await sendToEtcd(server, 'Auth/RoleAdd', { 1: 'locks' });
+  await setLocksRights(server, 'readwrite');
+  await sendToEtcd(server, 'Auth/UserGrantRole', { 1: 'app', 2: 'locks' });
+}
+
+export async function setLocksRights(server: EtcdServer, rights: 'read' | 'readwrite'): Promise<void> {
+  // `0` is the next character after the slash.
+  const permission = encode({ 1: rights === 'read' ? 0 : 2, 2: 'locks/', 3: 'locks0' });
+  await sendToEtcd(server, 'Auth/RoleGrantPermission', { 1: 'locks', 2: [permission] });
 }

@@ -1,18 +1,16 @@
 import { LockUnavailableError, type NodeFailure } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
-import { toStoreHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
-import type { Credentials } from '../option-checks.js';
+import { toStoreHealth, type NodeHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
 import type { EtcdSettings } from './etcd.options.js';
 import { EtcdMember, type MemberError } from './etcd-member.js';
-import type { Grpc, Metadata } from './grpc.js';
+import { requireLeader, type Grpc } from './grpc.js';
+import { Login } from './login.js';
 import { encode, type Encoded, type Message } from './protobuf.js';
-import { range, toResult, transaction, watchDeletions } from './requests.js';
+import { put, range, toResult, transaction, watchDeletions } from './requests.js';
 import type { Condition, KeyValue, Operation, TransactionResult } from './requests.js';
 
 const LEASE_EXISTS = 'lease already exists';
 const LEASE_MISSING = 'requested lease not found';
-const EXPIRED_LOGIN = /invalid auth token|revision of auth store is old/;
-const NO_AUTHENTICATION = 'authentication is not enabled';
 /** Errors that last until someone fixes their cause, such as a wrong password or a full database. */
 const PERMANENT = /certificate|user name|user ID|permission denied|space exceeded/;
 
@@ -32,19 +30,17 @@ export interface Outcome extends TransactionResult {
  */
 export class EtcdClient {
   readonly #members: readonly EtcdMember[];
+  readonly #logins: readonly Login[];
   #current = 0;
-  #metadata: Metadata;
-  #login: Promise<void> | undefined;
 
   constructor(
-    private readonly grpc: Grpc,
-    private readonly settings: EtcdSettings,
-    runtime: Runtime,
+    grpc: Grpc,
+    { endpoints, timeoutMs, credentials }: EtcdSettings,
+    private readonly runtime: Runtime,
     log: (message: string) => void,
   ) {
-    this.#metadata = grpc.newMetadata();
-    const { endpoints, timeoutMs } = settings;
     this.#members = endpoints.map((endpoint) => new EtcdMember(grpc, endpoint, timeoutMs, runtime, log));
+    this.#logins = this.#members.map((member) => new Login(member, credentials, grpc, runtime.clock));
   }
 
   /** Executes `success` if all conditions are true, or else `failure`, as one transaction. */
@@ -54,8 +50,9 @@ export class EtcdClient {
     success: readonly Operation[],
     failure: readonly Operation[] = [],
   ): Promise<Outcome> {
-    const { reply, isRepeated } = await this.#send(key, 'KV/Txn', transaction(conditions, success, failure));
-    return { ...toResult(reply), isRepeated };
+    const read = (reply: Message): TransactionResult => toResult(reply, success, failure);
+    const { reply, isRepeated } = await this.#send(key, 'KV/Txn', transaction(conditions, success, failure), read);
+    return { ...reply, isRepeated };
   }
 
   /** Returns the entry with this name, if it exists. */
@@ -77,10 +74,8 @@ export class EtcdClient {
    * watching it. Returns the function that ends the watch.
    */
   watchDeletions(name: string, fromRevision: number, onDelete: () => void, onEnd: () => void): () => void {
-    const metadata = this.#metadata.clone();
-    // Otherwise a server without a connection to the others keeps the watch open, but reports nothing.
-    metadata.set('hasleader', 'true');
-    return this.#members[this.#current]!.watch(watchDeletions(name, fromRevision), metadata, onDelete, onEnd);
+    const { member, metadata } = this.#logins[this.#current]!;
+    return member.watch(watchDeletions(name, fromRevision), requireLeader(metadata), onDelete, onEnd);
   }
 
   observe(observer: StoreObserver): () => void {
@@ -88,50 +83,59 @@ export class EtcdClient {
     return () => unsubscribes.forEach((unsubscribe) => unsubscribe());
   }
 
-  /** One server that knows the leader is enough, because it forwards requests. */
-  async checkHealth(): Promise<StoreHealth> {
-    return toStoreHealth(await Promise.all(this.#members.map((member) => member.checkHealth(this.#metadata))), 1);
+  /**
+   * Sends each server a transaction that has a write to `name` in the branch that never runs. Like a lock, it needs a
+   * quorum, the right to write and free space. `Maintenance/Status` would need the role `root` in newer versions.
+   */
+  async checkHealth(name: string): Promise<StoreHealth> {
+    const { clock } = this.runtime;
+    const [success, failure] = [[range(name)], [put(name, '', 0)]];
+    const request = transaction([], success, failure);
+    const read = (reply: Message): TransactionResult => toResult(reply, success, failure);
+    const check = async (login: Login): Promise<NodeHealth> => {
+      const { node } = login.member.reachability;
+      try {
+        return await login.send<NodeHealth>(async (metadata) => {
+          const sentAt = clock.monotonic();
+          await login.member.call('KV/Txn', request, requireLeader(metadata), read);
+          return { node, state: 'up', latencyMs: clock.monotonic() - sentAt };
+        });
+      } catch (error) {
+        return { node, state: 'down', reason: (error as MemberError).message };
+      }
+    };
+    // One server is enough, because it forwards requests to the leader.
+    return toStoreHealth(await Promise.all(this.#logins.map(check)), 1);
   }
 
   close(): void {
     for (const member of this.#members) member.close();
   }
 
-  async #send(key: string, method: string, request: Encoded): Promise<{ reply: Message; isRepeated: boolean }> {
+  async #send<T>(
+    key: string,
+    method: string,
+    request: Encoded,
+    read?: (reply: Message) => T,
+  ): Promise<{ reply: T; isRepeated: boolean }> {
     const failures = new Map<string, NodeFailure>();
     let isRepeated = false;
-    // One try more than there are servers, because the first one may only have lost its connection or the login.
+    // One try more than there are servers, because the first one may only have lost its connection.
     for (let tries = 0; tries <= this.#members.length; tries++) {
       const index = this.#current;
       const member = this.#members[index]!;
       try {
-        const { credentials } = this.settings;
-        if (credentials) await (this.#login ??= this.#logIn(member, credentials));
-        return { reply: await member.call(method, request, this.#metadata), isRepeated };
+        const reply = await this.#logins[index]!.send((metadata) => member.call(method, request, metadata, read));
+        return { reply, isRepeated };
       } catch (error) {
         const { message: reason, isTemporary, mayHaveRun } = error as MemberError;
         const { node } = member.reachability;
         failures.set(node, PERMANENT.test(reason) ? { node, reason, permanent: true } : { node, reason });
         isRepeated ||= mayHaveRun;
-        if (EXPIRED_LOGIN.test(reason)) this.#login = undefined;
-        else if (!isTemporary) break;
-        else if (this.#current === index) this.#current = (index + 1) % this.#members.length;
+        if (!isTemporary) break;
+        if (this.#current === index) this.#current = (index + 1) % this.#members.length;
       }
     }
     throw new LockUnavailableError(key, [...failures.values()]);
-  }
-
-  /** Gets a token, which is valid on all servers. */
-  async #logIn(member: EtcdMember, { username, password }: Credentials): Promise<void> {
-    const metadata = this.grpc.newMetadata();
-    try {
-      const reply = await member.call('Auth/Authenticate', encode({ 1: username, 2: password }), metadata);
-      metadata.set('token', reply.text(2));
-      this.#metadata = metadata;
-    } catch (error) {
-      if (String(error).includes(NO_AUTHENTICATION)) return;
-      this.#login = undefined;
-      throw error;
-    }
   }
 }

@@ -1,7 +1,6 @@
 import type { Runtime } from '../../common/runtime.js';
-import type { NodeHealth } from '../lock-store.js';
 import { Reachability } from '../reachability.js';
-import type { Grpc, GrpcClient, GrpcError, Metadata } from './grpc.js';
+import { requireLeader, type Grpc, type GrpcClient, type GrpcError, type Metadata } from './grpc.js';
 import { Message, type Encoded } from './protobuf.js';
 
 /** How often the store checks a server that has failed. */
@@ -12,9 +11,20 @@ const DEADLINE_EXCEEDED = 4;
 /** CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL and UNAVAILABLE. With other codes, the cluster refuses a request. */
 const CONNECTION_CODES = [1, 2, DEADLINE_EXCEEDED, 13, 14];
 const NOT_SENT = 'No connection established';
+/** A learner serves no clients. The code is UNAVAILABLE up to etcd 3.5, and FAILED_PRECONDITION from 3.6 on. */
+const LEARNER = 'rpc not supported for learner';
 
 const toBytes = (request: Encoded): Buffer => Buffer.from(request, 'latin1');
-const decode = (reply: Buffer): Message => new Message(reply);
+
+interface WatchReply {
+  readonly wasCanceled: boolean;
+  readonly hasEvents: boolean;
+}
+
+function toWatchReply(bytes: Buffer): WatchReply {
+  const reply = new Message(bytes);
+  return { wasCanceled: reply.number(4) === 1, hasEvents: reply.messages(11).length > 0 };
+}
 
 /** Why a request to one server failed. */
 export class MemberError extends Error {
@@ -27,8 +37,9 @@ export class MemberError extends Error {
     // `@grpc/grpc-js` adds the time and advice that does not help here.
     const cause = /Last error: (.*?)(?: \(\d{4}-[^)]*\))?(?:\. Resolution note|$)/s.exec(details)?.[1];
     super(code === DEADLINE_EXCEEDED ? 'no answer in time' : (cause ?? (details || message)));
-    this.isTemporary = CONNECTION_CODES.includes(code);
-    this.mayHaveRun = this.isTemporary && !details.startsWith(NOT_SENT);
+    const isLearner = details.includes(LEARNER);
+    this.isTemporary = isLearner || CONNECTION_CODES.includes(code);
+    this.mayHaveRun = this.isTemporary && !isLearner && !details.startsWith(NOT_SENT);
   }
 }
 
@@ -52,8 +63,14 @@ export class EtcdMember {
     this.#client = grpc.connect(endpoint);
   }
 
-  /** Sends a request. Rejects with a `MemberError`. */
-  call(method: string, request: Encoded, metadata: Metadata): Promise<Message> {
+  /** Sends a request. Rejects with a `MemberError`, also if `read` throws. */
+  call<T = Message>(
+    method: string,
+    request: Encoded,
+    metadata: Metadata,
+    read = (reply: Message): T => reply as T,
+  ): Promise<T> {
+    const decode = (bytes: Buffer): T => read(new Message(bytes));
     const client = this.#client;
     const path = `/etcdserverpb.${method}`;
     const options = { deadline: Date.now() + this.timeoutMs };
@@ -64,7 +81,7 @@ export class EtcdMember {
         if (error?.isTemporary) {
           // The connection may be broken without being closed.
           if (grpcError!.code === DEADLINE_EXCEEDED && client === this.#client) this.#reconnect();
-          this.#onFailure(error.message, metadata);
+          this.#onFailure(error.message);
         } else {
           onReply?.();
           this.reachability.up();
@@ -79,16 +96,15 @@ export class EtcdMember {
   /** Calls `onEvent` for each event, and `onEnd` if the server ends the watch. Returns the function that ends it. */
   watch(request: Encoded, metadata: Metadata, onEvent: () => void, onEnd: () => void): () => void {
     let isActive = true;
-    const stream = this.#client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', toBytes, decode, metadata);
+    const stream = this.#client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', toBytes, toWatchReply, metadata);
     const end = (): void => {
       if (isActive) onEnd();
       isActive = false;
       stream.cancel();
     };
-    stream.on('data', (reply: Message) => {
-      const wasCanceled = reply.number(4) === 1;
+    stream.on('data', ({ wasCanceled, hasEvents }: WatchReply) => {
       if (wasCanceled) end();
-      else if (isActive && reply.messages(11).length > 0) onEvent();
+      else if (isActive && hasEvents) onEvent();
     });
     stream.on('error', end);
     stream.on('end', end);
@@ -97,21 +113,6 @@ export class EtcdMember {
       isActive = false;
       stream.cancel();
     };
-  }
-
-  async checkHealth(metadata: Metadata): Promise<NodeHealth> {
-    const { clock } = this.runtime;
-    const { node } = this.reachability;
-    const sentAt = clock.monotonic();
-    try {
-      const status = await this.call('Maintenance/Status', '', metadata);
-      const latencyMs = clock.monotonic() - sentAt;
-      // Such as a missing leader, or a full database.
-      const reason = status.text(8);
-      return reason ? { node, state: 'down', latencyMs, reason } : { node, state: 'up', latencyMs };
-    } catch (error) {
-      return { node, state: 'down', reason: (error as MemberError).message };
-    }
   }
 
   close(): void {
@@ -123,16 +124,19 @@ export class EtcdMember {
   /** At once if the server has answered before, and then rarely: a closed socket exists until the server closes it too. */
   #reconnect(): void {
     const now = this.runtime.clock.monotonic();
-    if (now < this.#reconnectAt) return;
+    if (this.#isClosed || now < this.#reconnectAt) return;
     this.#reconnectAt = now + RECONNECT_INTERVAL_MS;
     this.#client.close();
     this.#client = this.grpc.connect(this.endpoint);
   }
 
-  #onFailure(reason: string, metadata: Metadata): void {
+  #onFailure(reason: string): void {
     if (this.#isClosed) return;
     this.reachability.down(reason);
     this.#cancelCheck?.();
-    this.#cancelCheck = this.runtime.timers.start(() => void this.checkHealth(metadata), CHECK_INTERVAL_MS);
+    this.#cancelCheck = this.runtime.timers.start(() => {
+      // The empty transaction needs no login, because a refusal also shows that the server is back.
+      this.call('KV/Txn', '', requireLeader(this.grpc.newMetadata())).catch(() => undefined);
+    }, CHECK_INTERVAL_MS);
   }
 }

@@ -1,9 +1,10 @@
 import { Deadline, now } from '../../common/deadline.js';
-import { isPermanent, LockOptionsError, type LockUnavailableError } from '../../common/errors.js';
+import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
+import { Conflicts } from '../support/conflicts.js';
 import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
 import type { KeyNames } from './key-names.js';
 import type { Leases } from './leases.js';
@@ -89,6 +90,7 @@ export class EtcdStore implements LockStore {
     const end = this.#startDeadline(ttlMs);
     const [lock, fence] = [this.names.lock(key), this.names.fence(key)];
     const [lease, fenceLease] = await Promise.all([this.leases.lasting(ttlMs, key), this.leases.lasting(DAY_MS, key)]);
+    const conflicts = new Conflicts(key, 'etcd', this.runtime);
     for (let token = this.#proposeToken(); ;) {
       const value = toText({ owner, token });
       const grant = [put(fence, toDigits(token), fenceLease), put(lock, value, lease)];
@@ -98,13 +100,18 @@ export class EtcdStore implements LockStore {
       const { succeeded, ranges, revision } = await outcome;
       const found = ranges[0]?.[0];
       // The lock can be from an earlier try, whose answer was lost.
-      if (found ? found.value === value : succeeded) {
+      if (found ? found.value === value : succeeded && ranges.length === 0) {
         this.#lastToken = Math.max(this.#lastToken, token);
         this.#setOwn({ key, owner, token, value, revision: found?.revision ?? revision, end, isKept: false });
         return { acquired: true, fencingToken: token };
       }
       if (!succeeded) return found ? this.#toRefusal(found) : { acquired: false };
-      token = Number(found!.value) + 1;
+      token = Number(found?.value) + 1;
+      if (!Number.isSafeInteger(token)) {
+        const reason = 'the fence of the key is not a token, so another program may have written it';
+        throw new LockUnavailableError(key, [{ node: 'etcd', reason, permanent: true }]);
+      }
+      await conflicts.backOff();
     }
   }
 
@@ -119,9 +126,11 @@ export class EtcdStore implements LockStore {
       const conditions = [hasValue(lock, own.value), isUnchanged(lock, revision)];
       return this.leases.write(key, conditions, [put(lock, own.value, lease)], [range(lock)]);
     };
+    const conflicts = new Conflicts(key, 'etcd', this.runtime);
     let outcome = await renewAt(own.revision);
     for (let found = outcome.ranges[0]?.[0]; found?.value === own.value; found = outcome.ranges[0]?.[0]) {
       // An earlier renewal has succeeded, but its answer was lost.
+      await conflicts.backOff();
       outcome = await renewAt(found.revision);
     }
     // The lock can have expired or ended in the meantime.
@@ -190,6 +199,7 @@ export class EtcdStore implements LockStore {
   async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
     const name = this.names.log(log);
     const lease = await this.leases.lasting(keepForMs, log);
+    const conflicts = new Conflicts(log, 'etcd', this.runtime);
     for (let found = await this.#client.read(log, name); ;) {
       const entries = [...(this.#recall<readonly string[]>(found) ?? []), entry].slice(-MAX_LOG_ENTRIES);
       const write = put(name, this.#remember(entries, keepForMs), lease);
@@ -197,6 +207,7 @@ export class EtcdStore implements LockStore {
       const outcome = await this.leases.write(log, [isUnchanged(name, found?.revision ?? 0)], [write], [range(name)]);
       if (outcome.succeeded) return;
       found = outcome.ranges[0]![0];
+      await conflicts.backOff();
     }
   }
 
@@ -245,10 +256,12 @@ export class EtcdStore implements LockStore {
 
   async forceRelease(key: string, owner?: string): Promise<boolean> {
     await this.#ownLocks.get(key)?.removal;
+    const conflicts = new Conflicts(key, 'etcd', this.runtime);
     for (;;) {
       const found = await this.#client.read(key, this.names.lock(key));
       if (!found || (owner !== undefined && toRecord(found).owner !== owner)) return false;
       if (await this.#remove(key, found.value)) return true;
+      await conflicts.backOff();
     }
   }
 
@@ -261,7 +274,7 @@ export class EtcdStore implements LockStore {
   }
 
   checkHealth(): Promise<StoreHealth> {
-    return this.#client.checkHealth();
+    return this.#client.checkHealth(this.names.lock(''));
   }
 
   async close(): Promise<void> {

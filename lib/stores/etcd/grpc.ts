@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../common/errors.js';
 import type { EtcdSettings } from './etcd.options.js';
-import type { Encoded, Message } from './protobuf.js';
+import type { Encoded } from './protobuf.js';
 
 /** The headers of a request. */
 export interface Metadata {
@@ -15,20 +15,20 @@ export interface GrpcError extends Error {
 }
 
 type Encode = (request: Encoded) => Buffer;
-type Decode = (reply: Buffer) => Message;
+type Decode<T> = (reply: Buffer) => T;
 
 /** The part of a client of `@grpc/grpc-js` that the store uses. */
 export interface GrpcClient {
-  makeUnaryRequest(
+  makeUnaryRequest<T>(
     path: string,
     encode: Encode,
-    decode: Decode,
+    decode: Decode<T>,
     request: Encoded,
     metadata: Metadata,
     options: { readonly deadline: number },
-    callback: (error: GrpcError | null, reply?: Message) => void,
+    callback: (error: GrpcError | null, reply?: T) => void,
   ): unknown;
-  makeBidiStreamRequest(path: string, encode: Encode, decode: Decode, metadata: Metadata): GrpcStream;
+  makeBidiStreamRequest(path: string, encode: Encode, decode: Decode<unknown>, metadata: Metadata): GrpcStream;
   close(): void;
 }
 
@@ -55,6 +55,15 @@ export interface Grpc {
 
 /** etcd closes connections that send a ping more often than every 5 s. */
 const PING_INTERVAL_MS = 10_000;
+/** The largest reply has the history of all jobs. */
+const MAX_REPLY_BYTES = 256 * 2 ** 20;
+
+/** With these headers, a server without a connection to the others refuses a request, instead of staying silent. */
+export function requireLeader(metadata: Metadata): Metadata {
+  const copy = metadata.clone();
+  copy.set('hasleader', 'true');
+  return copy;
+}
 
 /** @throws LockOptionsError if `@grpc/grpc-js` is not installed or does not accept the certificates. */
 export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<Grpc> {
@@ -73,7 +82,7 @@ export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<G
     'grpc.max_reconnect_backoff_ms': 1000,
     'grpc.keepalive_time_ms': PING_INTERVAL_MS,
     'grpc.keepalive_timeout_ms': timeoutMs,
-    'grpc.max_receive_message_length': -1,
+    'grpc.max_receive_message_length': MAX_REPLY_BYTES,
   };
   const toBuffer = (pem: string | Buffer | undefined): Buffer | null => (pem === undefined ? null : Buffer.from(pem));
   const connect = ({ protocol, hostname, port }: URL): GrpcClient => {

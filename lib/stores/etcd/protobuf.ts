@@ -1,7 +1,10 @@
 /** The bytes of a message, as characters from 0 to 255. Combining strings is much faster than copying small buffers. */
 export type Encoded = string;
 
+const VARINT = 0;
 const LENGTH_DELIMITED = 2;
+/** The sizes of the other wire types. Locks read no such field, but a later etcd may add one. */
+const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
 
 /**
  * Encodes a message from the numbers and values of its fields. An array contains encoded messages or bytes. Undefined, 0
@@ -36,7 +39,7 @@ function toVarint(value: number): Encoded {
   return bytes + String.fromCharCode(rest);
 }
 
-/** A decoded message. Numbers above 2^53, such as the ids of servers, are not exact. */
+/** A decoded message. Numbers above 2^53, such as the ids of servers, are not exact. Invalid bytes cause an error. */
 export class Message {
   readonly #fields = new Map<number, (number | Buffer)[]>();
 
@@ -44,17 +47,22 @@ export class Message {
     let at = 0;
     const readVarint = (): number => {
       let value = 0;
-      for (let factor = 1; ; factor *= 128) {
-        const byte = bytes[at++] ?? 0;
+      for (let factor = 1; factor < 2 ** 64 && at < bytes.length; factor *= 128) {
+        const byte = bytes[at++]!;
         value += (byte % 128) * factor;
         if (byte < 128) return value;
       }
+      throw new Error('a number has no end');
     };
     while (at < bytes.length) {
       const tag = readVarint();
       const number = Math.floor(tag / 8);
-      let value: number | Buffer = readVarint();
-      if (tag % 8 === LENGTH_DELIMITED) value = bytes.subarray(at, (at += value));
+      const type = tag % 8;
+      let value: number | Buffer | undefined =
+        type === VARINT || type === LENGTH_DELIMITED ? readVarint() : FIXED_BYTES[type];
+      if (number === 0 || value === undefined) throw new Error('a field has an invalid tag');
+      if (type !== VARINT) value = bytes.subarray(at, (at += value));
+      if (at > bytes.length) throw new Error('a field is longer than its message');
       const values = this.#fields.get(number);
       if (values) values.push(value);
       else this.#fields.set(number, [value]);
@@ -62,14 +70,29 @@ export class Message {
   }
 
   number(field: number): number {
-    return Number(this.#fields.get(field)?.[0] ?? 0);
+    const value = this.#fields.get(field)?.[0] ?? 0;
+    if (typeof value !== 'number') throw new Error('a field has bytes instead of a number');
+    return value;
   }
 
   text(field: number): string {
-    return String(this.#fields.get(field)?.[0] ?? '');
+    const value = this.#fields.get(field)?.[0];
+    return value === undefined ? '' : toBytes(value).toString();
   }
 
   messages(field: number): readonly Message[] {
-    return (this.#fields.get(field) ?? []).map((bytes) => new Message(bytes as Buffer));
+    return (this.#fields.get(field) ?? []).map((value) => new Message(toBytes(value)));
   }
+
+  /** Returns a message that must occur exactly once. */
+  message(field: number): Message {
+    const messages = this.messages(field);
+    if (messages.length !== 1) throw new Error('a field is missing or repeated');
+    return messages[0]!;
+  }
+}
+
+function toBytes(value: number | Buffer): Buffer {
+  if (typeof value === 'number') throw new Error('a field has a number instead of bytes');
+  return value;
 }

@@ -6,7 +6,12 @@ import { encode, toUtf8, type Encoded, type Message } from './protobuf.js';
  */
 
 /** A part of a transaction. */
-export type Operation = Encoded;
+export interface Operation {
+  readonly request: Encoded;
+  /** Returns the results of its ranges. Throws if the reply belongs to another kind of operation. */
+  readRanges(reply: Message): Ranges;
+}
+type Ranges = readonly (readonly KeyValue[])[];
 /** A condition of a transaction. */
 export type Condition = Encoded;
 
@@ -29,20 +34,26 @@ function endOf(prefix: string): readonly [Encoded] {
 
 const SORT = { 'oldest first': [1, 2], 'newest first': [2, 2], 'last changed first': [2, 3] } as const;
 
+/** @param field the kind of the operation, which has the same number in the request and in the reply */
+function operation(field: number, body: Encoded, read: (result: Message) => Ranges = () => []): Operation {
+  return { request: encode({ [field]: [body] }), readRanges: (reply) => read(reply.message(field)) };
+}
+
 export function range(key: string, options: RangeOptions = {}): Operation {
   const { isPrefix, from = key, limit, sort, createdBefore = 0 } = options;
   const [order, target] = sort ? SORT[sort] : [];
   const end = isPrefix ? endOf(key) : undefined;
   const newest = Math.max(0, createdBefore - 1);
-  return encode({ 1: [encode({ 1: from, 2: end, 3: limit, 5: order, 6: target, 13: newest })] });
+  const body = encode({ 1: from, 2: end, 3: limit, 5: order, 6: target, 13: newest });
+  return operation(1, body, (result) => [result.messages(2).map(toKeyValue)]);
 }
 
 export function put(key: string, value: string, lease: number): Operation {
-  return encode({ 2: [encode({ 1: key, 2: value, 3: lease })] });
+  return operation(2, encode({ 1: key, 2: value, 3: lease }));
 }
 
 export function remove(key: string): Operation {
-  return encode({ 3: [encode({ 1: key })] });
+  return operation(3, encode({ 1: key }));
 }
 
 /** Runs `success` if all conditions are true, or else `failure`. */
@@ -51,7 +62,7 @@ export function branch(
   success: readonly Operation[],
   failure: readonly Operation[] = [],
 ): Operation {
-  return encode({ 4: [transaction(conditions, success, failure)] });
+  return operation(4, transaction(conditions, success, failure), (result) => rangesOf(result, success, failure));
 }
 
 export function transaction(
@@ -59,7 +70,7 @@ export function transaction(
   success: readonly Operation[],
   failure: readonly Operation[],
 ): Encoded {
-  return encode({ 1: conditions, 2: success, 3: failure });
+  return encode({ 1: conditions, 2: success.map(({ request }) => request), 3: failure.map(({ request }) => request) });
 }
 
 export function isAbsent(key: string): Condition {
@@ -104,20 +115,24 @@ export interface TransactionResult {
   /** The revision of the whole store, which rises with each change. */
   readonly revision: number;
   /** The result of each `range`, in their order, including those in a `branch`. */
-  readonly ranges: readonly (readonly KeyValue[])[];
+  readonly ranges: Ranges;
 }
 
-export function toResult(reply: Message): TransactionResult {
-  return { succeeded: reply.number(2) === 1, revision: reply.messages(1)[0]!.number(3), ranges: rangesOf(reply) };
+/** Throws unless each operation has its result: a message that is cut between two fields is still valid protobuf. */
+export function toResult(
+  reply: Message,
+  success: readonly Operation[],
+  failure: readonly Operation[],
+): TransactionResult {
+  const ranges = rangesOf(reply, success, failure);
+  return { succeeded: reply.number(2) === 1, revision: reply.message(1).number(3), ranges };
 }
 
-function rangesOf(transactionReply: Message): (readonly KeyValue[])[] {
-  return transactionReply
-    .messages(3)
-    .flatMap((operation) => [
-      ...operation.messages(1).map((found) => found.messages(2).map(toKeyValue)),
-      ...operation.messages(4).flatMap(rangesOf),
-    ]);
+function rangesOf(reply: Message, success: readonly Operation[], failure: readonly Operation[]): Ranges {
+  const operations = [failure, success][reply.number(2)];
+  const results = reply.messages(3);
+  if (results.length !== operations?.length) throw new Error('the results do not match the transaction');
+  return operations.flatMap((each, index) => each.readRanges(results[index]!));
 }
 
 function toKeyValue(entry: Message): KeyValue {

@@ -118,15 +118,15 @@ class Waiter {
   }
 
   /** Watches the entry before this one, or the lock. Starts again if the server ends the watch. */
-  #follow(): void {
+  #follow(deleted?: string): void {
     this.#stopWatching?.();
     const retry = (): void => {
       if (this.#isWaiting) this.#stopWatching = this.context.runtime.timers.start(() => this.#follow(), RETRY_MS);
     };
-    this.#watch(retry).catch(retry);
+    this.#watch(retry, deleted).catch(retry);
   }
 
-  async #watch(onEnd: () => void): Promise<void> {
+  async #watch(onEnd: () => void, deleted: string | undefined): Promise<void> {
     const { client, names } = this.context;
     const { key } = this;
     const createdBefore = await this.#enter();
@@ -134,9 +134,11 @@ class Waiter {
     const { ranges, revision } = await client.run(key, [], [before, range(names.lock(key))]);
     if (!this.#isWaiting) return;
     const [previous, lock] = ranges.map(([found]) => found);
+    // The server has reported a deletion that did not happen, and may do so again at once.
+    if (previous && previous.key === deleted) return onEnd();
     this.isFirst = previous === undefined;
     this.#stopWatching = previous
-      ? client.watchDeletions(previous.key, revision + 1, () => this.#follow(), onEnd)
+      ? client.watchDeletions(previous.key, revision + 1, () => this.#follow(previous.key), onEnd)
       : client.watchDeletions(names.lock(key), revision + 1, this.wake, onEnd);
     if (!previous && !lock) this.wake();
   }

@@ -1,14 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
-import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectEtcd, type EtcdOptions } from '../../../lib/stores/etcd/index.js';
-import { EtcdMember } from '../../../lib/stores/etcd/etcd-member.js';
-import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
-import { loadGrpc } from '../../../lib/stores/etcd/grpc.js';
-import { encode } from '../../../lib/stores/etcd/protobuf.js';
 import { CertificateAuthority, type Certificate } from '../../support/certificates.js';
 import { eventually } from '../../support/eventually.js';
-import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+import { addLocksUser, sendToEtcd, startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
 import { checkLocking, TTL_MS } from '../fixtures/store-checks.js';
 import { EtcdLab } from './etcd-lab.js';
 
@@ -113,20 +108,8 @@ describe('EtcdStore with authentication', () => {
   beforeAll(async () => {
     // Short, so that the store has to log in again.
     servers = await startEtcd(1, { args: ['--auth-token-ttl', '1'] });
-    const settings = toEtcdSettings(servers[0]!.url);
-    const grpc = await loadGrpc(settings);
-    const admin = new EtcdMember(grpc, settings.endpoints[0]!, settings.timeoutMs, systemRuntime);
-    const send = (method: string, request: Parameters<typeof encode>[0]) =>
-      admin.call(`Auth/${method}`, encode(request), grpc.newMetadata());
-    await send('UserAdd', { 1: 'root', 2: 'root' });
-    await send('UserGrantRole', { 1: 'root', 2: 'root' });
-    await send('UserAdd', { 1: 'app', 2: 'secret' });
-    await send('RoleAdd', { 1: 'locks' });
-    // Read and write everything that begins with `locks/`. `0` is the next character after the slash.
-    await send('RoleGrantPermission', { 1: 'locks', 2: [encode({ 1: 2, 2: 'locks/', 3: 'locks0' })] });
-    await send('UserGrantRole', { 1: 'app', 2: 'locks' });
-    await send('AuthEnable', {});
-    admin.close();
+    await addLocksUser(servers[0]!);
+    await sendToEtcd(servers[0]!, 'Auth/AuthEnable');
   });
   afterAll(() => stopEtcd(servers));
 
