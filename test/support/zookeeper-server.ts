@@ -2,6 +2,8 @@ import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemRuntime } from '../../lib/common/runtime.js';
+import { encode } from '../../lib/stores/zookeeper/jute.js';
+import { setData, type Request } from '../../lib/stores/zookeeper/requests.js';
 import { readServerMode } from '../../lib/stores/zookeeper/server-mode.js';
 import { findZooKeeper } from '../../scripts/find-servers.mjs';
 import { eventually } from './eventually.js';
@@ -31,6 +33,7 @@ export class ZooKeeperServer extends ServerProcess {
     member: Member,
     members: readonly Member[],
     config: Record<string, string>,
+    javaArgs: readonly string[] = [],
   ): Promise<ZooKeeperServer> {
     const folder = await mkdtemp(join(tmpdir(), 'zookeeper-'));
     try {
@@ -49,7 +52,7 @@ export class ZooKeeperServer extends ServerProcess {
       };
       const file = Object.entries(lines).map(([name, value]) => `${name}=${value}\n`);
       await writeFile(join(folder, 'zoo.cfg'), file.join(''));
-      return new ZooKeeperServer(member.port, folder, await launch(folder), () => launch(folder));
+      return new ZooKeeperServer(member.port, folder, await launch(folder, javaArgs), () => launch(folder, javaArgs));
     } catch (error) {
       await removeFolder(folder);
       throw error;
@@ -112,12 +115,18 @@ export async function findLeader(servers: readonly ZooKeeperServer[]): Promise<Z
   throw new Error('The ensemble has no leader');
 }
 
-function launch(folder: string): Promise<ManagedProcess> {
+/** Returns the request that sets what everybody may do with a node. The right to change that again remains. */
+export function setRights(path: string, rights: 'read' | 'all'): Request {
+  // Its reply is that of `setData`.
+  return { ...setData(path, ''), type: 7, body: encode(path, 1, rights === 'read' ? 17 : 31, 'world', 'anyone', -1) };
+}
+
+function launch(folder: string, javaArgs: readonly string[]): Promise<ManagedProcess> {
   const found = findZooKeeper();
   if (!found) throw new Error('ZooKeeper was not found: run `node scripts/setup.mjs zookeeper`');
   // Small and quick to start, because tests start many servers.
   const flags = ['-Xmx128m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1'];
-  const settings = ['-Dorg.slf4j.simpleLogger.defaultLogLevel=warn'];
+  const settings = ['-Dorg.slf4j.simpleLogger.defaultLogLevel=warn', ...javaArgs];
   const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
   const args = [...flags, ...settings, '-cp', found.classPath, main, join(folder, 'zoo.cfg')];
   return ManagedProcess.start(found.java, args, { ownFolder: folder, cwd: folder });

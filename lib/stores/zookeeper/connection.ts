@@ -3,9 +3,9 @@ import { connect as connectTls } from 'node:tls';
 import { withTimeout } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { TlsOptions } from '../option-checks.js';
+import type { ServerAddress } from './addresses.js';
 import { encode, JuteReader } from './jute.js';
 import { LOGIN_TYPE, ServerError, type Request } from './requests.js';
-import type { Endpoint } from './zookeeper.options.js';
 
 /** The connection broke before the answer arrived, so the server may have executed the request or not. */
 export class ConnectionError extends Error {}
@@ -32,9 +32,22 @@ const EVENT_ID = -1;
 const LOGIN_ID = -4;
 /** The session has expired, or has moved to another connection. The next connection shows which. */
 const SESSION_ERRORS: readonly number[] = [-112, -118];
+const MAX_ID = 2 ** 31 - 1;
+/** A server closes the connection if a request exceeds `jute.maxbuffer`. This is its default. */
+const MAX_REQUEST_BYTES = 2 ** 20 - 1;
+/** The largest reply has the names of all keys. */
+const MAX_REPLY_BYTES = 256 * 2 ** 20;
+const LENGTH_BYTES = 4;
 
-export function connectSocket({ host, port }: Endpoint, tls: TlsOptions | undefined): Socket {
-  return tls ? connectTls({ host, port, ...tls }) : connect({ host, port });
+export function connectSocket({ host, port, address }: ServerAddress, tls: TlsOptions | undefined): Socket {
+  if (!tls) return connect({ host: address ?? host, port });
+  // The certificate must have the name, not the address.
+  return connectTls({ port, ...(address === undefined ? { host } : { host: address, servername: host }), ...tls });
+}
+
+/** An id (xid) has 32 bits, and the negative ones have special meanings. */
+export function nextRequestId(last: number): number {
+  return (last % MAX_ID) + 1;
 }
 
 /** A connection to one server. */
@@ -46,7 +59,9 @@ export class Connection {
   /** By id, in the order in which they were sent. */
   readonly #pending = new Map<number, PendingRequest>();
   #lastId = 0;
-  #unread: Buffer = Buffer.alloc(0);
+  #unread: Buffer[] = [];
+  /** How many more bytes the next message needs. Joining the parts of a long one each time would block the process. */
+  #missingBytes = 0;
   #onSession: ((reply: JuteReader) => void) | undefined;
   #closedReason: Error | undefined;
 
@@ -73,7 +88,7 @@ export class Connection {
    * @returns the state that the server answers with. Its timeout is 0 if the session has ended.
    */
   static async open(
-    endpoint: Endpoint,
+    endpoint: ServerAddress,
     tls: TlsOptions | undefined,
     { lastChange, timeoutMs, id, password }: SessionState,
     limitMs: number,
@@ -108,9 +123,11 @@ export class Connection {
   send<T>(request: Request<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#closedReason) return reject(new ConnectionError(this.#closedReason.message));
-      const id = request.type === LOGIN_TYPE ? LOGIN_ID : ++this.#lastId;
+      const id = request.type === LOGIN_TYPE ? LOGIN_ID : (this.#lastId = nextRequestId(this.#lastId));
+      const message = Buffer.concat([encode(id, request.type), request.body]);
+      if (message.length > MAX_REQUEST_BYTES) return reject(new Error('the request is larger than 1 MiB'));
       this.#pending.set(id, { request, sentAt: this.runtime.clock.monotonic(), resolve, reject });
-      this.#write(Buffer.concat([encode(id, request.type), request.body]));
+      this.#write(message);
     });
   }
 
@@ -129,12 +146,17 @@ export class Connection {
   }
 
   #receive(bytes: Buffer): void {
-    this.#unread = this.#unread.length > 0 ? Buffer.concat([this.#unread, bytes]) : bytes;
-    while (this.#unread.length >= 4 && !this.#closedReason) {
-      const end = 4 + this.#unread.readInt32BE();
-      if (this.#unread.length < end) return;
-      const message = new JuteReader(this.#unread.subarray(4, end));
-      this.#unread = this.#unread.subarray(end);
+    this.#unread.push(bytes);
+    this.#missingBytes -= bytes.length;
+    if (this.#missingBytes > 0) return;
+    let unread = this.#unread.length > 1 ? Buffer.concat(this.#unread) : bytes;
+    while (unread.length >= LENGTH_BYTES && !this.#closedReason) {
+      const end = LENGTH_BYTES + unread.readUInt32BE();
+      if (end > MAX_REPLY_BYTES) throw new Error('it has an impossible length');
+      this.#missingBytes = end - unread.length;
+      if (this.#missingBytes > 0) break;
+      const message = new JuteReader(unread.subarray(LENGTH_BYTES, end));
+      unread = unread.subarray(end);
       if (this.#onSession) {
         this.#onSession(message);
         this.#onSession = undefined;
@@ -142,6 +164,7 @@ export class Connection {
         this.#onMessage(message);
       }
     }
+    this.#unread = unread.length > 0 ? [unread] : [];
   }
 
   #onMessage(message: JuteReader): void {
@@ -151,15 +174,20 @@ export class Connection {
       message.int(); // the state of the connection
       return this.onEvent?.(message.text());
     }
-    if (change > this.lastChange) this.lastChange = change;
     if (SESSION_ERRORS.includes(code)) return this.close(new Error('the session has ended or continues elsewhere'));
     const pending = this.#pending.get(id);
-    this.#pending.delete(id);
-    if (code !== 0) return pending?.reject(new ServerError(code));
+    if (!pending) throw new Error('it belongs to no request');
     try {
-      pending?.resolve(pending.request.readResult(message) as never);
+      if (code !== 0) throw new ServerError(code);
+      const result = pending.request.readResult(message);
+      message.end();
+      pending.resolve(result as never);
     } catch (error) {
-      pending?.reject(error as Error);
+      // After an invalid reply, the outcome is as unknown as without one.
+      if (!(error instanceof ServerError)) throw error;
+      pending.reject(error);
     }
+    this.#pending.delete(id);
+    if (change > this.lastChange) this.lastChange = change;
   }
 }

@@ -22,7 +22,7 @@ export function encode(...values: readonly (number | bigint | boolean | string |
   );
 }
 
-/** Reads the values of a message in their order. */
+/** Reads the values of a message in their order. Invalid bytes cause an error. */
 export class JuteReader {
   #at = 0;
 
@@ -40,9 +40,16 @@ export class JuteReader {
     return this.bytes[this.#skip(1)] === 1;
   }
 
-  buffer(): Buffer {
+  /** Reads the length of a text or a list. */
+  length(): number {
+    const length = this.int();
+    if (length < -1 || length > this.bytes.length - this.#at) throw new Error('a value has an impossible length');
     // A missing value has the length -1.
-    const length = Math.max(0, this.int());
+    return Math.max(0, length);
+  }
+
+  buffer(): Buffer {
+    const length = this.length();
     const start = this.#skip(length);
     return this.bytes.subarray(start, start + length);
   }
@@ -51,10 +58,16 @@ export class JuteReader {
     return this.buffer().toString();
   }
 
+  /** Checks that all values were read. */
+  end(): void {
+    if (this.#at < this.bytes.length) throw new Error('it is too long');
+  }
+
   /** Returns the present position, and continues after `length` bytes. */
   #skip(length: number): number {
     const start = this.#at;
     this.#at += length;
+    if (this.#at > this.bytes.length) throw new Error('it is too short');
     return start;
   }
 }

@@ -30,7 +30,7 @@ export interface KeyNode {
 
 /** A node is deleted some time after its last lock. Until then, tokens rise even if clocks differ. */
 const KEEP_MS = 86_400_000;
-const SEQUENCE_DIGITS = 10;
+export const SEQUENCE_DIGITS = 10;
 
 export function lockName({ token }: LockRecord): string {
   return `lock-${token}`;

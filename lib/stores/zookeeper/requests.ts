@@ -41,6 +41,8 @@ const ServerErrorCode = {
   BAD_VERSION: -103,
   NODE_EXISTS: -110,
   NOT_EMPTY: -111,
+  LOGIN_REQUIRED: -124,
+  QUOTA_EXCEEDED: -125,
 } as const;
 
 const ERROR_TEXTS: Readonly<Record<number, string>> = {
@@ -50,6 +52,12 @@ const ERROR_TEXTS: Readonly<Record<number, string>> = {
   [ServerErrorCode.NODE_EXISTS]: 'the node exists already',
   [ServerErrorCode.NOT_EMPTY]: 'the node has children',
   [-115]: 'the server refused the credentials',
+  [-119]: 'the server is read-only',
+  [ServerErrorCode.LOGIN_REQUIRED]:
+    'the server requires a login with SASL, which this store does not support, or with a scheme in its ' +
+    '`enforce.auth.schemes`. Give `username` and `password` if it accepts `digest`, or use another store',
+  [ServerErrorCode.QUOTA_EXCEEDED]: 'the quota of the path is used up',
+  [-127]: 'the server is overloaded',
 };
 
 /** The error code that a server has answered with. The request has changed nothing. */
@@ -63,6 +71,8 @@ export function hasCode(error: unknown, ...names: readonly (keyof typeof ServerE
   return error instanceof ServerError && names.some((name) => ServerErrorCode[name] === error.code);
 }
 
+export const CREATE_TYPE = 1;
+const ERROR_TYPE = -1;
 export const LOGIN_TYPE = 100;
 const ALL_RIGHTS = 31;
 const ACCESS = { everybody: ['world', 'anyone'], creator: ['auth', ''] } as const;
@@ -73,7 +83,12 @@ const NOTHING = (): void => undefined;
 /** Creates a node, and returns its path. */
 export function create(path: string, data: string, kind: NodeKind, access: Access): Request<string> {
   const body = encode(path, data, 1, ALL_RIGHTS, ...ACCESS[access], KINDS[kind]);
-  return { type: 1, body, isWrite: true, readResult: (reply) => reply.text() };
+  const readResult = (reply: JuteReader): string => {
+    const created = reply.text();
+    if (!created.startsWith(path)) throw new Error('it names another node');
+    return created;
+  };
+  return { type: CREATE_TYPE, body, isWrite: true, readResult };
 }
 
 export function remove(path: string, version = ANY_VERSION): Request<void> {
@@ -92,7 +107,7 @@ export function setData(path: string, data: string, version = ANY_VERSION): Requ
 
 /** Returns the names of the children, in no order. */
 export function getChildren(path: string): Request<readonly string[]> {
-  const readResult = (reply: JuteReader): string[] => Array.from({ length: reply.int() }, () => reply.text());
+  const readResult = (reply: JuteReader): string[] => Array.from({ length: reply.length() }, () => reply.text());
   return { type: 8, body: encode(path, false), isWrite: false, readResult };
 }
 
@@ -110,12 +125,19 @@ export function nodeExists(path: string): Request<void> {
 export function transaction(requests: readonly Request[]): Request<void> {
   const parts = requests.flatMap(({ type, body }) => [encode(type, false, -1), body]);
   const readResult = (reply: JuteReader): void => {
+    const readType = (): number => [reply.int(), reply.boolean(), reply.int()][0] as number;
+    let isRolledBack = false;
     for (const request of requests) {
-      const [type] = [reply.int(), reply.boolean(), reply.int()];
-      const code = type === -1 ? reply.int() : 0;
-      if (code !== 0) throw new ServerError(code);
-      if (type !== -1) request.readResult(reply);
+      const type = readType();
+      if (type === ERROR_TYPE) {
+        // The requests before the impossible one have the code 0.
+        const code = reply.int();
+        if (code !== 0) throw new ServerError(code);
+        isRolledBack = true;
+      } else if (type === request.type) request.readResult(reply);
+      else throw new Error('it has the result of another request');
     }
+    if (isRolledBack || readType() !== ERROR_TYPE) throw new Error('its results do not match the transaction');
   };
   return { type: 14, body: Buffer.concat([...parts, encode(-1, true, -1)]), isWrite: true, readResult };
 }

@@ -1,8 +1,8 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
-import type { Connection } from './connection.js';
 import {
   create,
+  getChildren,
   getData,
   hasCode,
   setData,
@@ -11,6 +11,8 @@ import {
   type NodeStatus,
   type Request,
 } from './requests.js';
+
+type Send = <T>(request: Request<T>) => Promise<T>;
 
 /** The node that contains all others of the store. Its data is the highest protocol version that an instance has used. */
 export class RootNode {
@@ -24,12 +26,13 @@ export class RootNode {
   ) {}
 
   /**
-   * Checks the node, and creates it if it is missing.
+   * Checks the node, and creates it or its children if they are missing.
    * @throws LockOptionsError if it belongs to others, or if a version uses it that does not work with this one
    */
-  async prepare(connection: Connection): Promise<void> {
+  async prepare(send: Send): Promise<void> {
     try {
-      if (!(await this.#readProtocol(connection))) await this.#create(connection);
+      if (await this.#readProtocol(send)) await this.#addChildren(send);
+      else await this.#create(send);
     } catch (error) {
       if (!hasCode(error, 'NO_AUTH')) throw error;
       const remedy =
@@ -45,9 +48,9 @@ export class RootNode {
   }
 
   /** Returns false if the node does not exist. */
-  async #readProtocol(connection: Connection): Promise<boolean> {
+  async #readProtocol(send: Send): Promise<boolean> {
     try {
-      const highest = Number((await connection.send(getData(this.path))).data);
+      const highest = Number((await send(getData(this.path))).data);
       const conflict = describeConflict(highest, 'this node');
       if (conflict !== undefined) throw new LockOptionsError('node', this.path, `${conflict}.`);
       this.#protocol = Math.max(highest, PROTOCOL_VERSION);
@@ -58,17 +61,36 @@ export class RootNode {
     }
   }
 
-  async #create(connection: Connection): Promise<void> {
-    const { path, access } = this;
-    const ignoreExisting = (error: unknown): void => {
-      if (!hasCode(error, 'NODE_EXISTS')) throw error;
-    };
-    for (let end = path.indexOf('/', 1); end > 0; end = path.indexOf('/', end + 1)) {
-      await connection.send(create(path.slice(0, end), '', 'persistent', 'everybody')).catch(ignoreExisting);
-    }
-    const nodes = [path, ...this.children.map((child) => `${path}/${child}`)];
-    const creations = nodes.map((node) => create(node, String(this.#protocol), 'persistent', access));
-    // Another process can be faster.
-    await connection.send(transaction(creations)).catch(ignoreExisting);
+  async #create(send: Send): Promise<void> {
+    const nodes = [this.path, ...this.children.map((child) => `${this.path}/${child}`)];
+    await createWithParents(send, this.path, transaction(nodes.map((node) => this.#creationOf(node))));
   }
+
+  async #addChildren(send: Send): Promise<void> {
+    const existing = await send(getChildren(this.path));
+    for (const child of this.children.filter((name) => !existing.includes(name))) {
+      await send(this.#creationOf(`${this.path}/${child}`)).catch(ignoreExisting);
+    }
+  }
+
+  #creationOf(node: string): Request {
+    return create(node, String(this.#protocol), 'persistent', this.access);
+  }
+}
+
+/** Starts with the lowest node, because a server checks the right to create a node before it checks whether it exists. */
+async function createWithParents(send: Send, path: string, creation: Request): Promise<void> {
+  try {
+    await send(creation).catch(ignoreExisting);
+  } catch (error) {
+    const parent = path.slice(0, path.lastIndexOf('/'));
+    if (!hasCode(error, 'NO_NODE') || parent === '') throw error;
+    await createWithParents(send, parent, create(parent, '', 'persistent', 'everybody'));
+    await send(creation).catch(ignoreExisting);
+  }
+}
+
+/** Another process can be faster. */
+function ignoreExisting(error: unknown): void {
+  if (!hasCode(error, 'NODE_EXISTS')) throw error;
 }

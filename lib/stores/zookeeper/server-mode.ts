@@ -2,8 +2,8 @@ import { text } from 'node:stream/consumers';
 import { withTimeout } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { TlsOptions } from '../option-checks.js';
+import type { ServerAddress } from './addresses.js';
 import { connectSocket } from './connection.js';
-import type { Endpoint } from './zookeeper.options.js';
 
 /** The only command that servers allow by default. If an operator has forbidden it, they still respond. */
 const COMMAND = 'srvr';
@@ -13,7 +13,7 @@ const COMMAND = 'srvr';
  * @throws Error with the reason if the server does not serve clients
  */
 export async function readServerMode(
-  endpoint: Endpoint,
+  endpoint: ServerAddress,
   tls: TlsOptions | undefined,
   limitMs: number,
   { timers }: Pick<Runtime, 'timers'>,
@@ -23,7 +23,11 @@ export async function readServerMode(
     socket.write(COMMAND);
     const answer = await withTimeout(text(socket), limitMs, timers);
     if (answer.includes('not currently serving')) throw new Error('it is not connected to most of the other servers');
-    return /Mode: (\w+)/.exec(answer)?.[1];
+    const mode = /Mode: ([\w-]+)/.exec(answer)?.[1];
+    if (mode === 'read-only')
+      throw new Error('it is read-only, because it is not connected to most of the other servers');
+    if (mode === undefined && !answer.includes(COMMAND)) throw new Error('it does not respond like a ZooKeeper server');
+    return mode;
   } finally {
     socket.destroy();
   }

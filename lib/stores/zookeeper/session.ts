@@ -1,17 +1,16 @@
 import { RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { Deadline, now, type Timestamp } from '../../common/deadline.js';
 import { formatDuration, LockOptionsError } from '../../common/errors.js';
-import { withTimeout } from '../../common/promises.js';
+import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { setImmediate, type Runtime } from '../../common/runtime.js';
-import { toStoreHealth, type NodeHealth, type StoreHealth } from '../lock-store.js';
 import { Reachability } from '../reachability.js';
 import { ServerClock } from '../server-clock.js';
+import { resolveEndpoint, type ServerAddress } from './addresses.js';
 import { Connection, ConnectionError, type SessionState } from './connection.js';
-import { CLOSE_SESSION, getData, logIn, ServerError, sync, type Request } from './requests.js';
+import { CLOSE_SESSION, getData, hasCode, logIn, ServerError, type Request } from './requests.js';
 import type { RootNode } from './root-node.js';
-import { readServerMode } from './server-mode.js';
-import { nameOf, type Endpoint, type ZooKeeperSettings } from './zookeeper.options.js';
+import { nameOf, SHORTEST_SESSION_MS, type Endpoint, type ZooKeeperSettings } from './zookeeper.options.js';
 
 export interface SessionListener {
   /** Whether locks depend on the session. Then a majority of the servers has to confirm it regularly. */
@@ -36,6 +35,11 @@ const CERTAIN_PART = 1 / 2;
 /** For a new session. An existing one has to continue within its timeout. */
 const CONNECT_LIMIT_MS = 5000;
 const CLOSE_LIMIT_MS = 500;
+/** If several connections in a row end sooner than this, the client pauses before the next one. */
+const STABLE_MS = 1000;
+const RECONNECTS_WITHOUT_PAUSE = 2;
+/** How often a request is sent at most. It may be the reason why the connection breaks. */
+const MAX_TRIES = 8;
 
 /**
  * The session of a process. It outlives its connections: if a server fails, the client continues it on another one. If
@@ -53,12 +57,16 @@ export class Session {
   /** The present or last attempt to connect to any of the servers. */
   #connecting: Promise<void> = Promise.resolve();
   #nextServer: number;
+  /** The server of the present or last connection, and when that was opened, on the monotonic clock. */
+  #server: ServerAddress | undefined;
+  #connectedAt = 0;
+  #shortConnections = 0;
   #failures = 0;
   /** Whether the connection broke, which was logged. */
   #hasLostServer = false;
   /** The timeout of the servers that was logged last. */
   #reportedTimeoutMs: number | undefined;
-  #isClosed = false;
+  readonly #closing = new AbortController();
   #cancelCheck: (() => void) | undefined;
   #cancelRetry: (() => void) | undefined;
 
@@ -116,12 +124,17 @@ export class Session {
    * session has not ended.
    */
   async untilAnswered<T>(work: () => Promise<T>, mustFinish: () => boolean): Promise<T> {
-    for (;;) {
+    for (let tries = 0; ;) {
       try {
         return await work();
       } catch (error) {
-        if (error instanceof ConnectionError) continue;
-        if (error instanceof ServerError || this.remainingMs === 0 || !mustFinish()) throw error;
+        const hasBroken = error instanceof ConnectionError;
+        if (!hasBroken && (error instanceof ServerError || this.remainingMs === 0 || !mustFinish())) throw error;
+        if ((hasBroken || this.#connection) && ++tries >= MAX_TRIES) {
+          if (mustFinish()) await this.#abortConnected(error as Error);
+          throw error;
+        }
+        if (hasBroken) continue;
       }
       await new Promise<void>((resolve) => this.runtime.timers.start(resolve, RECONNECT_BACKOFF.firstMs, true));
     }
@@ -135,37 +148,28 @@ export class Session {
     this.#state = this.#newState();
     this.listener.onSessionLost();
     if (!connection) return;
-    this.#connect();
+    this.#reconnect();
     void this.#endSession(connection, reason);
   }
 
-  /** Never rejects. */
-  async checkHealth(): Promise<StoreHealth> {
-    const problem = this.request(sync(this.root.path)).then(() => undefined, messageOf);
-    return toStoreHealth(await Promise.all(this.settings.endpoints.map((each) => this.#checkServer(each, problem))), 1);
+  /** Deletes the nodes that unfinished work may have left. With a connection, the servers don't wait for the timeout. */
+  async #abortConnected(reason: Error): Promise<void> {
+    const { id } = this;
+    await this.#connecting.catch(() => undefined);
+    if (id !== 0n && id === this.id) this.abort(reason);
   }
 
-  /** @param problem why the session doesn't work, although the server may respond */
-  async #checkServer(endpoint: Endpoint, problem: Promise<string | undefined>): Promise<NodeHealth> {
-    const { clock } = this.runtime;
-    const node = `zookeeper ${nameOf(endpoint)}`;
-    const sentAt = clock.monotonic();
-    try {
-      const mode = await readServerMode(endpoint, this.settings.tls, this.#checkIntervalMs, this.runtime);
-      const latencyMs = clock.monotonic() - sentAt;
-      const reason = await problem;
-      if (reason !== undefined) return { node, state: 'down', latencyMs, reason };
-      // Only the leader's clock counts.
-      const { offsetMs } = this.clock;
-      const offset = mode === 'follower' || offsetMs === undefined ? {} : { clockOffsetMs: offsetMs };
-      return { node, state: 'up', latencyMs, ...offset };
-    } catch (error) {
-      return { node, state: 'down', reason: messageOf(error) };
-    }
+  isConnectedTo(endpoint: Endpoint): boolean {
+    return this.#connection !== undefined && nameOf(this.#server!) === nameOf(endpoint);
+  }
+
+  /** Creates the root node and its children again, if they were deleted. */
+  repairRoot(): Promise<void> {
+    return this.root.prepare((request) => this.request(request));
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#cancelCheck?.();
     this.#cancelRetry?.();
     const connection = this.#connection;
@@ -183,8 +187,16 @@ export class Session {
     connection.close(reason);
   }
 
-  get #checkIntervalMs(): number {
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  get checkIntervalMs(): number {
     return this.#state.timeoutMs / CHECKS_PER_TIMEOUT;
+  }
+
+  get #connectLimitMs(): number {
+    return this.id === 0n ? CONNECT_LIMIT_MS : this.checkIntervalMs;
   }
 
   #newState(): SessionState {
@@ -206,9 +218,17 @@ export class Session {
     return result;
   }
 
+  #reconnect(): void {
+    const { clock, random } = this.runtime;
+    this.#shortConnections = clock.monotonic() - this.#connectedAt < STABLE_MS ? this.#shortConnections + 1 : 0;
+    const pauses = this.#shortConnections - RECONNECTS_WITHOUT_PAUSE;
+    // A longer pause than one check would put the session at risk.
+    this.#connect(pauses > 0 ? Math.min(RECONNECT_BACKOFF.pauseMs(pauses - 1, random), this.checkIntervalMs) : 0);
+  }
+
   /** Tries each server once, and again after a pause if all fail. */
-  #connect(): void {
-    this.#connecting = this.#tryServers();
+  #connect(delayMs = 0): void {
+    this.#connecting = this.#tryServers(delayMs);
     this.#connecting.then(
       () => {
         if (this.#failures > 0 || this.#hasLostServer) this.log(`${this.name}: connected again`);
@@ -226,29 +246,42 @@ export class Session {
     );
   }
 
-  async #tryServers(): Promise<void> {
+  async #tryServers(delayMs: number): Promise<void> {
+    if (delayMs > 0) await pause(this.runtime, delayMs, this.#closing.signal);
     const { endpoints } = this.settings;
     const failures: string[] = [];
-    while (failures.length < endpoints.length) {
+    for (let left = endpoints.length; left > 0; left--) {
       const endpoint = endpoints[this.#nextServer++ % endpoints.length]!;
-      try {
-        return await this.#tryServer(endpoint);
-      } catch (error) {
-        if (error instanceof LockOptionsError || this.#isClosed) throw error;
-        failures.push(`${nameOf(endpoint)}: ${(error as Error).message}`);
+      const resolving = resolveEndpoint(endpoint, this.#connectLimitMs, this.runtime, this.#server?.address);
+      const servers = await resolving.catch((error: Error) => {
+        failures.push(`${nameOf(endpoint)}: ${error.message}`);
+        return [];
+      });
+      for (const server of servers) {
+        if (this.#isClosed) throw new Error('the store is closed');
+        try {
+          return await this.#tryServer(server);
+        } catch (error) {
+          if (error instanceof LockOptionsError || this.#isClosed) throw error;
+          if (hasCode(error, 'LOGIN_REQUIRED'))
+            throw new LockOptionsError('endpoint', nameOf(endpoint), `${messageOf(error)}.`);
+          failures.push(`${nameOf(endpoint)}${servers.length > 1 ? ` (${server.address})` : ''}: ${messageOf(error)}`);
+        }
       }
     }
     throw new Error(failures.join('; '));
   }
 
-  async #tryServer(endpoint: Endpoint): Promise<void> {
+  async #tryServer(endpoint: ServerAddress): Promise<void> {
     const requested = this.#state;
     const isNew = requested.id === 0n;
     const sentAt = now(this.runtime.clock);
-    const limitMs = isNew ? CONNECT_LIMIT_MS : this.#checkIntervalMs;
+    const limitMs = this.#connectLimitMs;
     const { connection, state } = await Connection.open(endpoint, this.settings.tls, requested, limitMs, this.runtime);
-    const hasEnded = state.timeoutMs <= 0;
+    const hasEnded = !isNew && state.timeoutMs <= 0;
+    const isValid = state.timeoutMs >= SHORTEST_SESSION_MS && (isNew ? state.id !== 0n : state.id === requested.id);
     try {
+      if (!hasEnded && !isValid) throw new Error('the server sent an invalid session');
       if (!hasEnded) await withTimeout(this.#setUp(connection, isNew), limitMs, this.runtime.timers);
     } catch (error) {
       // An old session may hold locks.
@@ -265,7 +298,7 @@ export class Session {
       return this.#tryServer(endpoint);
     }
     this.#state = state;
-    this.#useConnection(connection, nameOf(endpoint));
+    this.#useConnection(connection, endpoint);
     if (isNew) {
       this.#end = this.#endAfter(sentAt);
       this.#reportTimeout(state.timeoutMs);
@@ -275,16 +308,18 @@ export class Session {
     this.#check();
   }
 
-  #useConnection(connection: Connection, server: string): void {
+  #useConnection(connection: Connection, server: ServerAddress): void {
+    this.#server = server;
+    this.#connectedAt = this.runtime.clock.monotonic();
     this.#connection = connection;
     connection.onEvent = (path) => this.listener.onNodeChanged(path);
     connection.onClosed = ({ message }) => {
       if (connection !== this.#connection) return;
-      this.log(`${this.name}: lost the connection to ${server}: ${message}`);
+      this.log(`${this.name}: lost the connection to ${nameOf(server)}: ${message}`);
       this.#hasLostServer = true;
       this.#connection = undefined;
       this.#state = { ...this.#state, lastChange: connection.lastChange };
-      this.#connect();
+      this.#reconnect();
     };
   }
 
@@ -303,7 +338,7 @@ export class Session {
     const { credentials } = this.settings;
     if (credentials) await connection.send(logIn(credentials));
     if (!isNew) return;
-    await this.root.prepare(connection);
+    await this.root.prepare((request) => connection.send(request));
     const compareClock = this.clock.requestSent();
     compareClock((await connection.send(this.root.touch())).changedAt);
   }
@@ -314,12 +349,12 @@ export class Session {
     if (this.remainingMs === 0) return this.abort(new Error('most servers have not confirmed the session in time'));
     const connection = this.#connection;
     if (connection) {
-      const silentMs = this.#checkIntervalMs * MAX_SILENT_CHECKS;
+      const silentMs = this.checkIntervalMs * MAX_SILENT_CHECKS;
       // If the event loop was blocked, an answer may have arrived that was not read yet.
       setImmediate(() => connection.closeIfSilent(silentMs));
       this.#confirm();
     }
-    const delayMs = Math.ceil(Math.min(this.#checkIntervalMs, this.remainingMs));
+    const delayMs = Math.ceil(Math.min(this.checkIntervalMs, this.remainingMs));
     this.#cancelCheck = this.runtime.timers.start(() => this.#check(), delayMs);
   }
 

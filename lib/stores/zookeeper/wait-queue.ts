@@ -1,6 +1,7 @@
 import type { Random } from '../../common/runtime.js';
 import type { QueueEntry } from '../lock-store.js';
-import { readKey, waiterName, type KeyNode } from './key-node.js';
+import { readKey, SEQUENCE_DIGITS, waiterName, type KeyNode } from './key-node.js';
+import type { PathBudget } from './path-budget.js';
 import { create, getData, hasCode, remove, type Access } from './requests.js';
 import type { Session } from './session.js';
 
@@ -29,6 +30,7 @@ export class WaitQueue {
 
   constructor(
     private readonly session: Session,
+    private readonly budget: PathBudget,
     private readonly access: Access,
     private readonly random: Random,
   ) {}
@@ -55,6 +57,13 @@ export class WaitQueue {
     return (position < 0 ? waiters.length : position) <= place.missedTurns;
   }
 
+  /** Must be called before `wait`. Returns false if the session has no room for the node of this place. */
+  reserve(place: Place): boolean {
+    const path = `${place.key}/${place.name}${'0'.repeat(SEQUENCE_DIGITS)}`;
+    // If an answer is lost, there can be two.
+    return this.budget.reserveWaiter(place, [path, path]);
+  }
+
   /** Joins the queue and waits for the node before this place. Returns false if the queue has changed meanwhile. */
   async wait(place: Place, { locks, waiters }: KeyNode, isFree: boolean): Promise<boolean> {
     const { key, name } = place;
@@ -78,8 +87,10 @@ export class WaitQueue {
     }
   }
 
-  /** Must be called when an attempt has got the key, whose transaction has deleted its node. */
-  onGranted(key: string, owner: string): void {
+  /** Forgets a place that has no node, for example because the transaction of its grant has deleted that. */
+  forget(key: string, owner: string): void {
+    const place = this.#places.get(placeId(key, owner));
+    if (place) this.budget.free(place);
     this.#places.delete(placeId(key, owner));
   }
 
@@ -92,9 +103,19 @@ export class WaitQueue {
       const { waiters } = await readKey(this.session, key);
       // If an answer was lost, there can be two.
       const own = waiters.filter((name) => name.startsWith(place.name));
-      await Promise.all(own.map((name) => this.session.request(remove(`${key}/${name}`))));
+      for (const name of own) {
+        await this.session.request(remove(`${key}/${name}`)).catch((error: unknown) => {
+          // A late grant has deleted it.
+          if (!hasCode(error, 'NO_NODE')) throw error;
+        });
+      }
     };
-    this.session.untilAnswered(removeNodes, () => true).catch(() => undefined); // then they are deleted with the session
+    this.session
+      .untilAnswered(removeNodes, () => true)
+      .then(
+        () => this.budget.free(place),
+        () => this.budget.abandon(place),
+      );
   }
 
   /** Wakes the attempts that watch this node, or all if changes may have been missed. */

@@ -45,7 +45,7 @@ export interface ZooKeeperSettings {
 
 const OPTIONS = ['endpoints', 'username', 'password', 'tls', 'sessionTimeout', 'path'];
 const DEFAULT_PORT = 2181;
-const SHORTEST_SESSION_MS = 100;
+export const SHORTEST_SESSION_MS = 100;
 const ENDPOINT = /^(?<host>[\w.-]+|\[[\da-f:.]+\])(?::(?<port>\d{1,5}))?$/i;
 const PATH = /^(\/(?!\.{1,2}(\/|$))[\w.~%-]+)*$/;
 

@@ -1,12 +1,14 @@
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { checkNamespace } from '../../common/lock-key.js';
-import { messageOf } from '../../common/redact.js';
+import { messageOf, quote } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../held-keys.js';
 import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
+import { Conflicts } from '../support/conflicts.js';
 import { cleanUp, CLEANUP_INTERVAL_MS } from './cleanup.js';
+import { checkEnsemble } from './health.js';
 import {
   encodeRecord,
   lockName,
@@ -16,8 +18,9 @@ import {
   type LockRecord,
   type Remembered,
 } from './key-node.js';
-import { create, getChildren, getData, hasCode, nodeExists, remove, setData } from './requests.js';
-import { sync, transaction, type Access, type NodeData, type Request } from './requests.js';
+import { PathBudget, SESSION_FULL } from './path-budget.js';
+import { create, CREATE_TYPE, getChildren, getData, hasCode, nodeExists, remove, setData } from './requests.js';
+import { ServerError, sync, transaction, type Access, type NodeData, type Request } from './requests.js';
 import { RootNode } from './root-node.js';
 import { Session } from './session.js';
 import { WaitQueue, type Place } from './wait-queue.js';
@@ -29,6 +32,8 @@ interface HeldNode extends HeldKey {
   readonly path: string;
   /** The node of the key, as the grant has written it. */
   readonly granted: KeyNode;
+  /** Identifies its paths in the budget. */
+  readonly reservation: object;
   record: LockRecord;
 }
 
@@ -37,7 +42,8 @@ interface Attempt {
   readonly node: string;
   readonly owner: string;
   readonly ttlMs: number;
-  readonly place: Place | undefined;
+  readonly reservation: object;
+  place: Place | undefined;
   /** The name of a lock whose creation was not answered. */
   unconfirmed?: string | undefined;
 }
@@ -64,6 +70,8 @@ export class ZooKeeperStore implements LockStore {
   readonly #session: Session;
   readonly #held: HeldKeys<HeldNode>;
   readonly #queue: WaitQueue;
+  readonly #budget: PathBudget = new PathBudget(() => this.#session.id !== 0n);
+  readonly #settings: ZooKeeperSettings;
   /** The nodes of keys that this process has released. Until another process uses such a key, no request has to read it. */
   readonly #released = new Map<string, KeyNode>();
   #cancelCleanup: (() => void) | undefined;
@@ -75,6 +83,7 @@ export class ZooKeeperStore implements LockStore {
   ) {
     if (namespace !== undefined) checkNamespace(namespace);
     this.#root = `${settings.path}/fenced-locks${namespace === undefined ? '' : `-${namespace}`}`;
+    this.#settings = settings;
     this.#access = settings.credentials ? 'creator' : 'everybody';
     this.#held = new HeldKeys(runtime, (held) => {
       notifyLost(held);
@@ -85,13 +94,17 @@ export class ZooKeeperStore implements LockStore {
       onNodeChanged: (path?: string) => this.#queue.wake(path),
       onSessionLost: () => {
         this.#released.clear();
-        for (const held of this.#held.removeAll()) notifyLost(held);
+        this.#budget.onSessionLost();
+        for (const held of this.#held.removeAll()) {
+          this.#budget.free(held.reservation);
+          notifyLost(held);
+        }
         this.#queue.wake();
       },
     };
     const root = new RootNode(this.#root, [...FOLDERS, CLEANUP], this.#access);
     this.#session = new Session(root, settings, listener, realTime(runtime), log);
-    this.#queue = new WaitQueue(this.#session, this.#access, runtime.random);
+    this.#queue = new WaitQueue(this.#session, this.#budget, this.#access, runtime.random);
   }
 
   /** Connects, in the background if no server responds. Throws a `LockOptionsError` if that can never work. */
@@ -102,12 +115,22 @@ export class ZooKeeperStore implements LockStore {
 
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
     const node = this.#pathOf('keys', key);
-    const attempt: Attempt = { key, node, owner, ttlMs, place: this.#queue.findPlace(node, owner, entry) };
-    for (;;) {
-      // Without an answer, this process would not know whether it has to delete the lock.
-      const mustFinish = (): boolean => attempt.unconfirmed !== undefined;
-      const result = await this.#runFor(key, () => this.#attempt(attempt), mustFinish);
-      if (result) return result;
+    const place = this.#queue.findPlace(node, owner, entry);
+    const attempt: Attempt = { key, node, owner, ttlMs, place, reservation: {} };
+    // Without an answer, this process would not know whether it has to delete the lock.
+    const mustFinish = (): boolean => attempt.unconfirmed !== undefined;
+    const conflicts = new Conflicts(key, this.#session.name, this.runtime);
+    try {
+      for (;;) {
+        const result = await this.#runFor(key, () => this.#attempt(attempt), mustFinish);
+        if (!result?.acquired) this.#budget.free(attempt.reservation);
+        if (result) return result;
+        await conflicts.backOff();
+      }
+    } catch (error) {
+      if (mustFinish()) this.#budget.abandon(attempt.reservation);
+      else this.#budget.free(attempt.reservation);
+      throw error;
     }
   }
 
@@ -123,37 +146,58 @@ export class ZooKeeperStore implements LockStore {
       const lock = await this.#find(`${node}/${attempt.unconfirmed}`);
       if (lock?.status.session === this.#session.id) return this.#grant(attempt, found.record, found.version!);
     }
+    attempt.unconfirmed = undefined;
     // The call has made another attempt or ended meanwhile, so nobody would delete a node in the queue.
     if (place && place.owner !== owner) return { acquired: false };
     const refusal = this.#toRefusal(found);
     if (place && (refusal || !this.#queue.isTurnOf(place, found))) {
-      const isQueued = await this.#queue.wait(place, found, !refusal);
-      return isQueued ? { ...(refusal ?? { acquired: false, retryAfterMs: TURN_MS }), queued: true } : undefined;
+      if (this.#queue.reserve(place)) {
+        const isQueued = await this.#queue.wait(place, found, !refusal);
+        return isQueued ? { ...(refusal ?? { acquired: false, retryAfterMs: TURN_MS }), queued: true } : undefined;
+      }
+      // The call waits outside of the queue, and asks again after a pause.
+      this.#queue.forget(node, owner);
+      attempt.place = undefined;
     }
     return refusal ?? this.#create(attempt, found);
   }
 
   async #create(attempt: Attempt, { record: last, version, waiters }: KeyNode): Promise<AcquireResult | undefined> {
-    const { node, owner, place } = attempt;
+    const { key, node, owner, place, reservation } = attempt;
+    if (version !== undefined && !Number.isSafeInteger(last?.token)) {
+      throw new Error('the node of the key has no token, so another program may have written it');
+    }
     const token = tokenAfter(last?.token ?? 0, this.runtime.clock.wall());
     const record: LockRecord = { token, owner, ...(last?.lastDone ? { lastDone: last.lastDone } : {}) };
     const data = encodeRecord(record, this.#session.time);
     const places = place ? waiters.filter((name) => name.startsWith(place.name)) : [];
+    const paths = [`${node}/${lockName(record)}`, takenPath(node)];
+    if (!this.#budget.reserveLock(reservation, paths)) {
+      const causes = [{ node: this.#session.name, reason: SESSION_FULL }];
+      throw new LockUnavailableError(key, causes, `Lock ${quote(key)} is unavailable: ${SESSION_FULL}.`);
+    }
     attempt.unconfirmed = lockName(record);
     const isCreated = await this.#run(
       last ? setData(node, data, version) : this.#createNode(node, data),
-      create(`${node}/${attempt.unconfirmed}`, '', 'ephemeral', this.#access),
-      create(takenPath(node), '', 'ephemeral', this.#access),
+      ...paths.map((path) => create(path, '', 'ephemeral', this.#access)),
       ...places.map((name) => remove(`${node}/${name}`)),
-    );
+    ).catch((error: unknown) => {
+      // A refusal has created nothing.
+      if (error instanceof ServerError || error instanceof LockOptionsError) attempt.unconfirmed = undefined;
+      throw error;
+    });
     attempt.unconfirmed = undefined;
     return isCreated ? this.#grant(attempt, record, last ? version! + 1 : 0) : undefined;
   }
 
-  #grant({ key, node, owner, ttlMs }: Attempt, record: LockRecord, version: number): AcquireResult {
-    this.#queue.onGranted(node, owner);
+  #grant({ key, node, owner, ttlMs, reservation }: Attempt, record: LockRecord, version: number): AcquireResult {
+    this.#queue.forget(node, owner);
+    // An earlier lock of this process can have been released by force.
+    const replaced = this.#held.find(node);
+    if (replaced) this.#budget.free(replaced.reservation);
     const granted = { record, version, locks: [], waiters: [] };
-    this.#held.add({ key, id: { lock: node }, owner, path: `${node}/${lockName(record)}`, granted, record }, ttlMs);
+    const path = `${node}/${lockName(record)}`;
+    this.#held.add({ key, id: { lock: node }, owner, path, granted, record, reservation }, ttlMs);
     return { acquired: true, fencingToken: record.token };
   }
 
@@ -164,7 +208,10 @@ export class ZooKeeperStore implements LockStore {
     const found = await this.#runFor(key, () => this.#find(held.path));
     if (this.#findOwned(key, owner) !== held) return false;
     if (found) this.#held.renew(held, ttlMs);
-    else this.#held.remove(held);
+    else {
+      this.#held.remove(held);
+      this.#budget.free(held.reservation);
+    }
     return found !== undefined;
   }
 
@@ -176,7 +223,7 @@ export class ZooKeeperStore implements LockStore {
   }
 
   /** Deletes the node of a lock. Returns false if it did not exist. */
-  async #delete({ key, id, path, granted, record }: HeldNode, keepForMs = 0): Promise<boolean> {
+  async #delete({ key, id, path, granted, record, reservation }: HeldNode, keepForMs = 0): Promise<boolean> {
     const { time } = this.#session;
     const kept = { ...record, keptUntil: time + keepForMs };
     const requests = [
@@ -188,7 +235,11 @@ export class ZooKeeperStore implements LockStore {
       tries++;
       return this.#run(...requests);
     };
-    const isDeleted = await this.#runFor(key, deleteNode, () => true);
+    const isDeleted = await this.#runFor(key, deleteNode, () => true).catch((error: unknown) => {
+      this.#budget.abandon(reservation);
+      throw error;
+    });
+    this.#budget.free(reservation);
     if (isDeleted && keepForMs === 0 && record === granted.record) {
       if (this.#released.size >= MAX_RELEASED) this.#released.clear();
       this.#released.set(id.lock, granted);
@@ -231,11 +282,13 @@ export class ZooKeeperStore implements LockStore {
   appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
     const path = this.#pathOf('logs', log);
     return this.#runFor(log, async () => {
-      for (let isWritten = false; !isWritten;) {
+      const conflicts = new Conflicts(log, this.#session.name, this.runtime);
+      for (;;) {
         const found = await this.#find(path);
         const entries = [...(this.#recall<readonly string[]>(found) ?? []), entry].slice(-MAX_LOG_ENTRIES);
         const data = JSON.stringify({ content: entries, until: this.#session.time + keepForMs });
-        isWritten = await this.#run(found ? setData(path, data, found.status.version) : this.#createNode(path, data));
+        if (await this.#run(found ? setData(path, data, found.status.version) : this.#createNode(path, data))) return;
+        await conflicts.backOff();
       }
     });
   }
@@ -289,6 +342,7 @@ export class ZooKeeperStore implements LockStore {
     const node = this.#pathOf('keys', key);
     return this.#runFor(key, async () => {
       await this.#session.request(sync(node));
+      const conflicts = new Conflicts(key, this.#session.name, this.runtime);
       for (;;) {
         const found = await readKey(this.#session, node);
         const { record, version, locks } = found;
@@ -297,6 +351,7 @@ export class ZooKeeperStore implements LockStore {
         const release =
           locks.length === 0 ? [setData(node, free, version)] : locks.map((name) => remove(`${node}/${name}`));
         if (await this.#run(...release)) return true;
+        await conflicts.backOff();
       }
     });
   }
@@ -318,7 +373,17 @@ export class ZooKeeperStore implements LockStore {
   }
 
   checkHealth(): Promise<StoreHealth> {
-    return this.#session.checkHealth();
+    return checkEnsemble(this.#session, this.#probe(), this.#settings, realTime(this.runtime));
+  }
+
+  /** Creates and deletes a node in one transaction. Like a lock, that needs a quorum, the rights and room in the quota. */
+  async #probe(): Promise<void> {
+    if (this.#budget.isFull) throw new Error(SESSION_FULL);
+    // The name of a key never has a dot.
+    const path = `${this.#pathOf('keys')}/.health`;
+    const requests = [this.#createNode(path, ''), remove(path)];
+    // The first try repairs a missing folder.
+    if (!(await this.#run(...requests))) await this.#session.request(transaction(requests));
   }
 
   clockCorrection(): number {
@@ -358,6 +423,10 @@ export class ZooKeeperStore implements LockStore {
       await this.#session.request(transaction(requests));
       return true;
     } catch (error) {
+      // The folder of a new node may have been deleted.
+      if (hasCode(error, 'NO_NODE') && requests.some(({ type }) => type === CREATE_TYPE)) {
+        await this.#session.repairRoot();
+      }
       if (hasCode(error, 'NO_NODE', 'NODE_EXISTS', 'BAD_VERSION')) return false;
       throw error;
     }
@@ -385,7 +454,9 @@ export class ZooKeeperStore implements LockStore {
     try {
       return await this.#session.untilAnswered(work, mustFinish);
     } catch (error) {
-      const isPermanent = error instanceof LockOptionsError || hasCode(error, 'NO_AUTH');
+      if (error instanceof LockUnavailableError) throw error;
+      const isPermanent =
+        error instanceof LockOptionsError || hasCode(error, 'NO_AUTH', 'LOGIN_REQUIRED', 'QUOTA_EXCEEDED');
       const cause = { node: this.#session.name, reason: messageOf(error) };
       throw new LockUnavailableError(key, [isPermanent ? { ...cause, permanent: true } : cause]);
     }

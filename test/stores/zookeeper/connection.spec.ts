@@ -151,7 +151,17 @@ describe('ZooKeeperStore with TLS', () => {
     const tls = { ca: authority.own.cert, cert: client.cert, key: client.key };
     const store = await connectZooKeeper({ endpoints, tls });
     await checkLocking(store, 'key');
+    await eventually(async () =>
+      expect((await store.checkHealth()).nodes).toMatchObject([{ state: 'up', latencyMs: expect.any(Number) }]),
+    );
     await store.close();
+  });
+
+  it('compares the certificate with the name of the server, not with its address', async () => {
+    const tls = { ca: authority.own.cert, cert: client.cert, key: client.key };
+    const store = await connectZooKeeper({ endpoints: endpoints.replace('127.0.0.1', 'localhost'), tls });
+    onTestFinished(() => store.close());
+    await expect(store.inspect('key')).rejects.toThrow('Host: localhost');
   });
 
   it('refuses a server with an untrusted certificate', async () => {
