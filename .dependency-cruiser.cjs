@@ -97,6 +97,13 @@ module.exports = {
       to: { path: modules('@jest|vitest|@nestjs/testing') },
     },
     {
+      name: 'programs-run-without-jest',
+      comment: 'An import of Jest throws outside of a test.',
+      severity: 'error',
+      from: { path: '^(test|bench).*/(main|soak|simulate|preview|screenshots)[.]ts$' },
+      to: { path: 'node_modules/@jest/', reachable: true },
+    },
+    {
       name: 'lib-imports-only-itself',
       severity: 'error',
       from: { path: '^lib/' },

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
-import { Redis, type RedisOptions } from 'ioredis';
+import { Redis } from 'ioredis';
 import { LockManager } from '../../lib/locks/lock-manager.js';
 import type { Lock } from '../../lib/locks/lock.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
@@ -10,6 +10,9 @@ import { RedisMonitor } from './redis-monitor.js';
 import { type RedisServer, startRedisNodes, stopAll } from './redis-server.js';
 import { TcpProxy } from './tcp-proxy.js';
 import { releaseAndShutDown } from './shut-down.js';
+import { on } from './on-redis.js';
+
+export { on };
 
 export interface PodOptions {
   nodes: readonly RedisNodeEntry[];
@@ -97,22 +100,6 @@ export function urls(nodes: readonly { readonly port: number }[]): string[] {
 /** Returns `host:port`, like in error messages. */
 export function address(node: { readonly port: number }): string {
   return `127.0.0.1:${node.port}`;
-}
-
-/** Runs commands on a server through a separate connection. */
-export async function on<T>(
-  { port }: { readonly port: number },
-  work: (redis: Redis) => Promise<T>,
-  options: Pick<RedisOptions, 'username' | 'password' | 'enableReadyCheck'> = {},
-): Promise<T> {
-  const redis = new Redis(port, '127.0.0.1', { ...options, lazyConnect: true, retryStrategy: null });
-  redis.on('error', () => undefined);
-  try {
-    await redis.connect();
-    return await work(redis);
-  } finally {
-    redis.disconnect();
-  }
 }
 
 export function lockName(key: string): string {

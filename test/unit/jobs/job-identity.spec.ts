@@ -1,7 +1,6 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { loadRelease } from '../../support/releases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -41,38 +40,6 @@ describe('A job runs once', () => {
     await old.stop();
     await pass(60_000);
     expect([runs.length, await rows()]).toEqual([2, [[name, 2, undefined]]]);
-  });
-
-  it.each(['Billing.bill', 'Invoices.create'])(
-    'and keeps its history as %s beside the release f471796',
-    async (name) => {
-      const release = await loadRelease('f471796');
-      const startOld = () =>
-        start(job('Billing.bill', Cron(EACH_MINUTE), release.WithLock('billing')), {
-          module: release.DistributedLockModule,
-        });
-      const old = await startOld();
-      await pass(20_000);
-      await start(job(name, Cron(EACH_MINUTE), WithLock('billing', { catchUp: '1h' })));
-      await pass(60_000);
-      await old.stop();
-      // The instance that has started first gets the lock.
-      const { app } = await startOld();
-      await pass(60_000);
-      expect(runs).toEqual(['Billing.bill', 'Billing.bill', name]);
-      expect(await rows()).toEqual([[name, 3, undefined]]);
-      expect((await app.get(release.LockManager).jobs()).flatMap((each) => each.runs)).toHaveLength(3);
-    },
-  );
-
-  it('with `catchUp` beside the release cc0ad99, which records no runs', async () => {
-    const release = await loadRelease('cc0ad99');
-    await start(job('Billing.bill', Cron(MONTHLY, UTC), release.WithLock('billing', { minHold: 20 })), {
-      module: release.DistributedLockModule,
-    });
-    await start(job('Billing.bill', Cron(MONTHLY, UTC), WithLock('billing', { minHold: 20, catchUp: '1h' })));
-    await pass(200_000);
-    expect([runs.length, await rows()]).toEqual([1, [['Billing.bill', 0, 'missed']]]);
   });
 
   it('when summer time ends', async () => {

@@ -3,7 +3,7 @@ import pg from 'pg';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { CLUSTERS, type Cluster, type ClusterName } from './lab/clusters.js';
 
 /** Names in Redis that belong to no lock. */

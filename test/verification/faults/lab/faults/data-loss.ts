@@ -7,7 +7,7 @@ import { findFaketime, findRedisServer } from '../../../../../scripts/find-serve
 import { eventually } from '../../../../support/eventually.js';
 import { RedisServer } from '../../../../support/redis-server.js';
 import { TcpProxy } from '../../../../support/tcp-proxy.js';
-import { on } from '../../../../support/redis-fixture.js';
+import { on } from '../../../../support/on-redis.js';
 import type { Experiment } from '../experiment.js';
 import { runFault, usesRedis, usesSeveralNodes, type Fault } from '../fault.js';
 
