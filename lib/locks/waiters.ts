@@ -38,7 +38,7 @@ export class Waiters {
 
   constructor(
     readonly runtime: Runtime,
-    readonly store: Pick<LockStore, 'onRelease' | 'leaveQueue'>,
+    readonly store: Pick<LockStore, 'onRelease' | 'leaveQueue' | 'shared'>,
   ) {}
 
   /**
@@ -74,12 +74,24 @@ export class Waiters {
 
   /** Must be called after a waiter has left the queue. */
   onLeave(queue: WaitQueue): void {
-    const { key, first, queuedOwner } = queue;
+    const { key, first, queuedOwner, writer } = queue;
     const queues = this.#priorityQueues.get(key) === queue ? this.#priorityQueues : this.#queues;
     if (!first) queues.delete(key);
-    if (queuedOwner === undefined || first?.joinsQueue) return;
-    queue.queuedOwner = undefined;
-    this.store.leaveQueue?.(key, queuedOwner);
+    if (queuedOwner !== undefined && !first?.joinsQueue) {
+      queue.queuedOwner = undefined;
+      this.store.leaveQueue?.(key, queuedOwner);
+    }
+    if (writer === undefined || first?.isReader === false) return;
+    queue.writer = undefined;
+    this.withdrawWriter(key, writer);
+  }
+
+  /** Lets the store admit readers again, unless another exclusive call continues the wait of this owner. */
+  withdrawWriter(key: string, owner: string): void {
+    for (const queue of [this.#queues.get(key), this.#priorityQueues.get(key)]) {
+      if (queue?.first?.isReader === false) return void (queue.writer = owner);
+    }
+    this.store.shared?.withdrawWriter?.(key, owner);
   }
 
   /** Must be called when the waiter waits for nothing any more. */
@@ -116,6 +128,8 @@ class WaitQueue {
    * its place.
    */
   queuedOwner: string | undefined = undefined;
+  /** The owner of the last exclusive attempt that was refused. The store may keep readers away for it. */
+  writer: string | undefined = undefined;
   first: Waiter | undefined = undefined;
   /** The last answer to the first call. The others send no requests, so they fail with the same reason. */
   lastFailure: FailedAttempt | undefined = undefined;
@@ -153,12 +167,14 @@ class WaitQueue {
     this.first = next;
     if (!next) return;
     this.#endOverdue();
-    const readers = hasKey && waiter.isReader ? this.#leadingReaders() : [];
+    const canShare = hasKey && waiter.isReader && next.isReader;
+    // If each reader that joins invited all others again, the work would be quadratic.
+    const readers = canShare && !next.isJoining ? this.#leadingReaders() : [];
     // After all settled promises: a call that has just got the key may release it at once, and several calls may give
     // up together.
     queueMicrotask(() =>
       nextTick(() => {
-        next.advance(hasKey && readers.length === 0);
+        next.advance(hasKey && !canShare);
         for (const reader of readers) void reader.joinHolders();
       }),
     );
@@ -213,6 +229,8 @@ class Waiter implements WaitingCall {
   owner: string | undefined = undefined;
   previousOwner: string | undefined = undefined;
   atFront = false;
+  /** Whether `joinHolders` makes an attempt. */
+  isJoining = false;
   /** Whether the store has queues. */
   readonly joinsQueue: boolean;
   readonly #expiresAt: number;
@@ -224,7 +242,6 @@ class Waiter implements WaitingCall {
   #wasWoken = false;
   #wasReleasedLocally = false;
   #failures = 0;
-  #isJoining = false;
   #unsubscribe: (() => void) | undefined = undefined;
   /** Only if a test uses fake timers: ends the pause in real time. */
   #cancelRealTimer: (() => void) | undefined = undefined;
@@ -273,7 +290,7 @@ class Waiter implements WaitingCall {
    *   queue of the store
    */
   advance(isHeldHere = false): void {
-    if (this.#state !== 'queued' || this.#isJoining) return;
+    if (this.#state !== 'queued' || this.isJoining) return;
     if (this.#queue.first === this) {
       const mustPause = isHeldHere && !this.joinsQueue && !this.#wasReleasedLocally;
       return mustPause ? this.#pause(this.#queueCheckMs()) : this.#attempt();
@@ -297,15 +314,15 @@ class Waiter implements WaitingCall {
 
   /** Called when another reader of this process has got the key. This one can have it as well, before its turn. */
   async joinHolders(): Promise<void> {
-    if (this.#state !== 'queued' || this.#isJoining) return;
-    this.#isJoining = true;
+    if (this.#state !== 'queued' || this.isJoining) return;
+    this.isJoining = true;
     let outcome: HeldLock | FailedAttempt | undefined;
     try {
       outcome = await this.collector.attempt();
     } catch {
       // The call reports the error if it happens again in its turn.
     }
-    this.#isJoining = false;
+    this.isJoining = false;
     if (!outcome || isFailedAttempt(outcome)) return this.advance();
     if (this.#hasEnded) return void outcome.release();
     this.resolve(outcome);
@@ -366,10 +383,12 @@ class Waiter implements WaitingCall {
     if (this.#state === 'ended') {
       if (!isRefused) void outcome.release();
       else if (this.#mayBeInStoreQueue(outcome)) this.waiters.store.leaveQueue?.(this.key, this.owner!);
+      if (isRefused && !this.isReader) this.waiters.withdrawWriter(this.key, this.owner!);
       return;
     }
     if (!isRefused) return this.#succeed(outcome);
     this.#state = 'pausing';
+    if (!this.isReader) this.#queue.writer = this.owner;
     this.#isInStoreQueue = this.joinsQueue && outcome.queued === true;
     if (!this.#mayBeInStoreQueue(outcome)) this.#queue.queuedOwner = undefined;
     if (outcome.busyKey === this.key) this.#queue.recordAnswer(outcome);

@@ -161,7 +161,7 @@ export const WAITING_WRITER_MS = 2000;
  * granted the key to. The methods are those of `LockStore`, with these differences:
  * - `acquire` grants a key that readers hold. Tokens only identify a grant, so they need not rise.
  * - While an attempt of the store with an `entry` waits for readers, `acquire` grants the key to no more of them, so that
- *   they can't keep it forever. This ends `WAITING_WRITER_MS` after the last such attempt.
+ *   they can't keep it forever. This ends `WAITING_WRITER_MS` after the last such attempt, or with `withdrawWriter`.
  * - `release` has no `keepForMs`.
  */
 export interface SharedLocks {
@@ -169,6 +169,11 @@ export interface SharedLocks {
   renew(key: string, owner: string, ttlMs: number): Promise<boolean>;
   release(key: string, owner: string): Promise<boolean>;
   onLoss?(key: string, owner: string, lost: () => void): () => void;
+  /**
+   * Optional. Called when a lock manager makes no more exclusive attempts that wait for the key. `owner` is that of the
+   * last one. Admits and wakes readers, unless another manager still waits. Must not throw.
+   */
+  withdrawWriter?(key: string, owner: string): void;
 }
 
 /** The result of one attempt. */

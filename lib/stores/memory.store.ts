@@ -12,6 +12,7 @@ import {
   type QueueEntry,
   type SharedLocks,
 } from './lock-store.js';
+import { managerOf } from './owner.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from './shared-logs.js';
 import { KeyedListeners } from './support/keyed-listeners.js';
 
@@ -34,8 +35,8 @@ export class MemoryStore implements LockStore {
   readonly #entries = new Map<string, Entry>();
   /** The readers that hold a key together, by owner. */
   readonly #readers = new Map<string, Map<string, Deadline>>();
-  /** Until when keys accept no new readers, because an exclusive attempt waits for those that hold the key. */
-  readonly #waitingWriters = new Map<string, Deadline>();
+  /** Until when keys accept no new readers, because an exclusive attempt waits for those that hold it, by manager. */
+  readonly #waitingWriters = new Map<string, Map<string, Deadline>>();
   readonly #done = new Map<string, DoneWork>();
   readonly #logs = new Map<string, { readonly entries: readonly string[]; readonly lease: Deadline }>();
   readonly #listeners = new KeyedListeners();
@@ -54,7 +55,10 @@ export class MemoryStore implements LockStore {
     if (refusal) return refusal;
     const readers = this.#findReaders(key);
     if (readers.length > 0) {
-      if (queueEntry) this.#waitingWriters.set(key, this.#lease(WAITING_WRITER_MS));
+      if (queueEntry) {
+        const writers = this.#waitingWriters.get(key) ?? new Map<string, Deadline>();
+        this.#waitingWriters.set(key, writers.set(managerOf(owner), this.#lease(WAITING_WRITER_MS)));
+      }
       return { acquired: false, retryAfterMs: longestLease(readers), shared: true };
     }
     this.#waitingWriters.delete(key);
@@ -67,7 +71,7 @@ export class MemoryStore implements LockStore {
     acquire: async (key, owner, ttlMs) => {
       const refusal = this.#refuse(key);
       if (refusal) return refusal;
-      const waitMs = Math.ceil(this.#waitingWriters.get(key)?.remaining ?? 0);
+      const waitMs = longestLease([...(this.#waitingWriters.get(key)?.values() ?? [])]);
       if (waitMs > 0) return { acquired: false, retryAfterMs: waitMs, shared: true };
       const readers = this.#readers.get(key) ?? new Map<string, Deadline>();
       this.#readers.set(key, readers.set(owner, this.#lease(ttlMs)));
@@ -83,8 +87,15 @@ export class MemoryStore implements LockStore {
       const readers = this.#readers.get(key);
       if (!isRunning(readers?.get(owner))) return false;
       readers!.delete(owner);
-      if (this.#findReaders(key).length === 0) this.#free(key);
+      for (const [other, lease] of readers!) {
+        if (isRunning(lease)) return true;
+        readers!.delete(other);
+      }
+      this.#free(key);
       return true;
+    },
+    withdrawWriter: (key, owner) => {
+      if (this.#waitingWriters.get(key)?.delete(managerOf(owner))) this.#listeners.notify(key);
     },
   };
 
@@ -233,11 +244,12 @@ export class MemoryStore implements LockStore {
 
   #sweep(): void {
     for (const [key, { lease }] of this.#entries) if (lease.remaining <= 0) this.#entries.delete(key);
-    for (const [key, readers] of this.#readers) {
-      for (const [owner, lease] of readers) if (!isRunning(lease)) readers.delete(owner);
-      if (readers.size === 0) this.#readers.delete(key);
+    for (const byKey of [this.#readers, this.#waitingWriters]) {
+      for (const [key, leases] of byKey) {
+        for (const [owner, lease] of leases) if (!isRunning(lease)) leases.delete(owner);
+        if (leases.size === 0) byKey.delete(key);
+      }
     }
-    for (const [key, lease] of this.#waitingWriters) if (!isRunning(lease)) this.#waitingWriters.delete(key);
     for (const [key, done] of this.#done) {
       if ([...done.values()].every(({ remaining }) => remaining <= 0)) this.#done.delete(key);
     }
@@ -249,5 +261,5 @@ function isRunning(lease: Deadline | undefined): boolean {
 }
 
 function longestLease(leases: readonly Deadline[]): number {
-  return Math.ceil(Math.max(...leases.map(({ remaining }) => remaining)));
+  return Math.ceil(leases.reduce((longest, { remaining }) => Math.max(longest, remaining), 0));
 }

@@ -69,6 +69,11 @@ export class Owners {
   }
 }
 
+/** Returns the part that all owners of one manager have in common. */
+export function managerOf(owner: string): string {
+  return owner.split('/', 1)[0]!;
+}
+
 const OWNER = /^([\w.-]+)-(\d+)-[0-9a-f]{12}\/([0-9a-z]{1,10})-[0-9a-z]+(?:-(leader)|-slots(\d+))?(?:\/(ticket-)?|$)/;
 
 /** Returns the owner of a key while its lock is transferred. The hash identifies the ticket. */

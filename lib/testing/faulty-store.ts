@@ -96,6 +96,7 @@ export class FaultyStore implements LockStore {
         renew: (...args) => this.#call('renew', () => shared.renew(...args)),
         release: (...args) => this.#call('release', () => shared.release(...args)),
         ...(shared.onLoss && { onLoss: (...args) => shared.onLoss!(...args) }),
+        ...(shared.withdrawWriter && { withdrawWriter: (...args) => shared.withdrawWriter!(...args) }),
       };
     }
     if (inner.inspect) this.inspect = (key) => this.#call('inspect', () => inner.inspect!(key));

@@ -37,6 +37,7 @@ export class PostgresStore implements FallbackStore {
       renew: (...args) => readers.renew(...args),
       release: (...args) => readers.release(...args),
       onLoss: (...args) => readers.onLoss(...args),
+      withdrawWriter: (key) => readers.withdrawWriter(key),
     };
   }
 

@@ -18,6 +18,7 @@ import {
 interface Announcement {
   /** Whether the session keeps new readers away. Otherwise, no readers held the key when the attempt waited. */
   isActive: boolean;
+  isAnswered: boolean;
   cancelEnd: () => void;
 }
 
@@ -124,34 +125,45 @@ export class ReaderLocks implements SharedLocks, Readers {
   async writerAttempted(key: string, isGranted: boolean): Promise<void> {
     const { lock } = this.locks.connection.idOf(key);
     const known = this.#announcements.get(lock);
-    if (known?.isActive) return isGranted ? this.#endAnnouncement(lock) : this.#keepAnnouncement(lock, known);
+    if (known?.isActive) return isGranted ? this.#endAnnouncement(lock, false) : this.#keepAnnouncement(lock, known);
     // The server is asked only once in a while, because usually another exclusive owner holds the key.
     if (known || isGranted) return;
-    const announcement: Announcement = { isActive: false, cancelEnd: () => undefined };
+    const announcement: Announcement = { isActive: false, isAnswered: false, cancelEnd: () => undefined };
     this.#announcements.set(lock, announcement);
     this.#keepAnnouncement(lock, announcement);
     const [row] = await this.locks.query(key, ANNOUNCE_WRITER, [lock]);
-    if (row?.['announced'] !== 't') return;
-    announcement.isActive = true;
-    if (this.#announcements.get(lock) !== announcement) this.#stopAnnouncing(lock); // the answer came too late
+    announcement.isAnswered = true;
+    if (!row) return;
+    announcement.isActive = row['announced'] === 't';
+    const isCurrent = this.#announcements.get(lock) === announcement;
+    if (announcement.isActive && !isCurrent) this.#stopAnnouncing(lock, true); // the answer came too late
+    // Another session keeps the readers away. It may give up, so the next attempt asks again.
+    if (!announcement.isActive && isCurrent) this.#endAnnouncement(lock, false);
+  }
+
+  withdrawWriter(key: string): void {
+    if (this.#announcements.size === 0) return;
+    const { lock } = this.locks.connection.idOf(key);
+    const known = this.#announcements.get(lock);
+    if (known && (known.isActive || !known.isAnswered)) this.#endAnnouncement(lock, true);
   }
 
   #keepAnnouncement(lock: AdvisoryId, announcement: Announcement): void {
     announcement.cancelEnd();
-    announcement.cancelEnd = this.runtime.timers.start(() => this.#endAnnouncement(lock), WAITING_WRITER_MS);
+    announcement.cancelEnd = this.runtime.timers.start(() => this.#endAnnouncement(lock, true), WAITING_WRITER_MS);
   }
 
-  #endAnnouncement(lock: AdvisoryId): void {
+  #endAnnouncement(lock: AdvisoryId, wakesWaiters: boolean): void {
     const { isActive, cancelEnd } = this.#announcements.get(lock)!;
     cancelEnd();
     this.#announcements.delete(lock);
-    if (isActive) this.#stopAnnouncing(lock);
+    if (isActive) this.#stopAnnouncing(lock, wakesWaiters);
   }
 
-  #stopAnnouncing(lock: AdvisoryId): void {
+  #stopAnnouncing(lock: AdvisoryId, wakesWaiters: boolean): void {
     const { connection } = this.locks;
     // A session that is lost keeps no readers away any more.
-    if (connection.isOpen) connection.session.query(STOP_ANNOUNCING, [lock]).catch(() => undefined);
+    if (connection.isOpen) connection.session.query(STOP_ANNOUNCING, [lock, wakesWaiters]).catch(() => undefined);
   }
 
   async checkForcedRelease(session: Session, lock: AdvisoryId): Promise<void> {

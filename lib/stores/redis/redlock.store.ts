@@ -28,6 +28,7 @@ import { LockListing } from './quorum/lock-listing.js';
 import { forceRelease, inspectKey, IsDoneRequest } from './quorum/quorum-read.js';
 import { MajorityVote, NodeGroup } from './quorum/quorum-request.js';
 import { BatchRenewal, RenewRequest } from './quorum/renew-request.js';
+import { WaitingWriters } from './quorum/waiting-writers.js';
 
 export interface RedlockSettings {
   /** How long a node without a `timeoutMs` of its own may take to reply, in ms. Never more than a third of the ttl. */
@@ -55,6 +56,7 @@ const TOKENS_PER_MS = 1000;
 export class RedlockStore implements PrimaryStore {
   /** Private, because the clients contain passwords, and loggers print the public fields of a store. */
   readonly #group: NodeGroup;
+  readonly #writers: WaitingWriters;
   /** Renewals that wait for replies, by owner. */
   readonly #renewals = new Map<string, RenewRequest>();
   #lastProposal = 0;
@@ -75,6 +77,7 @@ export class RedlockStore implements PrimaryStore {
     private readonly runtime: Runtime,
   ) {
     this.#group = new NodeGroup(nodes, settings.nodeTimeoutMs, runtime.clock);
+    this.#writers = new WaitingWriters(this.#group);
     if (nodes.every((node) => node.scan !== undefined)) this.list = (query) => new LockListing(this.#group).page(query);
     const logs = nodes.flatMap((each) => each.logs ?? []);
     if (logs.length === nodes.length) {
@@ -107,7 +110,7 @@ export class RedlockStore implements PrimaryStore {
     const waiting = queueEntry ? this.#chooseWaiting(key, owner, ttlMs, queueEntry) : WITHOUT_NOTIFICATION;
     const request: NodeRequest = { key, owner, ttlMs, minToken: this.#proposeToken(), ...waiting };
     const handOffs = waiting.queuePlace && this.#handOffs;
-    return new AcquireRequest(this.#group, request, handOffs, queueEntry !== undefined).send();
+    return new AcquireRequest(this.#group, request, handOffs, queueEntry && this.#writers).send();
   }
 
   readonly shared: SharedLocks = {
@@ -122,6 +125,7 @@ export class RedlockStore implements PrimaryStore {
     },
     renew: (key, owner, ttlMs) => this.#renew({ verb: 'renewShared', key, owner, ttlMs, minToken: 0 }),
     release: (key, owner) => this.#release({ verb: 'unshare', key, owner, ttlMs: 0, minToken: 0 }),
+    withdrawWriter: (key, owner) => this.#writers.withdraw(key, owner),
   };
 
   renew(key: string, owner: string, ttlMs: number): Promise<boolean> {

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { READERS } from '../../../lib/stores/redis/node/lua.js';
+import { READERS } from '../../../lib/stores/redis/node/reader-lua.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { lockName, on, owners, renewed, setUpRedisNodes, urls } from '../../support/redis-fixture.js';
@@ -84,6 +84,21 @@ describe.each(STORES)('Locks with `mode: shared` on %s', (_, address) => {
     // None of them is released before all have entered.
     await Promise.all(waiting);
     await Promise.all(entered.map((lock) => lock.release()));
+  });
+
+  it.each(['timeout', 'signal'])('admit readers as soon as an exclusive call gives up by its %s', async (cause) => {
+    const [one, other] = (await instances(address(), 2)) as [LockManager, LockManager];
+    await one.acquire(cause, SHARED);
+    const controller = new AbortController();
+    const writer = other.acquire(cause, { wait: cause === 'signal' ? '50s' : '200ms', signal: controller.signal });
+    if (cause === 'signal') {
+      await eventually(async () => expect(await one.tryAcquire(cause, SHARED)).toBeNull());
+      controller.abort(new Error('enough'));
+    }
+    await expect(writer).rejects.toThrow();
+    // The attempt that may be on its way, its announcement, and the end of that take one round trip each.
+    for (let count = 0; count < 3; count++) await other.inspect(cause);
+    for (const locks of [one, other]) expect(await locks.tryAcquire(cause, SHARED)).not.toBeNull();
   });
 
   it('end after the ttl of a reader that was killed', async () => {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockOptionsError, LockReentryError } from '../../../lib/common/errors.js';
+import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import type { LockOptions } from '../../../lib/locks/lock.options.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
@@ -153,5 +154,21 @@ describe('Calls that wait for a key with readers', () => {
     await writer.release();
     expect((await locks.list()).locks).toEqual([]);
     expect(runtime.pendingTimers).toBe(0);
+  });
+});
+
+describe('Exclusive calls that give up', () => {
+  it('wake waiting readers with the last of them, on any instance', async () => {
+    const { runtime, memory, locks } = manualLocks();
+    const [one, other] = [new LockManager(memory, {}, runtime), new LockManager(memory, {}, runtime)];
+    await locks.acquire('a', { mode: 'shared' });
+    watch(one.acquire('a', { wait: '3s' }));
+    watch(other.acquire('a', { wait: '4s' }));
+    watch(other.acquire('a', { wait: '5s' }));
+    const reader = watch(locks.acquire('a', { mode: 'shared', wait: '1m' }));
+    await runtime.advance(4999);
+    expect(reader.outcome).toBe('pending');
+    await runtime.advance(1);
+    expect(reader.outcome).toMatchObject({ value: { held: true } });
   });
 });

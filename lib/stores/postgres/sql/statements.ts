@@ -322,9 +322,12 @@ select pg_try_advisory_lock(${WAITING_WRITER}) as announced
 where exists (select from (${advisoryLocks('ShareLock')}) as reader where reader.id = $1::bigint)`,
 };
 
+/** $2: whether to wake those who wait for the key. */
 export const STOP_ANNOUNCING: Statement = {
   name: 'lock_stop_announcing',
-  text: `select pg_advisory_unlock(${WAITING_WRITER})`,
+  text: (names) => `
+select pg_advisory_unlock(${WAITING_WRITER}),
+  case when $2::boolean then pg_notify('${names.releases}', $1::bigint::text) end`,
 };
 
 const inspect = (names: SqlNames, done: string): string => `

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { checkNamespace } from '../../../common/lock-key.js';
 import type { NodeVerb } from './lock-node.js';
 
@@ -9,7 +10,9 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{<key>}:done          the name of the work that was done last
  *   lock:{<key>}:<work>:done   shows that this work is done
  *   lock:{<key>}:readers       the readers of a shared lock, and when they expire
+ *   lock:{<key>}:readers:<id>  a group or a subgroup of them, if there are many
  *   lock:{<key>}:writer        shows that an exclusive attempt waits for the readers
+ *   lock:{<key>}:writers       the processes of such attempts
  *   lock:{%log}:<number>       a part of the logs that all instances share. The `%` distinguishes it from all keys.
  *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:turn:<process>        the channel for hand-offs to one process
@@ -21,6 +24,8 @@ import type { NodeVerb } from './lock-node.js';
 const ROOT = 'lock:';
 /** Each new entry of a log writes the whole part. */
 const LOG_PARTS = 64;
+/** Each group has as many subgroups, so no list is much longer than this until a key has 30,000 readers. */
+const READER_GROUPS = 32;
 
 /**
  * Returns the start of all names of a namespace. A key follows in braces, and a namespace contains none, so names of
@@ -87,17 +92,23 @@ export function handOffRoot(root: string): string {
 export const NAME_COUNTS: Record<NodeVerb, number> = {
   ...{ acquire: 2, raiseFence: 2, renew: 2, repair: 2, transfer: 2, ping: 2 },
   ...{ queue: 3, leave: 3, release: 3, markDone: 5, isDone: 5, inspect: 5 },
-  ...{ share: 5, renewShared: 5, unshare: 5, undo: 5, announceWriter: 5 },
+  ...{ share: 7, renewShared: 7, unshare: 7, undo: 7, announceWriter: 5, withdrawWriter: 5 },
 };
 
-export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = ''): void {
+export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = '', owner = ''): void {
   const lock = verb === 'ping' ? probeName(root) : lockName(key, root);
   const count = NAME_COUNTS[verb];
   names.push(lock, `${lock}:fence`);
   if (count > 2) names.push(`${lock}:free`);
   if (count <= 3) return;
   if (verb === 'markDone' || verb === 'isDone') names.push(`${lock}:done`, `${lock}:${work}:done`);
-  else names.push(verb === 'inspect' ? `${lock}:done` : `${lock}:writer`, `${lock}:readers`);
+  else if (verb === 'inspect') names.push(`${lock}:done`, `${lock}:readers`);
+  else if (verb === 'announceWriter' || verb === 'withdrawWriter') names.push(`${lock}:writer`, `${lock}:writers`);
+  else {
+    const [first, second] = hash('sha1', owner, 'buffer');
+    const group = `${lock}:readers:${(first! % READER_GROUPS).toString(READER_GROUPS)}`;
+    names.push(`${lock}:writer`, `${lock}:readers`, group, group + (second! % READER_GROUPS).toString(READER_GROUPS));
+  }
 }
 
 /** Returns a glob pattern for locks. It matches nothing else, because only names of locks end with a brace. */

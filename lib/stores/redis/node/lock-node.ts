@@ -12,7 +12,7 @@ import type { SharedLogs } from '../../shared-logs.js';
  * - `release` ends a lock and notifies the waiters. `undo` removes an unsuccessful attempt, without a notification.
  * - `markDone` remembers that the work of a lock is done. `isDone` returns whether it is.
  * - `share`, `renewShared` and `unshare` are the `queue`, `renew` and `release` of readers, who hold a key together.
- *   `announceWriter` keeps new readers away for a while, because an exclusive attempt waits.
+ *   `announceWriter` keeps new readers away for a while, because an exclusive attempt waits. `withdrawWriter` ends that.
  * - `inspect` reads a key. `ping` returns how long the quarantine still lasts.
  */
 export type NodeVerb =
@@ -31,6 +31,7 @@ export type NodeVerb =
   | 'renewShared'
   | 'unshare'
   | 'announceWriter'
+  | 'withdrawWriter'
   | 'inspect'
   | 'ping';
 

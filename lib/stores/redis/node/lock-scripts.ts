@@ -20,15 +20,17 @@ const ARGUMENT_COUNTS: Record<NodeVerb, number> = {
   renewShared: 1,
   unshare: 1,
   announceWriter: 1,
+  withdrawWriter: 1,
   inspect: 1,
   ping: 1,
 };
 
-/** How the scripts call the fourth and the fifth name of a request. */
+const READER_NAMES = 'writer, readers, group, subgroup';
+/** How the scripts call the names of a request after the third. */
 const OTHER_NAMES: Partial<Record<NodeVerb, string>> = {
   ...{ markDone: 'lastDone, mark', isDone: 'lastDone, mark', inspect: 'lastDone, readers' },
-  ...{ share: 'writer, readers', renewShared: 'writer, readers' },
-  ...{ unshare: 'writer, readers', undo: 'writer, readers', announceWriter: 'writer, readers' },
+  ...{ share: READER_NAMES, renewShared: READER_NAMES, unshare: READER_NAMES, undo: READER_NAMES },
+  ...{ announceWriter: 'writer, writers', withdrawWriter: 'writer, writers' },
 };
 
 interface Script {
@@ -79,7 +81,7 @@ export class LockScripts {
     const { verb, ttlMs } = request;
     const { sha, text } = this.#byVerb[verb];
     const args: string[] = [];
-    pushKeyNames(args, request.key, verb, this.root, request.work);
+    pushKeyNames(args, request.key, verb, this.root, request.work, request.owner);
     if (this.#marker !== undefined) args.push(this.#marker);
     const keyCount = args.length;
     args.push(request.owner);
@@ -93,7 +95,7 @@ export class LockScripts {
   /** Builds one call for several requests. It returns the list of their replies, with `[-1, message]` for an error. */
   buildBatchCall(requests: readonly NodeRequest[]): ScriptCall {
     const args: string[] = [];
-    for (const { key, verb, work } of requests) pushKeyNames(args, key, verb, this.root, work);
+    for (const { key, verb, work, owner } of requests) pushKeyNames(args, key, verb, this.root, work, owner);
     if (this.#marker !== undefined) args.push(this.#marker);
     const keyCount = args.length;
     for (let first = 0, next = 0; first < requests.length; first = next) {
@@ -139,7 +141,9 @@ function pushSpecialArguments(args: string[], { verb, queuePlace: place, newOwne
 /** Declares the names that only some requests have, so that other locks don't become slower. */
 function otherNames(verb: NodeVerb, first: string): string {
   const names = OTHER_NAMES[verb];
-  return names === undefined ? '' : `\n  local ${names} = KEYS[${first} + 3], KEYS[${first} + 4]`;
+  if (names === undefined) return '';
+  const values = names.split(', ').map((_, index) => `KEYS[${first} + ${index + 3}]`);
+  return `\n  local ${names} = ${values.join(', ')}`;
 }
 
 /** Returns the script for a batch. It reads the arguments in the order in which `buildBatchCall` writes them. */

@@ -1,5 +1,7 @@
 import { WAITING_WRITER_MS } from '../../lock-store.js';
 import type { NodeVerb } from './lock-node.js';
+import { ADD_READER, COUNT_READERS, FIND_OTHER_WRITERS, FIND_READER } from './reader-lua.js';
+import { READERS, REMOVE_READER, WRITE_WRITERS } from './reader-lua.js';
 
 /**
  * How long a waiting attempt gets the key when it is handed over, unless its ttl is shorter. Its process then renews
@@ -12,8 +14,6 @@ export const HAND_OFF_MS = 2000;
  * unless a server's clock is set back by more than half of it. Clients further behind need a second round.
  */
 export const FENCE_RETENTION_MS = 120_000;
-/** The value of a lock that readers hold. No owner is called like this. */
-export const READERS = '*';
 /** The start of the secrets of readers, by which the scripts find them in a queue. */
 export const READER_SECRET = 'reader:';
 /** How long a queue outlives the last attempt that joined it. */
@@ -25,7 +25,8 @@ const QUEUE_MS = 60_000;
  *   HAND_TO_FIRST describes `queue`.
  * - `lastDone` and `mark` are names as well, only for requests that use them. `lastDone` contains the name of the work
  *   that was done last. `mark` exists while the node remembers that the work of the request is done.
- * - `readers` and `writer` are names as well, only for requests about readers, who hold a key together.
+ * - `readers`, `group`, `subgroup`, `writer` and `writers` are names as well, only for requests about readers, who hold
+ *   a key together. reader-lua.ts describes them.
  * - `owner` is the attempt that sent the request, `token` its `minToken`.
  * - `lockMs` and `fenceMs` are the times after which the lock and the fence expire.
  * - `position` and `secret` belong to the request `queue`. `position` is `+` to join the queue at the end and `^` to
@@ -138,42 +139,19 @@ const REMOVE_ENTRY = `
     local rest = string.match(entries, '^%S+ ?()', to + 1)
     entries = string.gsub(string.sub(entries, 1, from - 1) .. string.sub(entries, rest), ' $', '')`;
 
-/*
- * While readers hold a key, its lock contains `*` and expires with the last of them. So every other request treats it
- * like the lock of another owner. `readers` contains the time when it expires, and then the owner and the end of each
- * reader, in ms: `<end>\n<owner> <end>\n<owner> <end>`. It is only valid while the lock contains `*`.
- *
- * While an exclusive attempt waits for readers, `writer` contains the last token of the key. New readers are refused
- * until that changes, because the key was granted, or until `writer` expires.
- */
+/** Ends the request if the owner is none of the readers that hold the key. */
+const REQUIRE_READER = `${CLOCK}
+  local isShared = redis.call('GET', lock) == '${READERS}'${FIND_READER}
+  if readerEnd <= nowMs then return { 0, 0 } end`;
 
-/** Adds the owner to `all`, the readers that hold the key, and writes them. */
-const ADD_READER = `
-  endsAt = math.max(tonumber(endsAt), nowMs + lockMs)
-  all = all .. '\\n' .. owner .. ' ' .. nowMs + lockMs`;
-
-const WRITE_READERS = `
-  redis.call('SET', readers, string.format('%.0f', endsAt) .. all, 'PXAT', endsAt)
-  redis.call('SET', lock, '${READERS}', 'PXAT', endsAt)`;
-
-/**
- * Reads the readers that hold the key into `all`, without the owner, and until when they hold it into `endsAt`. Ends the
- * request if the owner is none of them. The others are only compared if the owner was the last one to expire.
- */
-const TAKE_READER = `${CLOCK}
-  local nowMs, isShared = math.floor(now / 1000), redis.call('GET', lock) == '${READERS}'
-  local endsAt, all = string.match(isShared and redis.call('GET', readers) or '0', '^(%d+)(.*)$')
-  local from, to = string.find(all, '\\n' .. owner .. ' ', 1, true)
-  local expiresAt, others = string.match(all, '^(%d+)(.*)$', (to or #all) + 1)
-  if not expiresAt or tonumber(expiresAt) <= nowMs then return { 0, 0 } end
-  all = string.sub(all, 1, from - 1) .. others
-  if expiresAt == endsAt and not string.find(all, ' ' .. endsAt, 1, true) then
-    endsAt = 0
-    all = string.gsub(all, '\\n%S+ (%d+)', function(ms)
-      if tonumber(ms) <= nowMs then return '' end
-      endsAt = math.max(endsAt, tonumber(ms))
-    end)
-  end`;
+/** Makes the readers in `entries` try again. */
+const WAKE_READERS = `
+    local root = string.match(queue, '^(.*){.*}:free$')
+    for reader, readerSecret in string.gmatch(entries, '(%S+)/%d+/(${READER_SECRET}%S+)') do
+      local message = reader .. '  '
+      local channel = root .. 'turn:' .. string.match(reader, '^[^/]*')
+      redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. readerSecret))
+    end`;
 
 /** Changes nothing, because the key doesn't exist, but fails like a grant on a server that refuses writes. */
 const TRY_WRITE = `
@@ -261,10 +239,8 @@ export const BODIES: Record<NodeVerb, string> = {
   if redis.call('GET', lock) == owner then
     redis.call('DEL', lock)
     return 0
-  end${TAKE_READER}
-  redis.call('DEL', readers)
-  if all == '' then redis.call('DEL', lock) else${WRITE_READERS}
-  end
+  end${REQUIRE_READER}${REMOVE_READER}
+  if endsAt == 0 then redis.call('DEL', lock) end
   return 0`,
 
   // Each mark is a key of its own, so it expires by itself, and needs no command that locks don't need.
@@ -286,38 +262,39 @@ export const BODIES: Record<NodeVerb, string> = {
   if not isHandedOver and (isRefused or holder and not isShared) then${JOIN_QUEUE}
     if holder and not isShared then return { 0, { holder, redis.call('PTTL', lock) } } end
     return { 0, { '${READERS}', redis.call('PTTL', writer) } }
-  end${CLOCK}
-  local nowMs, endsAt, all = math.floor(now / 1000), 0, ''
-  if isShared then endsAt, all = string.match(redis.call('GET', readers) or '0', '^(%d+)(.*)$') end
+  end${CLOCK}${FIND_READER}
   -- A client may send the same request twice.
-  if string.find(all, '\\n' .. owner .. ' ', 1, true) then return tonumber(token) end
+  if readerEnd > nowMs then return tonumber(token) end
   if from then${REMOVE_ENTRY}
     redis.call('SET', queue, entries, 'PX', ${QUEUE_MS})
-  end${ADD_READER}${WRITE_READERS}
-  if not isShared then
-    local root = string.match(queue, '^(.*){.*}:free$')
-    for reader, readerSecret in string.gmatch(entries, '(%S+)/%d+/(${READER_SECRET}%S+)') do
-      local message = reader .. '  '
-      local channel = root .. 'turn:' .. string.match(reader, '^[^/]*')
-      redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. readerSecret))
-    end
+  end${ADD_READER}
+  if not isShared then${WAKE_READERS}
   end
   return tonumber(token)`,
 
-  renewShared: `${TAKE_READER}${ADD_READER}${WRITE_READERS}
+  renewShared: `${REQUIRE_READER}${ADD_READER}
   return 0`,
 
-  unshare: `${TAKE_READER}
-  redis.call('DEL', readers)
-  if all ~= '' then${WRITE_READERS}
-    return 0
-  end
+  unshare: `${REQUIRE_READER}${REMOVE_READER}
+  if endsAt > 0 then return 0 end
   owner = '${READERS}'
   local entries = redis.call('GET', queue)${HAND_OVER}
   return 0`,
 
-  announceWriter: `
-  redis.call('SET', writer, redis.call('GET', fence) or '', 'PX', ${WAITING_WRITER_MS})
+  announceWriter: `${CLOCK}${FIND_OTHER_WRITERS}
+  endsAt = nowMs + ${WAITING_WRITER_MS}
+  others = others .. '\\n' .. process .. string.format(' %.0f', endsAt)${WRITE_WRITERS}
+  return 0`,
+
+  withdrawWriter: `${CLOCK}${FIND_OTHER_WRITERS}
+  redis.call('DEL', writer, writers)
+  if endsAt > 0 then${WRITE_WRITERS}
+    return 0
+  end
+  local entries = isAnnounced and redis.call('GET', queue)
+  if entries then${WAKE_READERS}
+    redis.pcall('PUBLISH', queue, '${READERS}')
+  end
   return 0`,
 
   inspect: `
@@ -327,10 +304,7 @@ export const BODIES: Record<NodeVerb, string> = {
   local entries = redis.call('GET', queue)
   local _, spaces = string.gsub(entries or '', ' ', '')
   local waiters, readerCount = entries and entries ~= '' and spaces + 1 or 0, 0
-  if holder == '${READERS}' then${CLOCK}
-    for ms in string.gmatch(redis.call('GET', readers) or '', ' (%d+)') do
-      if ms * 1000 > now then readerCount = readerCount + 1 end
-    end
+  if holder == '${READERS}' then${CLOCK}${COUNT_READERS}
   end
   return { 1, { holder, redis.call('PTTL', lock), lastToken, waiters, work, readerCount } }`,
 

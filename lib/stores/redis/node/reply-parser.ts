@@ -93,6 +93,7 @@ export class ReplyParser {
       case 'renewShared':
       case 'unshare':
       case 'announceWriter':
+      case 'withdrawWriter':
         return value === 0;
     }
   }
@@ -128,6 +129,7 @@ export class ReplyParser {
         return this.#withClock(status === 0 ? { status: 'yes', token: 0 } : this.#quarantine(status), value);
       case 'leave':
       case 'announceWriter':
+      case 'withdrawWriter':
         return undefined;
     }
   }

@@ -1,6 +1,6 @@
 import { queueMicrotask, type Timers } from '../../../common/runtime.js';
 import { releaseChannel } from '../node/key-names.js';
-import { READERS } from '../node/lua.js';
+import { READERS } from '../node/reader-lua.js';
 import type { Subscriptions } from './subscriptions.js';
 
 /** Called with the owner who released the key, or with undefined if notifications may have been lost. */

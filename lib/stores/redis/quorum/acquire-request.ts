@@ -1,9 +1,10 @@
 import { LockUnavailableError } from '../../../common/errors.js';
 import type { AcquireResult } from '../../lock-store.js';
 import type { HandOffListener, LockNode, NodeReply, NodeRequest, RefusalReply } from '../node/lock-node.js';
-import { READERS } from '../node/lua.js';
+import { READERS } from '../node/reader-lua.js';
 import { parseOwner } from '../node/reply-parser.js';
 import { type Vote, MajorityVote, type NodeGroup, QuorumRequest } from './quorum-request.js';
+import type { WaitingWriters } from './waiting-writers.js';
 
 /**
  * One attempt to acquire a key on a majority of the nodes:
@@ -21,8 +22,8 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
     request: NodeRequest,
     /** Set if the attempt joins the queue when it is refused. Only a single node has queues. */
     private readonly handOffs?: HandOffListener,
-    /** Whether the nodes shall keep new readers away if the attempt is refused by readers. */
-    private readonly waitsForReaders = false,
+    /** Set if the nodes shall keep new readers away if the attempt is refused by readers. */
+    private readonly writers?: WaitingWriters,
   ) {
     super(group, request);
   }
@@ -89,9 +90,8 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
     // Nodes that refused have nothing to undo. All others may have granted the key, or may still do so.
     const refusedBy = this.no.map(({ node }) => node);
     this.#fail(this.group.nodes.filter((node) => !refusedBy.includes(node)));
-    if (this.waitsForReaders && this.no.some(({ reply }) => reply.holder?.owner === READERS)) {
-      const { key, owner } = this.request;
-      for (const node of this.group.nodes) this.group.sendWithoutReply(node, 'announceWriter', key, owner);
+    if (this.writers && this.no.some(({ reply }) => reply.holder?.owner === READERS)) {
+      this.writers.announce(this.request.key, this.request.owner);
     }
     if (isSplit) return { acquired: false, splitVote: true };
     const retryAfterMs = this.#retryAfterMs();

@@ -1,7 +1,7 @@
 import { LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
 import type { LockState } from '../../lock-store.js';
 import type { LockNode, NodeLockState } from '../node/lock-node.js';
-import { READERS } from '../node/lua.js';
+import { READERS } from '../node/reader-lua.js';
 import { parseOwner } from '../node/reply-parser.js';
 import { type NodeGroup, QuorumRequest } from './quorum-request.js';
 

@@ -3,7 +3,8 @@ import { Redis } from 'ioredis';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { releaseChannel, pushKeyNames, handOffChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest, NodeVerb } from '../../../../lib/stores/redis/node/lock-node.js';
-import { READER_SECRET, READERS } from '../../../../lib/stores/redis/node/lua.js';
+import { READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
+import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { RedisServer, stopAll } from '../../../support/redis-server.js';
 import { Prng } from '../../../verification/simulation/prng.js';
@@ -32,6 +33,7 @@ const READER_VERBS: readonly NodeVerb[] = [
   'unshare',
   'renewShared',
   'announceWriter',
+  'withdrawWriter',
 ];
 
 let server: RedisServer;
@@ -102,7 +104,7 @@ describe('The scripts with a queue on a real server', () => {
     subscriber.on('message', (channel: string, message: string) => published.push(`${channel}: ${message}`));
     await subscriber.subscribe(...CHANNELS);
 
-    for (let round = 0; round < 700; round++) {
+    for (let round = 0; round < 900; round++) {
       const request = randomRequest(random, model);
       const names = namesOf(request.key);
       if (random.chance(0.1)) {
@@ -120,7 +122,10 @@ describe('The scripts with a queue on a real server', () => {
       // Extend short times, because only the clock of the server advances.
       if (holder !== null) await client.pexpire(names[0], TTL_MS);
       if (queue !== null) await client.pexpire(names[2], TTL_MS);
-      await client.pexpire(names[3], TTL_MS);
+      const endsAt = STARTED_AT + TTL_MS;
+      await client.pexpireat(names[3], endsAt);
+      const writers = await client.get(`${names[3]}s`);
+      if (writers !== null) await client.set(`${names[3]}s`, writers.replace(/ \d+/g, ` ${endsAt}`), 'PXAT', endsAt);
       expect({ sent, holder, readers: parseReaders(holder, readers), fence: Number(fence), queue }).toEqual({
         sent,
         holder: model.holder(request.key) ?? null,

@@ -1,8 +1,10 @@
 import { hash } from 'node:crypto';
 import { WAITING_WRITER_MS } from '../../../../lib/stores/lock-store.js';
+import { managerOf } from '../../../../lib/stores/owner.js';
 import { handOffChannel, releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
-import { HAND_OFF_MS, READER_SECRET, READERS } from '../../../../lib/stores/redis/node/lua.js';
+import { HAND_OFF_MS, READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
+import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
 
 export interface ModelSettings {
   readonly retentionMs: number;
@@ -45,6 +47,8 @@ export class ModelNode {
   readonly #readers = new Map<string, Map<string, number>>();
   /** The last token of a key when an exclusive attempt announced that it waits for readers. */
   readonly #writers = new Map<string, Entry<number>>();
+  /** Until when each process waits for the readers of a key. Only valid with the entry in `#writers`. */
+  readonly #writerEnds = new Map<string, Map<string, number>>();
   readonly #subscribers = new Set<Subscriber>();
   #markedAt: number | undefined;
 
@@ -79,8 +83,8 @@ export class ModelNode {
       case 'unshare':
         return this.#unshare(request);
       case 'announceWriter':
-        this.write(this.#writers, request.key, this.fence(request.key), WAITING_WRITER_MS);
-        return DONE;
+      case 'withdrawWriter':
+        return this.#changeWriters(request);
       case 'renew':
       case 'transfer':
       case 'raiseFence':
@@ -303,10 +307,28 @@ export class ModelNode {
     }
     if (index >= 0) this.#writeQueue(key, entries.toSpliced(index, 1));
     this.#writeReaders(key, this.#readersOf(key).set(owner, this.clock() + ttlMs));
-    for (const entry of holder === READERS ? [] : this.#readQueue(key)) {
+    if (holder !== READERS) this.#wakeReaders(key);
+    return { status: 'yes', token: minToken };
+  }
+
+  #wakeReaders(key: string): void {
+    for (const entry of this.#readQueue(key)) {
       if (entry.secret.startsWith(READER_SECRET)) this.#publishHandOff(entry, '');
     }
-    return { status: 'yes', token: minToken };
+  }
+
+  #changeWriters({ verb, key, owner }: NodeRequest): NodeReply {
+    const isAnnounced = this.read(this.#writers, key) === this.fence(key);
+    const ends = isAnnounced ? this.#writerEnds.get(key)! : new Map<string, number>();
+    ends.set(managerOf(owner), verb === 'announceWriter' ? this.clock() + WAITING_WRITER_MS : 0);
+    const expiresAt = Math.max(...ends.values());
+    this.#writerEnds.set(key, ends);
+    this.#writers.set(key, { value: this.fence(key), expiresAt });
+    if (isAnnounced && expiresAt <= this.clock() && this.queue(key) !== undefined) {
+      this.#wakeReaders(key);
+      this.#publish(releaseChannel(key), READERS);
+    }
+    return DONE;
   }
 
   #renewShared({ key, owner, ttlMs }: NodeRequest): NodeReply {

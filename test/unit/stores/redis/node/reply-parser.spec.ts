@@ -23,6 +23,7 @@ const VERBS = [
   'renewShared',
   'unshare',
   'announceWriter',
+  'withdrawWriter',
   'inspect',
   'ping',
 ] as const;
@@ -68,6 +69,7 @@ const VALID: [NodeVerb, unknown, NodeReply][] = [
   ['share', [0, ['y', 500]], heldByY(500)],
   ['share', [2, 5], { status: 'quarantined', remainingMs: 5 }],
   ['announceWriter', 0, yes(0)],
+  ['withdrawWriter', 0, yes(0)],
   ['ping', [0, NOW_US], { ...yes(0), serverMs: NOW_MS }],
   ['ping', [QUARANTINE_MS, NOW_US], { status: 'quarantined', remainingMs: QUARANTINE_MS, serverMs: NOW_MS }],
 ];
