@@ -38,7 +38,7 @@ export default class Environment extends TestEnvironment {
     this.global.process.env = Object.assign(process.env, env);
     for (const name of ['Error', 'TypeError', 'AggregateError']) acceptInstances(this.global[name], globalThis[name]);
     // In a sandbox, each read of a global calls into Node. Constants with the same names are read directly.
-    runInContext(`const { ${BUILT_INS.join()} } = globalThis;`, this.context);
+    runInContext(`const { ${BUILT_INS.join()} } = globalThis;`, /** @type {object} */ (this.context));
   }
 
   /** @type {import('@jest/types').Circus.EventHandler} */
@@ -47,6 +47,7 @@ export default class Environment extends TestEnvironment {
     if (event.name === 'run_describe_start') cleanUpInReverse(event.describeBlock);
   };
 
+  /** @override */
   async teardown() {
     for (const name of Object.keys(process.env)) if (!(name in this.#variables)) delete process.env[name];
     Object.assign(process.env, this.#variables);

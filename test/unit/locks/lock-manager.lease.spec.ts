@@ -211,6 +211,6 @@ describe('An attempt', () => {
     expect(owners.size).toBe(3);
     store.fail('acquire', 'lost', 1);
     await expect(locks.acquire('b')).rejects.toBeInstanceOf(LockUnavailableError);
-    expect(await locks.tryAcquire('b')).toBeNull();
+    await expect(locks.tryAcquire('b')).rejects.toThrow('still being undone');
   });
 });

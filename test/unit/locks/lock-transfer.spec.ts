@@ -167,7 +167,7 @@ describe('Lock.transfer', () => {
     expect([several.held, slot.held]).toEqual([true, true]);
   });
 
-  it.each([undefined, {}, { within: '10' }, { within: 0 }, { within: 600_000 }])(
+  it.each([undefined, {}, { within: '10' }, { within: 0 }, { within: 86_400_000 }])(
     'refuses the options %j, and keeps the lock',
     async (options) => {
       const { locks } = setUp();
