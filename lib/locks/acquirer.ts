@@ -49,13 +49,15 @@ const SPLIT_VOTE_BACKOFF = new Backoff(8, 256, 1);
 /**
  * Makes an attempt, and repeats it after a split vote. If all instances took a split vote for "busy", none of them would
  * run a job.
+ * @param first the outcome of the first attempt, if the caller has made it
  */
 export async function repeatAfterSplitVote<T>(
   runtime: Runtime,
   attempt: () => Promise<T>,
   isSplitVote: (outcome: T) => boolean,
+  first?: T,
 ): Promise<T> {
-  let outcome = await attempt();
+  let outcome = first ?? (await attempt());
   for (let count = 0; isSplitVote(outcome) && count < MOST_SPLIT_VOTES; count++) {
     await pause(runtime, SPLIT_VOTE_BACKOFF.pauseMs(count, runtime.random));
     outcome = await attempt();

@@ -70,6 +70,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Set by the watchdog, as is `timerSlotIndex`. */
   timerSlot: TimerSlot | undefined = undefined;
   timerSlotIndex = 0;
+  indexInSet = 0;
   readonly #lease: Lease;
   /** When the renewal in flight was sent. */
   #renewalSentAt: Timestamp | undefined = undefined;

@@ -54,6 +54,7 @@ const DONE_CHECK_BACKOFF = new Backoff(50, 250);
 export class LockCall implements Work {
   lock: HeldLock | undefined = undefined;
   isNested = false;
+  indexInSet = 0;
   #group: WorkGroup | undefined = undefined;
   /** The call ends with the last of its parts: acquiring, holding the lock, and running the work. */
   #openParts = 0;
@@ -269,11 +270,18 @@ export class LockCall implements Work {
   }
 
   /** Makes one attempt, and repeats it only after a split vote. */
-  async #attemptOnce(attempt: () => Promise<HeldLock | FailedAttempt>): Promise<HeldLock> {
-    const outcome = await repeatAfterSplitVote(this.context.runtime, attempt, isSplitVote);
-    if (isFailedAttempt(outcome)) throw outcome.error(0);
-    return outcome;
+  #attemptOnce(attempt: () => Promise<HeldLock | FailedAttempt>): Promise<HeldLock> {
+    return attempt().then((outcome) =>
+      isSplitVote(outcome)
+        ? repeatAfterSplitVote(this.context.runtime, attempt, isSplitVote, outcome).then(lockOrThrow)
+        : lockOrThrow(outcome),
+    );
   }
+}
+
+function lockOrThrow(outcome: HeldLock | FailedAttempt): HeldLock {
+  if (isFailedAttempt(outcome)) throw outcome.error(0);
+  return outcome;
 }
 
 function isSplitVote(outcome: HeldLock | FailedAttempt): boolean {

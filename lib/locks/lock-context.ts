@@ -30,7 +30,7 @@ export function createLockContext(
     watchdog: new Watchdog(runtime, (send) => client.batch(send)),
     transfer: async (...args) => transferLock(capabilities.require('transfer'), runtime, ...args),
     listener: {
-      onGranted: (lock) => void shutdown.heldLocks.add(lock),
+      onGranted: (lock) => shutdown.heldLocks.add(lock),
       onRenewed: (lock, isLate) => {
         warnings.clear(lock);
         reporter.renewed(lock, isLate);

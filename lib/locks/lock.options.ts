@@ -143,6 +143,22 @@ const DEFAULT_SETTINGS: LockSettings = {
 };
 export const LONGEST_LABEL = 128;
 const MOST_SLOTS = 100;
+const MOST_CACHED_DURATIONS = 64;
+
+/** Applications pass the same few durations in each call, and parsing one takes longer than all other options. */
+function cachingParser(option: string, leastMs: number): (duration: Duration) => number {
+  const cache = new Map<Duration, number>();
+  return (duration) => {
+    const cachedMs = cache.get(duration);
+    if (cachedMs !== undefined) return cachedMs;
+    const ms = toMs(option, duration, leastMs);
+    if (cache.size < MOST_CACHED_DURATIONS) cache.set(duration, ms);
+    return ms;
+  };
+}
+
+const parseTtl = cachingParser('ttl', SHORTEST_TTL_MS);
+const parseWait = cachingParser('wait', 0);
 
 /** The setting for a duration has the name of its option, with the unit. */
 export const LOCK_OPTIONS = Object.keys(DEFAULT_SETTINGS).map((name) => name.replace(/Ms$/, ''));
@@ -175,9 +191,9 @@ export function toLockSettings(
   }
   const { ttl, wait, maxWaiting, minHold, maxHold, slots, mode, once, rememberFor, signal, label } = options;
   const settings: LockSettings = {
-    ttlMs: ttl === undefined ? defaults.ttlMs : toMs('ttl', ttl, SHORTEST_TTL_MS),
+    ttlMs: ttl === undefined ? defaults.ttlMs : parseTtl(ttl),
     autoRenew: checkChoice('autoRenew', options.autoRenew, [true, false]) ?? defaults.autoRenew,
-    waitMs: wait === undefined ? defaults.waitMs : toMs('wait', wait),
+    waitMs: wait === undefined ? defaults.waitMs : parseWait(wait),
     maxWaiting: maxWaiting ?? defaults.maxWaiting,
     // The default is for exclusive locks. Readers that keep the key would only delay them.
     minHoldMs: minHold !== undefined ? toMs('minHold', minHold) : mode === 'shared' ? 0 : defaults.minHoldMs,

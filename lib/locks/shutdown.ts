@@ -3,6 +3,7 @@ import { waitAtMost } from '../common/promises.js';
 import type { Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { HeldLock } from './held-lock.js';
+import { IndexedSet } from './indexed-set.js';
 import { describeLocks, type LockLog } from './lock-warnings.js';
 import { WorkGroup, workingMs, type Work } from './work-group.js';
 
@@ -21,7 +22,7 @@ const LONGEST_CLOSING_MS = 1000;
  * 3. `close` grants locks only to running work, waits for it, and closes the store.
  */
 export class Shutdown {
-  readonly heldLocks = new Set<HeldLock>();
+  readonly heldLocks = new IndexedSet<HeldLock>();
   /** Sources of new work that other instances can take over. They are stopped in the first step. */
   readonly services = new Set<{ stop(): unknown }>();
   /**
@@ -65,7 +66,7 @@ export class Shutdown {
 
   /** Keeps the store open until the promise has settled. */
   waitFor(task: Promise<unknown>, outer?: WorkGroup): void {
-    const work = {};
+    const work: Work = { indexInSet: 0 };
     const group = this.add(work, outer, false);
     const remove = (): void => group.remove(work);
     task.then(remove, remove);

@@ -1,8 +1,9 @@
 import { startPause, type Runtime } from '../common/runtime.js';
 import type { HeldLock } from './held-lock.js';
+import { IndexedSet, type Indexed } from './indexed-set.js';
 
 /** Something that a shutdown waits for: a call from its first attempt to its release, or a write in the background. */
-export interface Work {
+export interface Work extends Indexed {
   /** Undefined until the call has its lock. */
   readonly lock?: HeldLock | undefined;
   /** Whether running work has started it. */
@@ -26,7 +27,7 @@ export function workingMs(timeoutMs: number): number {
 
 /** Work with the same time limit in a shutdown. The calls that this work makes join its group. */
 export class WorkGroup {
-  readonly members = new Set<Work>();
+  readonly members = new IndexedSet<Work>();
   #isAborted = false;
   #onEmpty: (() => void) | undefined;
   #emptied: Promise<void> = Promise.resolve();

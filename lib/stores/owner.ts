@@ -39,7 +39,8 @@ export class Owners {
   readonly unanswered = new Set<string>();
   #count = 0;
   #time = Number.NaN;
-  #timeText = '';
+  /** The start of the owners of that time. */
+  #prefix = '';
 
   constructor(random: Random, host = hostname()) {
     this.#manager = `${podName(host)}-${process.pid}-${hash('sha256', random.id()).slice(0, RANDOM_DIGITS)}`;
@@ -50,9 +51,9 @@ export class Owners {
     const time = wall + correctionMs;
     if (time !== this.#time) {
       this.#time = time;
-      this.#timeText = Math.max(0, Math.floor(time)).toString(RADIX);
+      this.#prefix = `${this.#manager}/${Math.max(0, Math.floor(time)).toString(RADIX)}-`;
     }
-    const owner = `${this.#manager}/${this.#timeText}-${(this.#count++).toString(RADIX)}`;
+    const owner = this.#prefix + (this.#count++).toString(RADIX);
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
   }

@@ -27,9 +27,11 @@ export class Reachability {
   /** Call this for each request. Returns the function to call when the server responds, if an observer needs it. */
   requestSent(): (() => void) | undefined {
     if (this.#observers.size === 0) return undefined;
-    const callbacks = [...this.#observers].flatMap(
-      (observer) => (observer.requestSent ? observer.requestSent(this.node) : observer.nodeAsked?.(this.node)) ?? [],
-    );
+    const callbacks: (() => void)[] = [];
+    for (const observer of this.#observers) {
+      const callback = observer.requestSent ? observer.requestSent(this.node) : observer.nodeAsked?.(this.node);
+      if (callback) callbacks.push(callback);
+    }
     return callbacks.length > 0 ? () => callbacks.forEach((callback) => callback()) : undefined;
   }
 

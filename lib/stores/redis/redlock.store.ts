@@ -107,10 +107,14 @@ export class RedlockStore implements PrimaryStore {
 
   acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {
     this.#warnAboutLongTtl(ttlMs);
-    const waiting = queueEntry ? this.#chooseWaiting(key, owner, ttlMs, queueEntry) : WITHOUT_NOTIFICATION;
+    if (!queueEntry) {
+      const minToken = this.#proposeToken();
+      return new AcquireRequest(this.#group, { verb: 'acquire', key, owner, ttlMs, minToken }).send();
+    }
+    const waiting = this.#chooseWaiting(key, owner, ttlMs, queueEntry);
     const request: NodeRequest = { key, owner, ttlMs, minToken: this.#proposeToken(), ...waiting };
     const handOffs = waiting.queuePlace && this.#handOffs;
-    return new AcquireRequest(this.#group, request, handOffs, queueEntry && this.#writers).send();
+    return new AcquireRequest(this.#group, request, handOffs, this.#writers).send();
   }
 
   readonly shared: SharedLocks = {

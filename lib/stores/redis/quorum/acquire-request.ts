@@ -58,9 +58,10 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
     this.#state = 'granted';
     let token = 0;
     for (const { reply } of this.yes) token = Math.max(token, reply.token);
-    const outdated = this.yes.filter(({ reply }) => reply.token !== token).map(({ node }) => node);
-    const agreed = this.yes.length - outdated.length;
+    let agreed = 0;
+    for (const { reply } of this.yes) if (reply.token === token) agreed++;
     if (agreed >= this.group.quorum) return this.#grant(token);
+    const outdated = this.yes.filter(({ reply }) => reply.token !== token).map(({ node }) => node);
     const { key, owner, ttlMs } = this.request;
     // A node refuses if the key has another owner there by now, or a higher fence.
     const secondRound = new MajorityVote(
