@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- [--smoke | --write] [--json] [--check] [--only <name> | --against <folder>] [--rounds <factor>]`, or
+ * `npm run bench -- [--smoke | --write] [--json] [--only <name> | --against <folder>] [--rounds <factor>]`, or
  * `--render`.
  * Starts its own servers. docs/benchmarks.md explains the options and the results.
  */
@@ -13,8 +13,7 @@ import { PostgresServer } from '../test/support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../test/support/redis-server.js';
 import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.js';
 import { installPeers } from './contenders/peers.js';
-import { describeImportTime } from './import-time.js';
-import { checkTargets, describeMachine, readResults, shortText, writePages, writeResults } from './report.js';
+import { describeMachine, readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
 import { tableText, type Table } from './table.js';
@@ -27,28 +26,27 @@ const { values } = parseArgs({
     write: { type: 'boolean', default: false },
     render: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
-    check: { type: 'boolean', default: false },
     only: { type: 'string', multiple: true, default: [] },
     against: { type: 'string' },
     rounds: { type: 'string', default: '1' },
   },
 });
-const { smoke, write, render, json, check, only, against } = values;
+const { smoke, write, render, json, only, against } = values;
 // With --json, stdout contains only the result.
 const log = (line: string): void => (json ? console.error(line) : console.log(line));
 
-const selected = against === undefined ? SCENARIOS.filter(isSelected) : [BUILDS];
+const selected = against === undefined ? SCENARIOS.filter(isSelected) : BUILDS;
 const hasUnknownName = only.some((word) => !selected.some(({ name }) => matches(name, word)));
 const isInvalid = against !== undefined && (write || only.length > 0 || !existsSync(join(against, 'dist/esm')));
 if (hasUnknownName || isInvalid || !(Number(values.rounds) > 0) || (smoke && write)) {
   const names = SCENARIOS.map(({ name }) => name).join(' | ');
   console.error(
-    `usage: npm run bench -- [--smoke | --write] [--json] [--check] [--rounds 1] [--only <name> | --against <folder>] | --render\nnames: ${names}, or the part before a dash`,
+    `usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name> | --against <folder>] | --render\nnames: ${names}, or the part before a dash`,
   );
   process.exit(2);
 }
 if (render) {
-  writePages();
+  writePage();
   process.exit(0);
 }
 
@@ -58,7 +56,7 @@ const today = new Date().toISOString().slice(0, 10);
 const scale = smoke ? SMOKE_SCALE : fullScale(Number(values.rounds));
 const tables: Record<string, Table> = {};
 const failed: string[] = [];
-log(`${machine}\n${describeImportTime()}\n`);
+log(`${machine}\n`);
 const queue = selected.filter(({ skipInSmoke = false }) => !(smoke && skipInSmoke && only.length === 0));
 const runQueue = async (): Promise<void> => {
   for (let scenario = queue.shift(); scenario; scenario = queue.shift()) await run(scenario);
@@ -67,7 +65,6 @@ const runQueue = async (): Promise<void> => {
 await Promise.all(Array.from({ length: smoke ? 2 : 1 }, runQueue));
 if (failed.length > 0) process.exitCode = 1;
 if (json) console.log(JSON.stringify({ machine, smoke, tables, failed }, undefined, 2));
-if (check && !reportTargets()) process.exitCode = 1;
 
 async function run(scenario: Scenario): Promise<void> {
   const start = performance.now();
@@ -114,7 +111,8 @@ interface OtherServer {
 
 /** Starts clusters with three servers, as applications have them. All contenders use the first one. */
 async function startServer(kind: NonNullable<Scenario['server']>): Promise<OtherServer> {
-  if (kind === 'postgres') return PostgresServer.start();
+  // The default lock table is too small for the locks of the scenario `heap`.
+  if (kind === 'postgres') return PostgresServer.start({ args: ['-c', 'max_locks_per_transaction=2048'] });
   if (kind === 'kubernetes') return KubernetesServer.start(3);
   if (kind === 'etcd') {
     const servers = await startEtcd(3);
@@ -135,19 +133,5 @@ function matches(name: string, word: string): boolean {
 function save(name: string, table: Table): void {
   const command = ['npm run bench --', ...process.argv.slice(2)].join(' ');
   writeResults({ ...readResults(), [name]: { run: `${today}, \`${command}\`, ${machine}`, table } });
-  writePages();
-}
-
-/** Logs all targets of the scenarios that ran, and returns whether all are reached. */
-function reportTargets(): boolean {
-  const results = selected.flatMap((scenario) => {
-    const table = tables[scenario.name];
-    return table ? checkTargets(scenario, table).map((result) => ({ name: scenario.name, ...result })) : [];
-  });
-  for (const { name, figure, target, measured, reached } of results) {
-    const value = measured === undefined ? 'missing' : shortText(measured);
-    log(`${reached ? 'ok' : 'MISSED'}: ${name}: ${figure} is ${value} (target ${target})`);
-  }
-  if (results.length === 0) console.error('--check: none of the scenarios has a target');
-  return results.length > 0 && results.every(({ reached }) => reached);
+  writePage();
 }

@@ -5,19 +5,17 @@ import { cpus, loadavg, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { findEtcd, findPostgresBin, findRedisServer } from '../scripts/find-servers.mjs';
 import { chartOf } from './chart.js';
-import type { Scenario, Target } from './scenario.js';
+import type { Scenario } from './scenario.js';
 import { SCENARIOS } from './scenarios.js';
-import { figureText, tableText, type Table } from './table.js';
+import { tableText, type Table } from './table.js';
 
 const RESULTS = new URL('./results.json', import.meta.url);
-/** The page with everything, for contributors. */
 const PAGE = new URL('../docs/benchmarks.md', import.meta.url);
-/** The page for users, which compares the packages in one table. */
-const SUMMARY_PAGE = new URL('../docs/performance.md', import.meta.url);
 const CHARTS = new URL('../docs/charts/', import.meta.url);
 const START = '<!-- figures -->';
 const END = '<!-- /figures -->';
 const SIGNIFICANT_DIGITS = 5;
+const LEAST_CHART_ROWS = 8;
 const GB = 2 ** 30;
 const require = createRequire(import.meta.url);
 
@@ -54,61 +52,14 @@ function toJson(value: unknown): string {
   );
 }
 
-/** A target, compared with the measured value. */
-export interface TargetResult {
-  /** Row and column: `redlock 4.2.0: median µs`. */
-  readonly figure: string;
-  /** The limits: `≤ 1.1, ≥ 0.5`. */
-  readonly target: string;
-  /** Undefined if the table has no such number. The target is missed then. */
-  readonly measured: number | undefined;
-  readonly reached: boolean;
-}
-
-export function checkTargets({ targets = [] }: Scenario, table: Table): TargetResult[] {
-  return targets.map((target) => checkTarget(target, table));
-}
-
-function checkTarget({ row, column, max, min }: Target, table: Table): TargetResult {
-  const measured = numberAt(table, row, column);
-  const limit = max === 'best peer' ? bestPeer(table, column) : max;
-  const limits = [
-    limit === undefined ? '' : `≤ ${shortText(limit)}${max === 'best peer' ? ' (best peer)' : ''}`,
-    min === undefined ? '' : `≥ ${shortText(min)}`,
-  ];
-  return {
-    figure: `${row}: ${table.columns.find(({ key }) => key === column)?.head ?? column}`,
-    target: limits.filter(Boolean).join(', '),
-    measured,
-    reached: measured !== undefined && measured <= (limit ?? Infinity) && measured >= (min ?? -Infinity),
-  };
-}
-
-/** Returns undefined, which every value reaches, if no other package took part. */
-function bestPeer(table: Table, column: string): number | undefined {
-  const peers = table.rows.filter(({ role }) => role === 'peer').map(({ name }) => numberAt(table, name, column));
-  const numbers = peers.filter((value) => value !== undefined);
-  return numbers.length > 0 ? Math.min(...numbers) : undefined;
-}
-
-function numberAt({ rows }: Table, name: string, column: string): number | undefined {
-  const value = rows.find((row) => row.name === name)?.figures[column];
-  return typeof value === 'number' ? value : undefined;
-}
-
-export function shortText(value: number): string {
-  return String(Number(value.toPrecision(3)));
-}
-
 interface ShownResult extends Result {
   readonly scenario: Scenario;
 }
 
-/** Renders bench/results.json into both pages, between their markers, and into docs/charts/. */
-export function writePages(): void {
+/** Renders bench/results.json into the page, between its markers, and into docs/charts/. */
+export function writePage(): void {
   const results = readResults();
   replaceFigures(PAGE, figuresOf(results), CHARTS, chartsOf(results));
-  writeFileSync(SUMMARY_PAGE, withFigures(readFileSync(SUMMARY_PAGE, 'utf8'), comparisonOf(results)));
 }
 
 /** Replaces the text between the markers of a page, and all charts in its folder. */
@@ -126,70 +77,28 @@ export function withFigures(page: string, figures: string): string {
   return `${page.slice(0, start + START.length)}\n${figures}${page.slice(end)}`;
 }
 
-interface ComparisonColumn {
-  readonly head: string;
-  readonly scenario: string;
-  /** The key of a column. */
-  readonly column: string;
-  readonly unit?: string;
-}
-
-const COMPARISON: readonly ComparisonColumn[] = [
-  { head: 'free lock, 1 node', scenario: 'lone-1', column: 'ratio' },
-  { head: 'free lock, 3 nodes', scenario: 'lone-3', column: 'ratio' },
-  { head: '64 free locks in parallel, 1 node', scenario: 'steady-1-64', column: 'ratio' },
-  { head: '50 callers wait for one key', scenario: 'contention', column: 'ratio' },
-  { head: 'locks granted while 1 of 3 nodes hangs', scenario: 'outage-hung', column: 'grantedPercent', unit: ' %' },
-];
-
-/** Returns the generated part of docs/performance.md: one row for each package, with figures of several scenarios. */
-export function comparisonOf(results: Results): string {
-  const peers = results['lone-1']?.table.rows.filter(({ role }) => role === 'peer') ?? [];
-  const cells = (peer?: string): string[] =>
-    COMPARISON.map(({ scenario, column, unit = '' }) => {
-      const rows = results[scenario]?.table.rows ?? [];
-      const row = rows.find(({ name, role }) => (peer === undefined ? role === 'ours' : name === peer));
-      const figure = row?.figures[column];
-      return typeof figure === 'number' ? figureText(figure, { digits: unit ? 0 : 2 }) + unit : '–';
-    });
-  return [
-    '',
-    `| | ${COMPARISON.map(({ head }) => head).join(' | ')} |`,
-    `|---|${COMPARISON.map(() => '---:|').join('')}`,
-    `| **nestjs-fenced-lock** | ${cells().join(' | ')} |`,
-    ...peers.map(({ name }) => `| ${[name, ...cells(name)].join(' | ')} |`),
-    '',
-    '',
-  ].join('\n');
-}
-
 /** Returns the generated part of docs/benchmarks.md. */
 export function figuresOf(results: Results): string {
   const shown = inOrder(results);
   const runs = [...new Set(shown.map(({ run }) => run))];
   return [
     '',
-    '## Targets',
-    '',
-    '| scenario | figure | target | measured | |',
-    '|---|---|---:|---:|---|',
-    ...shown.flatMap(targetLines),
-    '',
-    '## Figures',
-    '',
     ...runs.map((run) => runLine(run, shown, runs.length > 1)),
     '',
-    ...shown.map(({ scenario, table }, index) => {
-      const isExplained = table.about === shown[index - 1]?.table.about;
-      const text = tableText(isExplained ? { ...table, about: 'Measured like the previous table.' } : table);
-      return `${text}\n![${table.title}](charts/${scenario.name}.svg)\n`;
+    ...shown.map((result) => {
+      const { scenario, table } = result;
+      return tableText(table) + (hasChart(result) ? `\n![${table.title}](charts/${scenario.name}.svg)\n` : '');
     }),
   ].join('\n');
 }
 
 /** Returns the SVG charts by file name. */
 export function chartsOf(results: Results): Record<string, string> {
-  return Object.fromEntries(inOrder(results).map(({ scenario, table }) => [`${scenario.name}.svg`, chartOf(table)]));
+  return Object.fromEntries(
+    inOrder(results)
+      .filter(hasChart)
+      .map(({ scenario, table }) => [`${scenario.name}.svg`, chartOf(table)]),
+  );
 }
 
 function inOrder(results: Results): ShownResult[] {
@@ -199,11 +108,9 @@ function inOrder(results: Results): ShownResult[] {
   });
 }
 
-function targetLines({ scenario, table }: ShownResult): string[] {
-  return checkTargets(scenario, table).map(({ figure, target, measured, reached }) => {
-    const value = measured === undefined ? '–' : shortText(measured);
-    return `| ${[table.title, figure, target, value, reached ? 'reached' : '**missed**'].join(' | ')} |`;
-  });
+/** Short tables are clear without one. */
+function hasChart({ table }: Result): boolean {
+  return table.rows.length >= LEAST_CHART_ROWS;
 }
 
 function runLine(run: string, shown: readonly ShownResult[], hasSeveralRuns: boolean): string {

@@ -8,23 +8,10 @@ export interface Scenario {
   readonly nodes?: number;
   /** A server that is not a Redis. Default: none. */
   readonly server?: 'postgres' | 'etcd' | 'zookeeper' | 'kubernetes';
-  /** Limits for figures of the table. `--check` and docs/benchmarks.md report whether they are met. */
-  readonly targets?: readonly Target[];
   /** Whether `--smoke` skips it, because another scenario runs the same code. `--only` still selects it. */
   readonly skipInSmoke?: boolean;
   /** Loads the scenario's code with `import()`, so that reading the list of scenarios doesn't run it. */
   readonly run: (settings: ScenarioSettings) => Promise<Table>;
-}
-
-export interface Target {
-  /** The name of the row. */
-  readonly row: string;
-  /** The key of the column. */
-  readonly column: string;
-  /** The highest allowed value; `'best peer'` is the lowest value of all other packages in the table. */
-  readonly max?: number | 'best peer';
-  /** The lowest allowed value. */
-  readonly min?: number;
 }
 
 /** How much of the benchmark runs. */
@@ -57,6 +44,12 @@ export function fullScale(rounds: number): Scale {
 
 export function scaleOperations(count: number, { operations }: Pick<Scale, 'operations'>): number {
   return Math.max(2, Math.round(count * operations));
+}
+
+/** `--smoke` keeps only the first of the other packages, because each one needs a process. */
+export function scaleContenders<C extends { readonly peerName?: string }>(all: readonly C[], scale: Scale): C[] {
+  const firstPeer = all.find(({ peerName }) => peerName !== undefined);
+  return all.filter((each) => scale.operations >= 1 || each.peerName === undefined || each === firstPeer);
 }
 
 export function scaleRounds(count: number, { rounds }: Pick<Scale, 'rounds'>): number {

@@ -1,7 +1,7 @@
 /** The result of a scenario. Written to bench/results.json, and shown as a Markdown table and an SVG chart. */
 export interface Table {
   readonly title: string;
-  /** Markdown on one line: what one operation is, how long it was measured, and how to read the figures. */
+  /** Markdown on one line: what the method of the page leaves open. May be empty. */
   readonly about: string;
   /** The columns after the names. */
   readonly columns: readonly Column[];
@@ -39,8 +39,7 @@ export function tableText({ title, about, columns, rows, leftOut = [] }: Table):
   const lines = [
     `### ${title}`,
     '',
-    about,
-    '',
+    ...(about ? [about, ''] : []),
     `| | ${columns.map(({ head }) => head).join(' | ')} |`,
     `|---|${columns.map(() => '---:|').join('')}`,
     ...rows.map(({ name, role, figures }) => {
@@ -56,7 +55,7 @@ export function figureText(figure: Figure | undefined, { digits }: Pick<Column, 
   if (figure === undefined || figure === null) return '–';
   if (typeof figure === 'string') return figure;
   if (typeof figure === 'number') return numberText(figure, digits);
-  return figure.map((end) => numberText(end, digits)).join(' – ');
+  return figure.map((end) => numberText(end, digits)).join('–');
 }
 
 function numberText(value: number, digits = defaultDigits(value)): string {

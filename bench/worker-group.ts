@@ -26,11 +26,6 @@ export interface OpenContender {
 export interface WorkerTasks {
   /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
   readonly takeSample: (client: LockClient, workload: Workload) => Promise<Sample>;
-  /** Lets callers compete for one key until each has locked it a few times. Returns the time for each lock in ms. */
-  readonly competeForLocks: (
-    client: LockClient,
-    settings: { callers: number; locksPerCaller: number },
-  ) => Promise<number[]>;
   /** Lets callers compete for one key again and again, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Grant[]>;
 }
@@ -46,8 +41,6 @@ export interface TimedCompetition {
   readonly endsAt: number;
   /** Whether callers hold the key for about 1 ms, the shortest timer. Otherwise they release it at once. */
   readonly holds: boolean;
-  /** Whether callers that still wait at the end get the key, too. */
-  readonly drains: boolean;
 }
 
 /** One lock of a caller. Times are in ms on the clock of `machineTime`. */
@@ -104,14 +97,13 @@ export class WorkerGroup {
     return this.ready.leftOut;
   }
 
-  /** Runs a task in all processes at once, or in the first ones, and returns the result of each. */
+  /** Runs a task in all processes at once, and returns the result of each. */
   async run<Task extends keyof WorkerTasks>(
     task: Task,
     { id, name }: Omit<OpenContender, 'role'>,
     settings: TaskSettings<Task>,
-    processes = this.workers.length,
   ): Promise<TaskResult<Task>[]> {
-    const workers = this.workers.slice(0, processes);
+    const { workers } = this;
     const order: WorkerOrder = { contenderId: id, task, settings };
     for (const worker of workers) worker.send({ ...order });
     const answers = await Promise.all(workers.map((worker) => worker.next<WorkerAnswer>(undefined, TASK_TIMEOUT_MS)));
@@ -121,8 +113,9 @@ export class WorkerGroup {
     });
   }
 
+  /** Kills the processes, because some of their callers may still wait for a key. */
   async stop(): Promise<void> {
-    await Promise.all(this.workers.map((worker) => worker.stop()));
+    await Promise.all(this.workers.map((worker) => worker.kill()));
   }
 }
 
@@ -146,7 +139,7 @@ export async function withWorkerGroups<T>(
   try {
     for (const context of [false, true]) {
       const members = contenders.filter(({ usesContext = false }) => usesContext === context);
-      groups.push(await WorkerGroup.start(processes, members, { urls, waits: true }));
+      if (members.length > 0) groups.push(await WorkerGroup.start(processes, members, { urls, waits: true }));
     }
     return await run(groups);
   } finally {

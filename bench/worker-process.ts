@@ -15,14 +15,10 @@ import type {
   WorkerTasks,
 } from './worker-group.js';
 
-const COMPETED_KEY = 'bench:contended';
-/** Some callers that poll never get the key, so draining has a time limit. */
-const DRAIN_MS = 3000;
-
 /** Kept between samples, so that each sample continues with the next keys. */
 const samplers = new Map<LockClient, Sampler>();
 
-const TASKS: WorkerTasks = { takeSample, competeForLocks, competeForTime };
+const TASKS: WorkerTasks = { takeSample, competeForTime };
 
 async function takeSample(client: LockClient, workload: Workload): Promise<Sample> {
   const take = samplers.get(client) ?? sampler(workload, lockOwnKeys(client));
@@ -30,24 +26,8 @@ async function takeSample(client: LockClient, workload: Workload): Promise<Sampl
   return take();
 }
 
-async function competeForLocks(
-  client: LockClient,
-  { callers, locksPerCaller }: { callers: number; locksPerCaller: number },
-): Promise<number[]> {
-  const times: number[] = [];
-  const runCaller = async (): Promise<void> => {
-    for (let left = locksPerCaller; left > 0; left--) {
-      const start = performance.now();
-      await client.lock(COMPETED_KEY, holdBriefly);
-      times.push(performance.now() - start);
-    }
-  };
-  await Promise.all(Array.from({ length: callers }, runCaller));
-  return times;
-}
-
 async function competeForTime(client: LockClient, settings: TimedCompetition): Promise<Grant[]> {
-  const { key, callers, startsAt, endsAt, holds, drains } = settings;
+  const { key, callers, startsAt, endsAt, holds } = settings;
   const grants: Grant[] = [];
   const runCaller = async (caller: number): Promise<void> => {
     while (machineTime() < endsAt) {
@@ -62,8 +42,8 @@ async function competeForTime(client: LockClient, settings: TimedCompetition): P
   };
   await sleepUntil(startsAt);
   const allCallers = Promise.all(Array.from({ length: callers }, (_, caller) => runCaller(caller)));
-  await Promise.race([sleepUntil(drains ? endsAt + DRAIN_MS : endsAt + 1), allCallers]);
-  return drains ? grants : grants.filter(({ acquiredAt }) => acquiredAt < endsAt);
+  await Promise.race([sleepUntil(endsAt + 1), allCallers]);
+  return grants.filter(({ acquiredAt }) => acquiredAt < endsAt);
 }
 
 /** The shortest timer, so that the hand-off takes most of the time. */
@@ -93,9 +73,6 @@ process.on('message', (order: WorkerOrder) => {
     (result) => answer({ result }),
     (error: unknown) => answer({ error: String(error) }),
   );
-});
-process.once('SIGTERM', () => {
-  void Promise.all(results.map(({ client }) => client.close())).then(() => process.exit(0));
 });
 const contenders = results.map(({ id, client: { name, role } }) => ({ id, name, role }));
 process.send!({ contenders, leftOut } satisfies WorkerReady);

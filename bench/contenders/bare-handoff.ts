@@ -1,4 +1,3 @@
-/** Two minimal ways to hand a lock to a waiting caller. Baselines for the hand-off scenarios. */
 import { randomUUID } from 'node:crypto';
 import type { Redis } from 'ioredis';
 import { loadScripts } from './bare-redis.js';
@@ -16,11 +15,6 @@ local next = redis.call('LPOP', KEYS[2])
 if not next then redis.call('DEL', KEYS[1]) return 1 end
 redis.call('SET', KEYS[1], next, 'PX', ARGV[2])
 redis.call('PUBLISH', string.match(next, '^[^:]+'), next)
-return 1`;
-const RELEASE_AND_PUBLISH = `
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-redis.call('DEL', KEYS[1])
-redis.call('PUBLISH', KEYS[2], '')
 return 1`;
 
 /**
@@ -40,7 +34,7 @@ export const openServerQueue: OpenClient = async ({ urls }) => {
   });
   let owners = 0;
   return {
-    name: 'limit: FIFO on the server',
+    name: 'minimal queue',
     role: 'limit',
     async lock(key, work) {
       const owner = `${channel}:${++owners}`;
@@ -49,44 +43,6 @@ export const openServerQueue: OpenClient = async ({ urls }) => {
       else await granted;
       await work?.();
       await client.evalsha(handOff!, 2, key, `${key}:queue`, owner, TTL_MS);
-    },
-    close,
-  };
-};
-
-/** The release publishes a message. It wakes the first waiter of each process, and these compete for the key. */
-export const openPublishedRelease: OpenClient = async ({ urls }) => {
-  const { client, subscriber, close } = await connectPair(urls);
-  const [release] = await loadScripts(client, RELEASE_AND_PUBLISH);
-  const queue: (() => void)[] = [];
-  let wakeFirst: (() => void) | undefined;
-  let wasReleased = false;
-  subscriber.on('message', () => {
-    wasReleased = true;
-    wakeFirst?.();
-  });
-  const subscriptions = new Map<string, Promise<unknown>>();
-  return {
-    name: 'plain publish, wake and compete',
-    role: 'limit',
-    async lock(key, work) {
-      const owner = randomUUID();
-      const channel = `${key}:free`;
-      if (!subscriptions.has(key)) subscriptions.set(key, subscriber.subscribe(channel));
-      await subscriptions.get(key);
-      const isFirst = new Promise<void>((resolve) => queue.push(resolve));
-      if (queue.length > 1) await isFirst;
-      for (;;) {
-        wasReleased = false;
-        if (await client.set(key, owner, 'PX', TTL_MS, 'NX')) break;
-        // The release may have been published while SET was running.
-        if (!wasReleased) await new Promise<void>((resolve) => (wakeFirst = resolve));
-        wakeFirst = undefined;
-      }
-      queue.shift();
-      queue[0]?.();
-      await work?.();
-      await client.evalsha(release!, 2, key, channel, owner);
     },
     close,
   };

@@ -2,8 +2,8 @@ import { Redis } from 'ioredis';
 import { connect } from '../../lib/stores/redis/node/connection.js';
 
 /** Connects with the options that nestjs-fenced-lock sets, so that the options make no difference. */
-export async function connectAll(urls: readonly string[], options: object = {}): Promise<Redis[]> {
-  const clients = await Promise.all(urls.map(async (url, index) => open(url, options, index)));
+export async function connectAll(urls: readonly string[]): Promise<Redis[]> {
+  const clients = await Promise.all(urls.map(async (url, index) => open(url, index)));
   await Promise.all(clients.map(ready));
   return clients;
 }
@@ -21,9 +21,9 @@ export async function disconnectAll(clients: readonly Redis[]): Promise<void> {
   for (const client of clients) client.disconnect();
 }
 
-async function open(url: string, options: object, index: number): Promise<Redis> {
+async function open(url: string, index: number): Promise<Redis> {
   const { hostname, port } = new URL(url);
-  const { client } = await connect({ host: hostname, port: Number(port), ...options }, index);
+  const { client } = await connect({ host: hostname, port: Number(port) }, index);
   return client as unknown as Redis;
 }
 

@@ -12,7 +12,7 @@ export interface Contender {
   readonly peerName?: string;
   /** Whether it uses an AsyncLocalStorage. On Node 20, the first use slows down all promises of the process for good. */
   readonly usesContext?: boolean;
-  /** Whether another contender with the same locks is already checked for mutual exclusion. */
+  /** For a baseline that is no lock, and for scenarios that check mutual exclusion themselves. */
   readonly skipsExclusionCheck?: boolean;
 }
 
@@ -27,8 +27,8 @@ export interface ClientOptions {
   readonly pollMs?: number | 'default';
   /** Whether Redis clients have their default options. Otherwise they have those that nestjs-fenced-lock sets. */
   readonly defaultClientOptions?: boolean;
-  /** Only nestjs-fenced-lock supports it. Default: TTL_MS. */
-  readonly ttlMs?: number;
+  /** `--against`: the URL of the other build's entry point. */
+  readonly otherBuild?: string;
 }
 
 /** An open contender: every lock package behind the same interface. */

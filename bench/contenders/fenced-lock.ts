@@ -8,7 +8,7 @@ export type Build = typeof import('nestjs-fenced-lock');
 
 // Imported by path, because the TypeScript loader would resolve the package name to the sources.
 const thisBuild = (await import(new URL('../../dist/esm/index.js', import.meta.url).href)) as Build;
-export const { DistributedLockModule, LockManager, MemoryStore, WithLock } = thisBuild;
+const { WithLock } = thisBuild;
 
 const importStore = async <M>(name: string): Promise<M> =>
   (await import(new URL(`../../dist/esm/stores/${name}/index.js`, import.meta.url).href)) as M;
@@ -47,25 +47,25 @@ export async function startApplication(options: DistributedLockModuleOptions, bu
   };
 }
 
-export function redisOptions({
-  urls,
-  ttlMs = TTL_MS,
-}: Pick<ClientOptions, 'urls' | 'ttlMs'>): DistributedLockModuleOptions {
-  // Without a quarantine, fresh nodes grant locks at once. The long timeout tolerates a busy machine.
-  return { nodes: [...urls], quarantine: 0, nodeTimeout: '1s', defaults: { ttl: `${ttlMs}ms` } };
+export function redisOptions({ urls }: Pick<ClientOptions, 'urls'>): DistributedLockModuleOptions {
+  // The defaults of one node. Without a quarantine, fresh nodes grant locks at once. The timeout tolerates a busy machine.
+  return { nodes: [...urls], quarantine: 0, nodeTimeout: '1s' };
 }
+
+const TTL = `${TTL_MS}ms`;
 
 /** Locks with `acquire` and `release`. */
 export function acquireClient(
   { manager, close }: Application,
   { waits }: Pick<ClientOptions, 'waits'>,
-  name = 'nestjs-fenced-lock: acquire, release',
+  name = 'nestjs-fenced-lock',
 ): LockClient {
   return {
     name,
     role: 'ours',
     async lock(key, work) {
-      const lock = await (waits ? manager.acquire(key, { wait: '60s' }) : manager.acquire(key));
+      // A new object in each call, as applications write it.
+      const lock = await manager.acquire(key, waits ? { wait: '60s' } : { ttl: TTL, wait: 0, autoRenew: false });
       await work?.();
       await lock.release();
     },
@@ -76,21 +76,15 @@ export function acquireClient(
 export const openAcquire: OpenClient = async (options) =>
   acquireClient(await startApplication(redisOptions(options)), options);
 
-export const openWithLock: OpenClient = async (options) => {
-  const { manager, close } = await startApplication(redisOptions(options));
-  const noWork = async (): Promise<void> => undefined;
-  return {
-    name: 'nestjs-fenced-lock: withLock',
-    role: 'ours',
-    lock: (key, work = noWork) => manager.withLock(key, work),
-    close,
-  };
+export const openOtherBuild: OpenClient = async (options) => {
+  const build = (await import(options.otherBuild!)) as Build;
+  return acquireClient(await startApplication(redisOptions(options), build), options, 'other build');
 };
 
 export const openDecorated: OpenClient = async (options) => {
   const { service, close } = await startApplication(redisOptions(options));
   return {
-    name: 'nestjs-fenced-lock: @WithLock method',
+    name: 'nestjs-fenced-lock, @WithLock',
     role: 'ours',
     lock: (key, work) => service.lock(key, work),
     close,

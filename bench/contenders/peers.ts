@@ -4,7 +4,6 @@
  * To add one:
  * 1. Run `npm install <package>` in bench/.
  * 2. Define it here with `ioredisPeer`, or with `peer` if it doesn't use ioredis, and add it to `PEERS`.
- * 3. If it renews locks, add it to `peers` in scenarios/renewal-contenders.ts, too.
  */
 import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
@@ -182,6 +181,9 @@ export const PEERS: readonly Contender[] = [
   redisKit,
   murlock,
 ];
+
+/** For scenarios that would take too long with all packages. */
+export const MAIN_PEERS: readonly Contender[] = [redlock5, redisSemaphore];
 
 /** `id` is the name in the dependencies of bench/package.json. */
 function peer(

@@ -39,7 +39,7 @@ async function compare(
   const openPlainWrites = async () => {
     const writer = await openWriter();
     return {
-      name: 'bare: two plain writes',
+      name: 'two plain writes',
       role: 'limit' as const,
       async lock(_key: string, work?: () => Promise<void>): Promise<void> {
         await writer.write('locked');
@@ -51,7 +51,7 @@ async function compare(
   };
   const openFencedLock = async () => acquireClient(await startApplication({ store }), { waits: false });
   const contenders = [{ open: openPlainWrites, skipsExclusionCheck: true }, { open: openFencedLock }];
-  const workload = { operations: scaleOperations(50, settings), concurrency: 1 };
-  const comparison = { title: `${system}, one at a time`, ratioOf: 'median operation', rounds: 60 } as const;
+  const workload = { operations: scaleOperations(25, settings), concurrency: 1 };
+  const comparison = { title: `${system}, one free lock`, rounds: 15 };
   return compareOnServer(settings, workload, contenders, comparison, KEYS);
 }

@@ -18,7 +18,7 @@ export async function compareOnServer(
   settings: ScenarioSettings,
   workload: Workload,
   contenders: readonly Omit<Contender, 'id'>[],
-  comparison: Pick<Comparison, 'title' | 'ratioOf' | 'rounds'>,
+  comparison: Pick<Comparison, 'title' | 'about' | 'rounds'>,
   keyCount = KEY_COUNT,
 ): Promise<Table> {
   const clients: LockClient[] = [];
@@ -28,15 +28,7 @@ export async function compareOnServer(
       clients.push(client);
       return { name: client.name, role: client.role, takeSample: sampler(workload, lockOwnKeys(client, keyCount)) };
     });
-    return await measure(
-      {
-        ...comparison,
-        operation: 'acquiring and releasing a lock that no other client uses',
-        columns: ['ratio', 'ratioQuartiles', 'medianUs', 'p95Us', 'perSecond', 'cpuUs'],
-        benchmarks: results,
-      },
-      settings,
-    );
+    return await measure({ ...comparison, benchmarks: results }, settings);
   } finally {
     await Promise.all(clients.map((client) => client.close()));
   }

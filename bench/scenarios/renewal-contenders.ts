@@ -19,11 +19,10 @@ export interface RenewalContender {
 export interface LockHolder {
   readonly name: string;
   readonly role: Role;
-  /** Acquires the keys and renews them until `releaseAll` is called. */
+  /** Acquires the keys and renews them until the process ends. */
   hold(keys: readonly string[], ttlMs: number): Promise<void>;
   /** Returns how many held locks it knows to be lost. */
   countLost(): number;
-  releaseAll(): Promise<void>;
 }
 
 /** As often as nestjs-fenced-lock renews. */
@@ -41,9 +40,6 @@ const fencedLock: RenewalContender = {
         locks.push(...(await Promise.all(keys.map((key) => manager.acquire(key, { ttl: `${ttlMs}ms` })))));
       },
       countLost: () => locks.filter(({ held }) => !held).length,
-      async releaseAll() {
-        await Promise.all(locks.splice(0).map((lock) => lock.release()));
-      },
     };
   },
 };
@@ -55,8 +51,6 @@ interface BareLock {
 
 /** Renews locks with one script. */
 type Renew = (locks: readonly BareLock[]) => void;
-/** Returns a function that stops the renewals. */
-type StartRenewals = (locks: readonly BareLock[], ttlMs: number, renew: Renew) => () => void;
 
 const SLOT_MS = 100;
 const KEYS_PER_SCRIPT = 250;
@@ -71,20 +65,10 @@ return lost`;
 /** Renews all locks of the same 100 ms together. Shows how cheap many renewals could be. */
 const bareBatches: RenewalContender = {
   id: 'bare batches',
-  open: (url) => openBare(`bare wheel, ${KEYS_PER_SCRIPT} keys a script`, url, renewInBatches),
+  open: openBare,
 };
 
-/** A timer for each lock, as most packages do it. */
-const bareTimers: RenewalContender = {
-  id: 'bare timers',
-  open: (url) => openBare('bare timer and script per lock', url, renewWithTimers),
-};
-
-function renewWithTimers(locks: readonly BareLock[], ttlMs: number, renew: Renew): () => void {
-  const timers = locks.map((lock) => setInterval(() => renew([lock]), ttlMs / RENEWALS_PER_TTL));
-  return () => timers.forEach(clearInterval);
-}
-
+/** Returns a function that stops the renewals. */
 function renewInBatches(locks: readonly BareLock[], ttlMs: number, renew: Renew): () => void {
   const slots = Math.max(1, Math.round(ttlMs / RENEWALS_PER_TTL / SLOT_MS));
   const locksPerSlot = Math.ceil(locks.length / slots);
@@ -98,21 +82,21 @@ function renewInBatches(locks: readonly BareLock[], ttlMs: number, renew: Renew)
   return () => clearInterval(timer);
 }
 
-async function openBare(name: string, url: string, startRenewals: StartRenewals): Promise<LockHolder> {
+async function openBare(url: string): Promise<LockHolder> {
   const redis = await connect(url);
   const [sha] = await loadScripts(redis, RENEW);
   const locks: BareLock[] = [];
   let stopRenewals = (): void => undefined;
   let lost = 0;
   return {
-    name,
+    name: 'plain batches',
     role: 'limit',
     async hold(keys, ttlMs) {
       const added = keys.map((key) => ({ key, owner: randomUUID() }));
       await Promise.all(added.map(({ key, owner }) => redis.set(key, owner, 'PX', ttlMs, 'NX')));
       locks.push(...added);
       stopRenewals();
-      stopRenewals = startRenewals(locks, ttlMs, (batch) => {
+      stopRenewals = renewInBatches(locks, ttlMs, (batch) => {
         const batchKeys = batch.map(({ key }) => key);
         const owners = batch.map(({ owner }) => owner);
         redis.evalsha(sha!, batchKeys.length, ...batchKeys, ttlMs, ...owners).then(
@@ -122,81 +106,35 @@ async function openBare(name: string, url: string, startRenewals: StartRenewals)
       });
     },
     countLost: () => lost,
-    async releaseAll() {
-      stopRenewals();
-      for (const { key } of locks.splice(0)) await redis.del(key);
-      lost = 0;
-    },
   };
 }
 
-/** Holds one lock until `released` resolves. Calls `onAcquired`, and returns whether the lock was lost. */
-type HoldOne = (key: string, ttlMs: number, onAcquired: () => void, released: Promise<void>) => Promise<boolean>;
+/** Acquires a lock and keeps renewing it. Resolves when it is held. */
+type HoldOne = (key: string, ttlMs: number, onLost: () => void) => Promise<void>;
 
-/** The other packages that renew locks. */
+/** Other packages that renew locks. */
 const peers: readonly RenewalContender[] = [
   peer('redlock5', 'redlock 5.0.0-beta.2', async (url) => {
     const { default: Redlock } = require('redlock5');
-    return holdWithRedlock5(new Redlock([await connect(url)], { retryCount: 0 }));
-  }),
-  peer('@sesamecare-oss/redlock', '@sesamecare-oss/redlock 1.4.0', async (url) => {
-    const { Redlock } = require('@sesamecare-oss/redlock');
-    return holdWithRedlock5(new Redlock([await connect(url)], { retryCount: 0 }));
+    const redlock = new Redlock([await connect(url)], { retryCount: 0 });
+    return (key, ttlMs, onLost) =>
+      new Promise((resolve, reject) => {
+        const workForever = (signal: AbortSignal): Promise<never> => {
+          signal.addEventListener('abort', onLost);
+          resolve();
+          return new Promise(() => undefined);
+        };
+        redlock.using([key], ttlMs, workForever).catch(reject);
+      });
   }),
   peer('redis-semaphore', 'redis-semaphore 5.8.0', async (url) => {
     const { Mutex } = require('redis-semaphore');
     const client = await connect(url);
-    return async (key, ttlMs, onAcquired, released) => {
-      let isLost = false;
-      const mutex = new Mutex(client, key, {
-        lockTimeout: ttlMs,
-        acquireTimeout: 1000,
-        onLockLost: () => (isLost = true),
-      });
-      await mutex.acquire();
-      onAcquired();
-      await released;
-      await mutex.release();
-      return isLost;
-    };
-  }),
-  peer('redlock-universal', 'redlock-universal 0.8.5', async (url) => {
-    const { createLock, IoredisAdapter } = require('redlock-universal');
-    const adapter = new IoredisAdapter(await connect(url));
-    return (key, ttlMs, onAcquired, released) =>
-      createLock({ adapter, key, ttl: ttlMs, retryAttempts: 0 }).using(workUntil(onAcquired, released));
-  }),
-  peer('@redis-kit/lock', '@redis-kit/lock 0.1.0-3', async (url) => {
-    const { Redlock } = require('@redis-kit/lock');
-    const { createClient } = require('redis');
-    const client = createClient({ url }).on('error', () => undefined);
-    await client.connect();
-    const redlock = new Redlock([client], { maxRetryAttempts: 0 });
-    return async (key, ttlMs, onAcquired, released) => {
-      const lock = await redlock.acquire(key, ttlMs);
-      lock.startAutoExtension();
-      onAcquired();
-      await released;
-      // The package reports a lost lock only here.
-      return !(await lock.release());
-    };
+    return (key, lockTimeout, onLockLost) => new Mutex(client, key, { lockTimeout, onLockLost }).acquire();
   }),
 ];
 
-export const RENEWAL_CONTENDERS: readonly RenewalContender[] = [bareBatches, bareTimers, fencedLock, ...peers];
-
-function holdWithRedlock5(redlock: any): HoldOne {
-  return (key, ttlMs, onAcquired, released) => redlock.using([key], ttlMs, workUntil(onAcquired, released));
-}
-
-/** Returns a function for packages that renew a lock while a function runs. */
-function workUntil(onAcquired: () => void, released: Promise<void>): (signal: AbortSignal) => Promise<boolean> {
-  return async (signal) => {
-    onAcquired();
-    await released;
-    return signal.aborted;
-  };
-}
+export const RENEWAL_CONTENDERS: readonly RenewalContender[] = [bareBatches, fencedLock, ...peers];
 
 function peer(id: string, name: string, open: (url: string) => Promise<HoldOne>): RenewalContender {
   return {
@@ -205,38 +143,14 @@ function peer(id: string, name: string, open: (url: string) => Promise<HoldOne>)
     async open(url) {
       assertInstalled(id);
       const holdOne = await open(url);
-      let release!: () => void;
-      let released = new Promise<void>((resolve) => (release = resolve));
-      let holds: Promise<void>[] = [];
       let lost = 0;
-
-      const startHold = (key: string, ttlMs: number): Promise<void> =>
-        new Promise((resolve, reject) => {
-          const hold = holdOne(key, ttlMs, resolve, released).then(
-            (isLost) => void (lost += Number(isLost)),
-            // The lock was never acquired, or a renewal failed later.
-            (error: unknown) => {
-              lost++;
-              reject(error as Error);
-            },
-          );
-          holds.push(hold);
-        });
-
       return {
         name,
         role: 'peer',
         async hold(keys, ttlMs) {
-          await Promise.all(keys.map((key) => startHold(key, ttlMs)));
+          await Promise.all(keys.map((key) => holdOne(key, ttlMs, () => lost++)));
         },
         countLost: () => lost,
-        async releaseAll() {
-          release();
-          await Promise.all(holds);
-          holds = [];
-          lost = 0;
-          released = new Promise<void>((resolve) => (release = resolve));
-        },
       };
     },
   };

@@ -1,6 +1,5 @@
 /** The process of one contender of the renewal scenarios. Arguments: the contender's id and the URL of the node. */
 import 'reflect-metadata';
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RENEWAL_CONTENDERS, RENEWALS_PER_TTL, type LockHolder } from './renewal-contenders.js';
 import { KEY_PREFIX, type RenewalAnswer, type RenewalOrder } from './renewal.js';
@@ -29,26 +28,14 @@ async function measureCpu(ms: number): Promise<number> {
   return ((user + system) * 1000) / (performance.now() - start);
 }
 
-async function measureDelay(ms: number): Promise<number> {
-  const histogram = monitorEventLoopDelay({ resolution: 1 });
-  histogram.enable();
-  await sleep(ms);
-  histogram.disable();
-  return histogram.percentile(99) / 1_000_000;
-}
-
 async function run(holder: LockHolder, order: RenewalOrder): Promise<number> {
   switch (order.task) {
     case 'hold':
       return hold(holder, order.count, order.ttlMs);
-    case 'release all':
-      return holder.releaseAll().then(() => 0);
     case 'count lost':
       return holder.countLost();
     case 'measure CPU':
       return measureCpu(order.ms);
-    case 'measure delay':
-      return measureDelay(order.ms);
   }
 }
 

@@ -3,19 +3,14 @@ import { Redis } from 'ioredis';
 import { ChildProcess } from '../../test/support/child-process.js';
 import { RedisServer } from '../../test/support/redis-server.js';
 import { runContenders } from '../contenders/contender.js';
-import { scaleOperations, type ScenarioSettings } from '../scenario.js';
+import { scaleContenders, scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Role, Row, Table } from '../table.js';
 import { RENEWAL_CONTENDERS, type RenewalContender } from './renewal-contenders.js';
 
-const TTL_MS = 5000;
+const LOCKS = 10_000;
+const TTL_MS = 3000;
 /** Some packages renew one second before the end of the ttl, so it must be longer than that. */
 const SHORTEST_TTL_MS = 1500;
-const IDLE_MS = 3000;
-const CPU_MS = 10_000;
-const DELAY_MS = 5000;
-/** Many renewals of short leases, so that all code is compiled as in a process that has run for long. */
-const WARM_UP_MS = 6000;
-const WARM_UP_LOCKS = 2000;
 const TIMEOUT_MS = 120_000;
 
 /** Part of the name of all keys, to find them on the server. */
@@ -24,12 +19,9 @@ export const KEY_PREFIX = 'renewed:';
 /** What renewal-process.ts does on request. Each answer is a number. */
 export type RenewalOrder =
   | { readonly task: 'hold'; readonly count: number; readonly ttlMs: number }
-  | { readonly task: 'release all' }
   | { readonly task: 'count lost' }
   /** Returns the CPU time per second in µs. */
-  | { readonly task: 'measure CPU'; readonly ms: number }
-  /** Returns the p99 of the event loop's delay in ms. */
-  | { readonly task: 'measure delay'; readonly ms: number };
+  | { readonly task: 'measure CPU'; readonly ms: number };
 
 /** The first message of renewal-process.ts is `ready` or an error. */
 export type RenewalAnswer =
@@ -38,24 +30,21 @@ export type RenewalAnswer =
   | { readonly error: string };
 
 /** Each contender holds and renews many locks on one node, in its own process and on its own server. */
-export async function renewLocks(settings: ScenarioSettings, count: number): Promise<Table> {
+export async function renewLocks(settings: ScenarioSettings): Promise<Table> {
   const { results, leftOut } = await runContenders(
-    RENEWAL_CONTENDERS,
-    (contender) => measureContender(contender, count, settings),
+    scaleContenders(RENEWAL_CONTENDERS, settings),
+    (contender) => measureContender(contender, settings),
     { parallel: settings.operations < 1 },
   );
   return {
-    title: `1 node, ${count.toLocaleString('en-US')} locks kept by renewal`,
+    title: `Renewal of ${LOCKS.toLocaleString('en-US')} locks`,
     about:
-      `Each contender holds the locks with a ttl of ${TTL_MS / 1000} s in its own process. After a warm-up with shorter leases, ${CPU_MS / 1000} s are measured. ` +
-      'The CPU time and the p99 of the event loop delay are those above the idle process with the same connections. The server counts the extensions and the scripts. ' +
-      'Lost locks are missing on the server, or known to the contender as lost. The baselines and nestjs-fenced-lock renew three times per ttl, the other packages once, shortly before the end.',
+      `The ttl is ${TTL_MS / 1000} s. After one ttl of warm-up, the next is measured. The first two rows renew three times per ttl. ` +
+      'The others renew shortly before the end, so a short pause can lose a lock.',
     columns: [
-      { key: 'cpuUs', head: 'CPU µs per extension' },
-      { key: 'extensions', head: 'extensions per second' },
-      { key: 'scripts', head: 'scripts per second' },
-      { key: 'delayMs', head: 'event loop p99, ms above idle', digits: 2 },
-      { key: 'idleDelayMs', head: 'idle p99 ms', digits: 2 },
+      { key: 'cpuUs', head: 'CPU µs/renewal' },
+      { key: 'extensions', head: 'renewals/s' },
+      { key: 'scripts', head: 'requests/s' },
       { key: 'lost', head: 'lost' },
     ],
     rows: results,
@@ -64,16 +53,9 @@ export async function renewLocks(settings: ScenarioSettings, count: number): Pro
   };
 }
 
-async function measureContender(
-  { id, peerName }: RenewalContender,
-  lockCount: number,
-  { operations }: ScenarioSettings,
-): Promise<Row> {
-  const count = scaleOperations(lockCount, { operations });
+async function measureContender({ id, peerName }: RenewalContender, { operations }: ScenarioSettings): Promise<Row> {
+  const count = scaleOperations(LOCKS, { operations });
   const ttlMs = Math.max(SHORTEST_TTL_MS, TTL_MS * operations);
-  // All contenders renew at least once per ttl.
-  const cpuMs = Math.max(ttlMs, CPU_MS * operations);
-  const idleMs = IDLE_MS * operations;
 
   const server = await RedisServer.start();
   const file = new URL('./renewal-process.ts', import.meta.url);
@@ -90,28 +72,19 @@ async function measureContender(
   };
   try {
     const { ready } = await nextAnswer<{ ready: { name: string; role: Role } }>();
-    await sleep(idleMs / 3);
-    const idleCpu = await run({ task: 'measure CPU', ms: idleMs });
-    const idleDelayMs = await run({ task: 'measure delay', ms: idleMs });
-    await run({ task: 'hold', count: scaleOperations(WARM_UP_LOCKS, { operations }), ttlMs: SHORTEST_TTL_MS });
-    await sleep(WARM_UP_MS * operations);
-    await run({ task: 'release all' });
     await run({ task: 'hold', count, ttlMs });
     await sleep(ttlMs);
     const before = await monitor.countRenewals();
-    const cpu = await run({ task: 'measure CPU', ms: cpuMs });
+    const cpu = await run({ task: 'measure CPU', ms: ttlMs });
     const after = await monitor.countRenewals();
-    const delayMs = await run({ task: 'measure delay', ms: DELAY_MS * operations });
     const lost = Math.max(await run({ task: 'count lost' }), count - (await monitor.countLocks()));
-    const extensions = ((after.extensions - before.extensions) * 1000) / cpuMs;
+    const extensions = ((after.extensions - before.extensions) * 1000) / ttlMs;
     return {
       ...ready,
       figures: {
-        cpuUs: extensions > 0 ? (cpu - idleCpu) / extensions : null,
+        cpuUs: extensions > 0 ? cpu / extensions : null,
         extensions,
-        scripts: ((after.scripts - before.scripts) * 1000) / cpuMs,
-        delayMs: delayMs - idleDelayMs,
-        idleDelayMs,
+        scripts: ((after.scripts - before.scripts) * 1000) / ttlMs,
         lost,
       },
     };

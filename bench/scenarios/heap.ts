@@ -1,0 +1,48 @@
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import type { DistributedLockModuleOptions, Lock } from 'nestjs-fenced-lock';
+import { postgres, startApplication } from '../contenders/fenced-lock.js';
+import { scaleOperations, type ScenarioSettings } from '../scenario.js';
+import type { Row, Table } from '../table.js';
+
+const LOCKS = 10_000;
+const BATCH_SIZE = 100;
+const MB = 2 ** 20;
+
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc') as () => void;
+
+export async function measureHeap(settings: ScenarioSettings): Promise<Table> {
+  const count = scaleOperations(LOCKS, settings);
+  return {
+    title: `Heap for ${count.toLocaleString('en-US')} held locks`,
+    about: 'Growth between two full garbage collections.',
+    columns: [{ key: 'heapMb', head: 'MB', digits: 1 }],
+    rows: [
+      await measureStore('Redis', { nodes: [...settings.urls] }, count),
+      await measureStore('PostgreSQL', { store: postgres(settings.serverUrl) }, count),
+    ],
+    chart: { column: 'heapMb', better: 'lower' },
+  };
+}
+
+async function measureStore(name: string, options: DistributedLockModuleOptions, count: number): Promise<Row> {
+  const { manager, close } = await startApplication(options);
+  const locks: Lock[] = [];
+  try {
+    const before = usedHeap();
+    while (locks.length < count) {
+      const keys = Array.from({ length: BATCH_SIZE }, (_, index) => `held:${locks.length + index}`);
+      locks.push(...(await Promise.all(keys.map((key) => manager.acquire(key)))));
+    }
+    return { name, role: 'ours', figures: { heapMb: (usedHeap() - before) / MB } };
+  } finally {
+    while (locks.length > 0) await Promise.all(locks.splice(0, BATCH_SIZE).map((lock) => lock.release()));
+    await close();
+  }
+}
+
+function usedHeap(): number {
+  collectGarbage();
+  return process.memoryUsage().heapUsed;
+}
