@@ -9,7 +9,7 @@ export const BARE_REDIS: Contender = { id: 'bare Redis', open: openBareRedis };
 
 export const FENCED_LOCK: Contender = { id: 'fenced-lock', open: openAcquire };
 
-export const DECORATED: Contender = { id: 'fenced-lock: @WithLock', open: openDecorated, usesContext: true };
+export const DECORATED: Contender = { id: 'fenced-lock: @WithLock', open: openDecorated };
 
 export const OTHER_BUILD: Contender = { id: 'other build', open: openOtherBuild };
 
@@ -19,7 +19,7 @@ const FAST_POLL_MS = 5;
 export const HANDOFF_CONTENDERS: readonly Contender[] = [
   { id: 'server queue', open: openServerQueue },
   FENCED_LOCK,
-  ...PEERS.map((peer) => withPolling(peer, 'default')),
+  ...MAIN_PEERS.map((peer) => withPolling(peer, 'default')),
   ...MAIN_PEERS.map((peer) => withPolling(peer, FAST_POLL_MS)),
 ];
 

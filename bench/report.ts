@@ -15,7 +15,7 @@ const CHARTS = new URL('../docs/charts/', import.meta.url);
 const START = '<!-- figures -->';
 const END = '<!-- /figures -->';
 const SIGNIFICANT_DIGITS = 5;
-const LEAST_CHART_ROWS = 8;
+const LEAST_CHART_ROWS = 6;
 const GB = 2 ** 30;
 const require = createRequire(import.meta.url);
 

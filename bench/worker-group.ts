@@ -124,25 +124,3 @@ async function startWorker(settings: WorkerSettings): Promise<[ChildProcess, Wor
   const worker = await ChildProcess.start(file, { args: [JSON.stringify(settings)] });
   return [worker, await worker.next<WorkerReady>(undefined, OPEN_TIMEOUT_MS)];
 }
-
-/**
- * Runs a function with worker groups whose clients wait for taken keys, and stops them afterwards. Contenders that use
- * an AsyncLocalStorage have their own group, because they slow down all others in their process.
- */
-export async function withWorkerGroups<T>(
-  processes: number,
-  contenders: readonly Contender[],
-  urls: readonly string[],
-  run: (groups: readonly WorkerGroup[]) => Promise<T>,
-): Promise<T> {
-  const groups: WorkerGroup[] = [];
-  try {
-    for (const context of [false, true]) {
-      const members = contenders.filter(({ usesContext = false }) => usesContext === context);
-      if (members.length > 0) groups.push(await WorkerGroup.start(processes, members, { urls, waits: true }));
-    }
-    return await run(groups);
-  } finally {
-    await Promise.all(groups.map((group) => group.stop()));
-  }
-}

@@ -10,8 +10,6 @@ export interface Contender {
   readonly open: OpenClient;
   /** Name and version of another package. A comparison leaves it out if it fails, but not the other contenders. */
   readonly peerName?: string;
-  /** Whether it uses an AsyncLocalStorage. On Node 20, the first use slows down all promises of the process for good. */
-  readonly usesContext?: boolean;
   /** For a baseline that is no lock, and for scenarios that check mutual exclusion themselves. */
   readonly skipsExclusionCheck?: boolean;
 }
@@ -85,7 +83,7 @@ export async function openChecked(contender: Omit<Contender, 'id'>, options: Cli
   return contender.open(options);
 }
 
-const CHECKED_KEY = 'bench:exclusion';
+const CHECKED_KEY = `bench:exclusion:${process.pid}`;
 /** Longer than the interval of contenders that poll. */
 const HOLD_MS = 100;
 

@@ -140,36 +140,31 @@ const redisKit = peer('@redis-kit/lock', '@redis-kit/lock 0.1.0-3', async (optio
 });
 
 /** Runs in its own Nest application, with the version of Nest that the package installs. */
-const murlock = peer(
-  'murlock',
-  'murlock 4.4.0',
-  async (options) => {
-    const { urls, waits } = options;
-    if (urls.length > 1) throw new Error('it locks on one Redis only');
-    const requireOfMurlock = createRequire(require.resolve('murlock'));
-    requireOfMurlock('reflect-metadata');
-    const { NestFactory } = requireOfMurlock('@nestjs/core');
-    const { MurLockModule, MurLockService } = require('murlock');
-    const module = MurLockModule.forRoot({
-      redisOptions: { url: urls[0] },
-      // The package has no default. This is the value in its README.
-      wait: 1000,
-      ...polling(options, (ms) => ({ wait: ms })),
-      maxAttempts: waits ? MAX_ATTEMPTS : 1,
-      // 'none' would log everything.
-      logLevel: 'error',
-      blocking: waits,
-    });
-    const app = await NestFactory.createApplicationContext(module, { logger: false });
-    const service = app.get(MurLockService);
-    const noWork = async (): Promise<void> => undefined;
-    return {
-      lock: (key, work = noWork) => service.runWithLock(key, TTL_MS, work),
-      close: () => app.close(),
-    };
-  },
-  { usesContext: true },
-);
+const murlock = peer('murlock', 'murlock 4.4.0', async (options) => {
+  const { urls, waits } = options;
+  if (urls.length > 1) throw new Error('it locks on one Redis only');
+  const requireOfMurlock = createRequire(require.resolve('murlock'));
+  requireOfMurlock('reflect-metadata');
+  const { NestFactory } = requireOfMurlock('@nestjs/core');
+  const { MurLockModule, MurLockService } = require('murlock');
+  const module = MurLockModule.forRoot({
+    redisOptions: { url: urls[0] },
+    // The package has no default. This is the value in its README.
+    wait: 1000,
+    ...polling(options, (ms) => ({ wait: ms })),
+    maxAttempts: waits ? MAX_ATTEMPTS : 1,
+    // 'none' would log everything.
+    logLevel: 'error',
+    blocking: waits,
+  });
+  const app = await NestFactory.createApplicationContext(module, { logger: false });
+  const service = app.get(MurLockService);
+  const noWork = async (): Promise<void> => undefined;
+  return {
+    lock: (key, work = noWork) => service.runWithLock(key, TTL_MS, work),
+    close: () => app.close(),
+  };
+});
 
 export const PEERS: readonly Contender[] = [
   redlock4,
@@ -185,17 +180,18 @@ export const PEERS: readonly Contender[] = [
 /** For scenarios that would take too long with all packages. */
 export const MAIN_PEERS: readonly Contender[] = [redlock5, redisSemaphore];
 
+/** The other packages that are fastest with concurrent locks. */
+export const FASTEST_PEERS: readonly Contender[] = [verrou, redisKit];
+
 /** `id` is the name in the dependencies of bench/package.json. */
 function peer(
   id: string,
   name: string,
   open: (options: ClientOptions) => Promise<Pick<LockClient, 'lock' | 'close'>>,
-  { usesContext = false } = {},
 ): Contender {
   return {
     id,
     peerName: name,
-    usesContext,
     open: async (options) => {
       assertInstalled(id);
       return { name, role: 'peer', ...(await open(options)) };

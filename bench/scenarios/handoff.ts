@@ -4,7 +4,7 @@ import { HANDOFF_CONTENDERS } from '../contenders.js';
 import { median } from '../measure.js';
 import { scaleContenders, scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';
-import { withWorkerGroups, type Grant, type OpenContender, type WorkerGroup } from '../worker-group.js';
+import { WorkerGroup, type Grant, type OpenContender } from '../worker-group.js';
 
 const PROCESSES = 4;
 const CALLERS = 64;
@@ -23,7 +23,6 @@ interface HandoffSample {
 
 interface Measurements {
   readonly contender: OpenContender;
-  readonly group: WorkerGroup;
   readonly samples: HandoffSample[];
 }
 
@@ -31,27 +30,26 @@ interface Measurements {
 export async function handOff(settings: ScenarioSettings): Promise<Table> {
   const scaled = (ms: number): number => Math.max(SHORTEST_MS, ms * settings.operations);
   const contenders = scaleContenders(HANDOFF_CONTENDERS, settings);
-  return withWorkerGroups(scaleOperations(PROCESSES, settings), contenders, settings.urls, async (groups) => {
-    const all = groups.flatMap((group) =>
-      group.contenders.map((contender): Measurements => ({ contender, group, samples: [] })),
-    );
-    for (const { contender, group } of all) {
+  const options = { urls: settings.urls, waits: true };
+  const group = await WorkerGroup.start(scaleOperations(PROCESSES, settings), contenders, options);
+  try {
+    const all = group.contenders.map((contender): Measurements => ({ contender, samples: [] }));
+    for (const contender of group.contenders) {
       // Peers poll. Compared with the time for that, the speed of their code doesn't matter.
       if (contender.role !== 'peer') await compete(group, contender, scaled(WARM_UP_MS), { holds: false });
     }
     const sampleMs = scaled(SAMPLE_MS);
     for (let round = 0; round < scaleRounds(ROUNDS, settings); round++) {
-      for (const { contender, group, samples } of all) {
+      for (const { contender, samples } of all) {
         samples.push(summarize(contender.name, await compete(group, contender, sampleMs), sampleMs));
       }
       // Callers that still poll for the last key would slow down the baseline of the next round.
       await sleep(sampleMs);
     }
-    return createTable(
-      all,
-      groups.flatMap(({ leftOut }) => leftOut),
-    );
-  });
+    return createTable(all, group.leftOut);
+  } finally {
+    await group.stop();
+  }
 }
 
 /** Returns all grants of the key in their order. */

@@ -16,7 +16,7 @@ export async function measureHeap(settings: ScenarioSettings): Promise<Table> {
   const count = scaleOperations(LOCKS, settings);
   return {
     title: `Heap for ${count.toLocaleString('en-US')} held locks`,
-    about: 'Growth between two full garbage collections.',
+    about: 'Growth between two full garbage collections, after a warm-up.',
     columns: [{ key: 'heapMb', head: 'MB', digits: 1 }],
     rows: [
       await measureStore('Redis', { nodes: [...settings.urls] }, count),
@@ -29,15 +29,24 @@ export async function measureHeap(settings: ScenarioSettings): Promise<Table> {
 async function measureStore(name: string, options: DistributedLockModuleOptions, count: number): Promise<Row> {
   const { manager, close } = await startApplication(options);
   const locks: Lock[] = [];
-  try {
-    const before = usedHeap();
-    while (locks.length < count) {
+  const hold = async (total: number): Promise<void> => {
+    while (locks.length < total) {
       const keys = Array.from({ length: BATCH_SIZE }, (_, index) => `held:${locks.length + index}`);
       locks.push(...(await Promise.all(keys.map((key) => manager.acquire(key)))));
     }
+  };
+  const releaseAll = async (): Promise<void> => {
+    while (locks.length > 0) await Promise.all(locks.splice(0, BATCH_SIZE).map((lock) => lock.release()));
+  };
+  try {
+    // Compiled code is on the heap, too.
+    await hold(count / 5);
+    await releaseAll();
+    const before = usedHeap();
+    await hold(count);
     return { name, role: 'ours', figures: { heapMb: (usedHeap() - before) / MB } };
   } finally {
-    while (locks.length > 0) await Promise.all(locks.splice(0, BATCH_SIZE).map((lock) => lock.release()));
+    await releaseAll();
     await close();
   }
 }

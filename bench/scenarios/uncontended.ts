@@ -1,6 +1,6 @@
 import { BARE_REDIS, DECORATED, FENCED_LOCK } from '../contenders.js';
 import type { ClientOptions, Contender } from '../contenders/contender.js';
-import { MAIN_PEERS, PEERS } from '../contenders/peers.js';
+import { FASTEST_PEERS, MAIN_PEERS, PEERS } from '../contenders/peers.js';
 import { measure, type Benchmark, type Comparison } from '../measure.js';
 import { scaleContenders, scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Table } from '../table.js';
@@ -10,7 +10,7 @@ export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
   return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, DECORATED, ...PEERS], 1, {
     title: 'One free lock',
     about: 'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner.',
-    rounds: 20,
+    rounds: 16,
   });
 }
 
@@ -22,7 +22,7 @@ export function lockOnThreeNodes(settings: ScenarioSettings): Promise<Table> {
 }
 
 export function lockSteadily(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...PEERS], 64, {
+  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS, ...FASTEST_PEERS], 64, {
     title: '64 free locks at once',
     about: 'The next lock is requested as soon as one is released.',
     rounds: 15,
@@ -37,12 +37,11 @@ export async function lockFreeKeys(
   comparison: Pick<Comparison, 'title' | 'about' | 'rounds'>,
   options: ClientOptions = { urls: settings.urls, waits: false },
 ): Promise<Table> {
-  const workload = { operations: scaleOperations(concurrency === 1 ? 500 : 2048, settings), concurrency };
-  const groups: WorkerGroup[] = [];
+  const workload = { operations: scaleOperations(concurrency === 1 ? 400 : 2048, settings), concurrency };
+  const groups = await Promise.all(
+    scaleContenders(contenders, settings).map((contender) => WorkerGroup.start(1, [contender], options)),
+  );
   try {
-    for (const contender of scaleContenders(contenders, settings)) {
-      groups.push(await WorkerGroup.start(1, [contender], options));
-    }
     const benchmarks = groups.flatMap((group) =>
       group.contenders.map((contender): Benchmark => ({
         ...contender,

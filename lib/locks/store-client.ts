@@ -78,6 +78,7 @@ export class StoreClient {
   #watchLoss(lock: StoredLock, onLost: (reason?: LossReason) => void): () => void {
     const { keys, owner, owners } = lock;
     const methods = methodsFor(this.store, lock);
+    if (keys.length === 1) return methods.onLoss?.(keys[0], owner, onLost) ?? (() => undefined);
     const stops = keys.map((key, index) => methods.onLoss?.(key, owners?.[index] ?? owner, onLost));
     return () => stops.forEach((stop) => stop?.());
   }
