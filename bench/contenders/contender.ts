@@ -102,7 +102,7 @@ export async function checkExclusion(open: () => Promise<LockClient>): Promise<v
       isHeld = false;
     });
     await secondAttempt;
-    if (hasOverlapped) throw new Error(`${first.name} does not exclude: two clients held ${CHECKED_KEY} at once`);
+    if (hasOverlapped) throw new Error(`${first.name} does not exclude: two clients held a key at once`);
     await second.lock(CHECKED_KEY);
   } finally {
     await Promise.all([first.close(), second.close()]);

@@ -49,7 +49,7 @@ describe('checkExclusion', () => {
   it('rejects a lock that two clients hold at once', async () => {
     const closed: string[] = [];
     const open = opener(async (_key, work) => work?.(), closed);
-    await expect(checkExclusion(open)).rejects.toThrow('does not exclude: two clients held bench:exclusion at once');
+    await expect(checkExclusion(open)).rejects.toThrow('does not exclude: two clients held a key at once');
     expect(closed).toHaveLength(2);
   });
 
@@ -78,7 +78,7 @@ describe('runContenders', () => {
     const { results, leftOut } = await runContenders([exclusive, broken, absent], open, { parallel });
     expect(results).toHaveLength(1);
     expect(leftOut).toEqual([
-      expect.stringMatching(/^broken 1.0: client \d does not exclude: two clients held bench:exclusion at once$/),
+      expect.stringMatching(/^broken 1.0: client \d does not exclude: two clients held a key at once$/),
       'absent 2.0: not there',
     ]);
   });
