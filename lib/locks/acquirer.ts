@@ -177,6 +177,20 @@ export class Acquirer {
     return new HeldLock(grant, settings, this.context, now(this.runtime.clock));
   }
 
+  /** Replaces a new lock that no caller has received by one with other settings and the same ttl. Sends no request. */
+  reassign(lock: HeldLock, settings: LockSettings): HeldLock {
+    const at = now(this.runtime.clock);
+    const { keys, owner, token: fencingToken, remaining: leaseMs } = lock;
+    if (leaseMs <= 0) return lock;
+    void lock.releaseWith(() => Promise.resolve(true));
+    return new HeldLock({ keys, owner, fencingToken, sentAt: at, leaseMs }, settings, this.context, at);
+  }
+
+  /** Whether this is the owner of an attempt that got no answer in time, so that nobody works under its lock. */
+  isUnanswered(owner: string | undefined): boolean {
+    return owner !== undefined && this.#owners.unanswered.has(owner);
+  }
+
   /** Whether the store has handed the key over to this queued attempt. */
   hasHandOff(key: string, owner: string): boolean {
     return this.store.takeHandOff?.(key, owner) !== undefined;

@@ -24,9 +24,9 @@ import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import { type LockSettings } from './lock.options.js';
 import { ReentrantLock } from './reentrancy.js';
-import { Semaphore } from './semaphore.js';
+import { checkSlotKey, type Semaphores } from './semaphore.js';
 import type { Shutdown } from './shutdown.js';
-import type { AttemptMaker, Waiters } from './waiters.js';
+import type { Wait, Waiters } from './waiters.js';
 import type { Work, WorkGroup } from './work-group.js';
 
 /** What all calls of a manager share. */
@@ -39,8 +39,7 @@ export interface LockCallContext {
   readonly acquirer: Acquirer;
   readonly completedWork: CompletedWork;
   readonly waiters: Waiters;
-  /** Calls that wait for a slot of a semaphore. */
-  readonly slotWaiters: Waiters;
+  readonly semaphores: Semaphores;
   readonly shutdown: Shutdown;
   readonly reporter: LockEventReporter;
   readonly warnings: LockWarnings;
@@ -229,43 +228,35 @@ export class LockCall implements Work {
 
   #acquireKeys(settings: LockSettings): Promise<HeldLock> {
     const { keys, transferred } = this;
-    const { acquirer, runtime, reporter, slotWaiters } = this.context;
+    const { acquirer, reporter, semaphores } = this.context;
     const { slots, waitMs, label } = settings;
     this.#throwIfStopped();
     if (transferred) return this.#attemptOnce(() => transferred.resume(acquirer, settings));
     if (slots === undefined && waitMs === 0) return this.#attemptOnce(() => acquirer.attempt(keys, settings));
     const onWait = (): void => reporter.waiting({ keys, label });
     if (slots === undefined) return this.#waitForKeys(keys, settings, onWait);
-    const semaphore = new Semaphore(keys, settings, acquirer, runtime, onWait, (...call) => this.#waitForKeys(...call));
-    if (waitMs === 0) return this.#attemptOnce(() => semaphore.tryAll());
-    return this.#wait(slotWaiters, keys[0], settings, semaphore, semaphore.reportWait).catch(semaphore.rethrow);
+    checkSlotKey(keys[0], slots);
+    if (waitMs === 0) return this.#attemptOnce(() => semaphores.search(keys[0], settings));
+    const waitFor = (attempts: Promise<unknown>): void => this.context.shutdown.waitFor(attempts, this.#group);
+    return this.#wait(semaphores.wait(keys[0], { settings, onWait, waitFor }));
   }
 
   #waitForKeys(keys: Keys, settings: LockSettings, onWait: () => void): Promise<HeldLock> {
     const { acquirer, runtime, waiters } = this.context;
     const collector = new KeyCollector(keys, settings, acquirer, runtime, (key) => waiters.onLocalRelease(key));
-    return this.#wait(waiters, keys[0], settings, collector, onWait);
+    return this.#wait(waiters.wait(keys[0], settings, collector, onWait), collector);
   }
 
-  async #wait(
-    waiters: Waiters,
-    key: string,
-    settings: LockSettings,
-    attempts: AttemptMaker,
-    onWait: () => void,
-  ): Promise<HeldLock> {
-    const { lock, stop } = waiters.wait(key, settings, attempts, onWait);
-    // The wait for a semaphore ends the waits for its slots.
-    const isOutermost = this.#stopWaiting === undefined;
-    if (isOutermost) this.#stopWaiting = stop;
+  async #wait({ lock, stop }: Wait, collector?: KeyCollector): Promise<HeldLock> {
+    this.#stopWaiting = stop;
     try {
       return await lock;
     } catch (error) {
       // An attempt may still get the lock, which then has to be released before the store is closed.
-      this.context.shutdown.waitFor(attempts.cancel(), this.#group);
+      if (collector) this.context.shutdown.waitFor(collector.cancel(), this.#group);
       throw error;
     } finally {
-      if (isOutermost) this.#stopWaiting = undefined;
+      this.#stopWaiting = undefined;
     }
   }
 

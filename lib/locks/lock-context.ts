@@ -4,6 +4,7 @@ import { ForcedReleases } from './forced-releases.js';
 import { type LockCallContext } from './lock-call.js';
 import { transferLock } from './lock-transfer.js';
 import { LockWarnings } from './lock-warnings.js';
+import { Semaphores } from './semaphore.js';
 import { Shutdown } from './shutdown.js';
 import { StoreClient } from './store-client.js';
 import { Waiters } from './waiters.js';
@@ -20,8 +21,6 @@ export function createLockContext(
   const warnings = new LockWarnings(log.warn);
   const forcedReleases = new ForcedReleases(store, runtime, log.warn);
   const waiters = new Waiters(runtime, store);
-  // These calls queue only in this process. The first one then waits for the keys of the slots.
-  const slotWaiters = new Waiters(runtime, { leaveQueue: () => undefined });
   const shutdown = new Shutdown(runtime, store, log);
   const client = new StoreClient(store);
   const completedWork = new CompletedWork(capabilities, runtime);
@@ -49,5 +48,6 @@ export function createLockContext(
       },
     },
   });
-  return { ...given, capabilities, acquirer, completedWork, waiters, slotWaiters, shutdown, warnings, forcedReleases };
+  const semaphores = new Semaphores({ store, runtime, acquirer, waiters });
+  return { ...given, capabilities, acquirer, completedWork, waiters, semaphores, shutdown, warnings, forcedReleases };
 }

@@ -2,6 +2,7 @@ import { Backoff } from '../common/backoff.js';
 import { LockBusyError } from '../common/errors.js';
 import { hasFakeTimers, nextTick, queueMicrotask, realTime, type Runtime } from '../common/runtime.js';
 import type { LockStore } from '../stores/lock-store.js';
+import { AbortListeners } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
 import type { HeldLock } from './held-lock.js';
 import type { KeyCollector } from './key-collector.js';
@@ -12,10 +13,7 @@ const SHORTEST_PAUSE_MS = 5;
 /** Shorter than the time for which a store keeps a key for the first attempt in its queue. */
 const LONGEST_QUEUE_CHECK_MS = 800;
 
-/** Makes the attempts of one waiting call. */
-export type AttemptMaker = Pick<KeyCollector, 'hadKey' | 'attempt' | 'takeHandOff' | 'cancel'>;
-
-interface Wait {
+export interface Wait {
   readonly lock: Promise<HeldLock>;
   /** Makes `lock` reject with the reason. */
   readonly stop: (reason: unknown) => void;
@@ -33,8 +31,7 @@ export class Waiters {
    * second time.
    */
   readonly #priorityQueues = new Map<string, WaitQueue>();
-  /** One listener for each signal, because Node.js warns of a leak if there are more than ten. */
-  readonly #signals = new Map<AbortSignal, Set<Waiter>>();
+  readonly signals = new AbortListeners();
 
   constructor(
     readonly runtime: Runtime,
@@ -46,11 +43,11 @@ export class Waiters {
    * the reason of the signal.
    * @param onWait called once, if the first attempt doesn't get the lock
    */
-  wait(key: string, settings: LockSettings, collector: AttemptMaker, onWait: () => void): Wait {
+  wait(key: string, settings: LockSettings, collector: KeyCollector, onWait: () => void): Wait {
     let waiter: Waiter;
     const lock = new Promise<HeldLock>((resolve, reject) => {
       waiter = new Waiter(this, key, settings, collector, onWait, resolve, reject);
-      if (settings.signal) this.#listen(settings.signal, waiter);
+      this.signals.add(settings.signal, waiter);
       waiter.start();
     });
     return { lock, stop: (reason) => waiter.stop(reason) };
@@ -94,31 +91,10 @@ export class Waiters {
     this.store.shared?.withdrawWriter?.(key, owner);
   }
 
-  /** Must be called when the waiter waits for nothing any more. */
-  onEnd(waiter: Waiter): void {
-    const { signal } = waiter;
-    const waiters = signal && this.#signals.get(signal);
-    if (!waiters) return;
-    waiters.delete(waiter);
-    if (waiters.size > 0) return;
-    this.#signals.delete(signal);
-    signal.removeEventListener('abort', this.#onAbort);
+  /** Returns the last answer to the calls that wait for the key, if it was no grant. */
+  lastFailureOf(key: string): FailedAttempt | undefined {
+    return this.#queues.get(key)?.lastFailure;
   }
-
-  #listen(signal: AbortSignal, waiter: Waiter): void {
-    const waiters = this.#signals.get(signal);
-    if (waiters) {
-      waiters.add(waiter);
-      return;
-    }
-    this.#signals.set(signal, new Set([waiter]));
-    signal.addEventListener('abort', this.#onAbort);
-  }
-
-  readonly #onAbort = ({ target }: Event): void => {
-    const signal = target as AbortSignal;
-    for (const waiter of [...(this.#signals.get(signal) ?? [])]) waiter.stop(signal.reason);
-  };
 }
 
 /** The calls of this process that wait for one key, in the order of arrival. They share one timer. */
@@ -250,7 +226,7 @@ class Waiter implements WaitingCall {
     private readonly waiters: Waiters,
     key: string,
     private readonly settings: LockSettings,
-    private readonly collector: AttemptMaker,
+    private readonly collector: KeyCollector,
     private onWait: (() => void) | undefined,
     private readonly resolve: (lock: HeldLock) => void,
     private readonly reject: (reason: unknown) => void,
@@ -263,10 +239,6 @@ class Waiter implements WaitingCall {
 
   get key(): string {
     return this.#queue.key;
-  }
-
-  get signal(): AbortSignal | undefined {
-    return this.settings.signal;
   }
 
   get isReader(): boolean {
@@ -303,8 +275,7 @@ class Waiter implements WaitingCall {
     if (this.#state === 'pausing') return this.#attempt();
     if (this.#state !== 'queued') return;
     const { key, lastFailure, isAnswered, first, overdue } = this.#queue;
-    // The attempt of a semaphore lasts for its whole wait.
-    if (!isAnswered && first && first.#state === 'requesting' && first.settings.slots === undefined) {
+    if (!isAnswered && first && first.#state === 'requesting') {
       this.dueAt = Number.POSITIVE_INFINITY;
       return void overdue.push(this);
     }
@@ -472,7 +443,7 @@ class Waiter implements WaitingCall {
     // or leaves the queue.
     if (this.#state === 'requesting') this.#queue.queuedOwner = undefined;
     this.#state = 'ended';
-    this.waiters.onEnd(this);
+    this.waiters.signals.remove(this.settings.signal, this);
     this.#leaveQueue(hasKey);
   }
 

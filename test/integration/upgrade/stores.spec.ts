@@ -155,6 +155,20 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       });
     }
 
+    it('shares the slots of a semaphore', async () => {
+      let [running, most] = [0, 0];
+      const work = async (): Promise<void> => {
+        most = Math.max(most, ++running);
+        await eventually(() => expect(most).toBeGreaterThanOrEqual(3), PATIENT);
+        running--;
+      };
+      // A release without the option takes the first slot.
+      const options = { old: release === 'cc0ad99' ? WAIT : { ...WAIT, slots: 3 }, new: { ...WAIT, slots: 3 } };
+      const calls = [...DIRECTIONS, ...DIRECTIONS].flat();
+      await Promise.all(calls.map((version) => locks[version].withLock('slots', options[version], work)));
+      expect(most).toBe(3);
+    });
+
     if (store.features.includes('readers')) {
       it.each(DIRECTIONS)('lets a reader of %s admit readers of %s, but no writer', async (from, to) => {
         await using reader = await locks[from].acquire(`read:${from}`, { mode: 'shared' });

@@ -1,8 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { LockBusyError, LockOptionsError, LockReentryError, LockShutdownError } from '../../../lib/common/errors.js';
+import { slotKeys } from '../../../lib/common/lock-key.js';
+import { pause } from '../../../lib/common/promises.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
-import '../../../lib/locks/semaphore.js';
+import type { LockOptions } from '../../../lib/locks/lock.options.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
@@ -243,5 +245,95 @@ describe('Calls that wait for a slot', () => {
     await runtime.advance(0);
     const refused = locks.acquire('a', { slots: 1, wait: '5s', maxWaiting: 1 });
     await expect(refused).rejects.toThrow(/already wait for lock "a"/);
+  });
+});
+
+describe('100 slots in a distant store', () => {
+  const ROUND_TRIP_MS = 10;
+  const SLOTS = { slots: 100 } as const;
+
+  async function distantLocks(taken = 0) {
+    const runtime = new ManualRuntime();
+    const memory = new MemoryStore(runtime);
+    const link = { requests: 0, isBroken: false };
+    const later = async <T>(send: () => Promise<T>): Promise<T> => {
+      link.requests++;
+      await pause(runtime, ROUND_TRIP_MS);
+      if (link.isBroken) throw new Error('no answer');
+      return send();
+    };
+    const store = withMethods(memory, {
+      acquire: (...args) => later(() => memory.acquire(...args)),
+      release: (...args) => later(() => memory.release(...args)),
+      inspect: (key) => later(() => memory.inspect(key)),
+    });
+    for (const key of slotKeys('a', taken)) await memory.acquire(key, 'someone else', 60_000);
+    return { runtime, memory, link, locks: new LockManager(store, {}, runtime) };
+  }
+
+  it('refuse calls after two round trips, which read the slots once for all', async () => {
+    const { runtime, link, locks } = await distantLocks(100);
+    const calls = Array.from({ length: 50 }, () => watch(locks.tryAcquire('a', SLOTS)));
+    await runtime.advance(2 * ROUND_TRIP_MS);
+    for (const { outcome } of calls) expect(outcome).toEqual({ value: null });
+    expect(link.requests).toBe(150);
+  });
+
+  it('grant the last free slots after three round trips', async () => {
+    const { runtime, locks } = await distantLocks(97);
+    const calls = [1, 2, 3].map(() => watch(locks.acquire('a', SLOTS)));
+    await runtime.advance(3 * ROUND_TRIP_MS);
+    for (const { outcome } of calls) expect(outcome).toMatchObject({ value: { held: true } });
+  });
+
+  it.each<[LockOptions, number]>([
+    [{}, 6],
+    [{ minHold: '1ms' }, 6],
+    [{ ttl: '20s' }, 10],
+  ])('are all used in the order of arrival, if every second call has %j', async (other, requestsEach) => {
+    const { runtime, link, locks } = await distantLocks();
+    const started: number[] = [];
+    for (let index = 0; index < 300; index++) {
+      void locks.withLock('a', { ...SLOTS, wait: '30s', ...(index % 2 ? other : {}) }, async () => {
+        started.push(index);
+        await pause(runtime, 400);
+      });
+    }
+    for (const count of [100, 200, 300]) {
+      await runtime.advance(count === 100 ? ROUND_TRIP_MS : 500);
+      expect(started).toEqual([...Array(count).keys()]);
+    }
+    await runtime.advance(1000);
+    expect(link.requests).toBeLessThanOrEqual(300 * requestsEach);
+    expect((await locks.list()).locks).toEqual([]);
+  });
+
+  it('give each waiting call a lock with its own options', async () => {
+    const { runtime, memory, locks } = await distantLocks(100);
+    const wait = (options: LockOptions) => locks.acquire('a', { ...SLOTS, wait: '5s', ...options });
+    const calls = [wait({}), wait({ minHold: '1h' }), wait({ ttl: '5m' })] as const;
+    for (const key of slotKeys('a', 3)) {
+      await runtime.advance(200);
+      await memory.forceRelease(key);
+    }
+    await runtime.advance(40_000);
+    const [, kept, long] = await Promise.all(calls);
+    expect([kept.held, long.remaining > 200_000]).toEqual([true, true]);
+    void kept.release();
+    await runtime.advance(ROUND_TRIP_MS);
+    expect(await memory.inspect(kept.key)).toMatchObject({ locked: true, released: true });
+  });
+
+  it.each([
+    ['before its first answer', '5ms', 0],
+    ['during the wait', '5s', 1000],
+  ])('are not reported as taken if the store fails %s', async (_, wait, failsAfterMs) => {
+    const { runtime, link, locks } = await distantLocks(100);
+    watch(locks.acquire('a', { ...SLOTS, wait: '1m' }));
+    const calls = Array.from({ length: 110 }, () => watch(locks.acquire('a', { ...SLOTS, wait })));
+    await runtime.advance(failsAfterMs);
+    link.isBroken = true;
+    await runtime.advance(failsAfterMs * 4 + ROUND_TRIP_MS);
+    for (const { outcome } of calls) expect(outcome).toMatchObject({ error: { code: 'LOCK_UNAVAILABLE' } });
   });
 });
