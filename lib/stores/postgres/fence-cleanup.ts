@@ -14,15 +14,22 @@ const BECOME_CLEANER: Statement = {
   text: (names) => `select pg_try_advisory_lock(${names.cleanup}) as locked`,
 };
 
-/** Deletes old rows of one batch after the id $1. `delete` checks its conditions again once it has locked a row. */
+/**
+ * Deletes old rows of one batch after the id $1. `delete` checks its conditions again once it has locked a row. It waits
+ * for none, because a statement that grants several keys may wait for this one.
+ */
 const DELETE_OLD_ROWS: Statement = {
   name: 'lock_delete_old_rows',
   lowPriority: true,
   text: (names) => `
 with batch as materialized (select id from ${names.fences} where id > $1::bigint order by id limit ${BATCH}),
+unused as materialized (
+  select id from ${names.fences} where id in (select id from batch) and token < ${CLOCK_US} - ${RETENTION_US}
+  for update skip locked
+),
 deleted as (
   delete from ${names.fences} as fence
-  where id in (select id from batch) and token < ${CLOCK_US} - ${RETENTION_US}
+  where id in (select id from unused) and token < ${CLOCK_US} - ${RETENTION_US}
     and (kept_until is null or kept_until <= clock_timestamp())
     and not exists (
       select from pg_locks

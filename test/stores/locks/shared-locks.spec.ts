@@ -88,17 +88,18 @@ describe.each(STORES)('Locks with `mode: shared` on %s', (_, address) => {
 
   it.each(['timeout', 'signal'])('admit readers as soon as an exclusive call gives up by its %s', async (cause) => {
     const [one, other] = (await instances(address(), 2)) as [LockManager, LockManager];
-    await one.acquire(cause, SHARED);
+    const reader = await one.acquire(cause, SHARED);
     const controller = new AbortController();
     const writer = other.acquire(cause, { wait: cause === 'signal' ? '50s' : '200ms', signal: controller.signal });
     if (cause === 'signal') {
-      await eventually(async () => expect(await one.tryAcquire(cause, SHARED)).toBeNull());
+      await eventually(async () => expect(one.withLock(cause, SHARED, () => 0)).rejects.toThrow(LockBusyError));
       controller.abort(new Error('enough'));
     }
     await expect(writer).rejects.toThrow();
     // The attempt that may be on its way, its announcement, and the end of that take one round trip each.
     for (let count = 0; count < 3; count++) await other.inspect(cause);
-    for (const locks of [one, other]) expect(await locks.tryAcquire(cause, SHARED)).not.toBeNull();
+    for (const locks of [one, other]) expect(await locks.withLock(cause, SHARED, () => 'read')).toBe('read');
+    await reader.release();
   });
 
   it('end after the ttl of a reader that was killed', async () => {

@@ -1,12 +1,12 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { PostgresLab } from './postgres-lab.js';
 
 const TTL_MS = 60_000;
+const CALLS_PER_STATEMENT = 128;
 
 describe('PostgresStore with more requests than its connection can carry', () => {
   let lab: PostgresLab;
@@ -21,19 +21,55 @@ describe('PostgresStore with more requests than its connection can carry', () =>
   }
 
   it('sends a renewal before thousands of earlier attempts', async () => {
-    const { proxy, store } = await openThroughProxy();
-    const locks = new LockManager(store);
-    await locks.acquire('job:billing', { ttl: '6s' });
-    const renewedOrLost = new Promise<string>((resolve) => {
-      locks.on('renewed', ({ key }) => key === 'job:billing' && resolve('renewed'));
-      locks.on('lost', ({ key }) => key === 'job:billing' && resolve('lost'));
-    });
-    proxy.delay(2);
-    const attempts = Array.from({ length: 4000 }, (_, index) => locks.withLock(`ticket:${index}`, () => undefined));
+    const store = await lab.open();
+    await store.acquire('job:billing', 'o', TTL_MS);
+    let answered = 0;
+    const attempts = Array.from({ length: 4000 }, (_, index) =>
+      store.acquire(`ticket:${index}`, 'o', TTL_MS).then(() => answered++),
+    );
     const ended = Promise.allSettled(attempts);
-    expect(await renewedOrLost).toBe('renewed');
+    expect(await store.renew('job:billing', 'o', TTL_MS)).toBe(true);
+    expect(answered).toBeLessThanOrEqual(CALLS_PER_STATEMENT);
     await store.close();
     await ended;
+  });
+
+  it('sends the calls of one tick in one statement, and gives each its own answer', async () => {
+    const [other, store] = [await lab.open(), await lab.open()];
+    const keys = ['taken', 'kept', 'NULL', '{"a",\\}', ...Array.from({ length: 28 }, (_, index) => `free:${index}`)];
+    for (const key of keys.slice(0, 3)) await other.acquire(key, 'other', TTL_MS);
+    await other.release('kept', 'other', TTL_MS);
+    await other.raiseFence('NULL', 'other', 2 ** 52);
+    await other.release('NULL', 'other');
+    const log = await lab.logFromNow();
+    const answers = await Promise.all(keys.map((key) => store.acquire(key, `of ${key}`, TTL_MS)));
+    const states = await Promise.all(keys.map((key) => store.inspect(key)));
+    const released = await Promise.all(keys.map((key) => store.release(key, `of ${key}`)));
+    await lab.rows(`select 'end of the calls'`);
+    await eventually(() => expect(log()).toContain('end of the calls'));
+    const statements = log().match(/(?<=execute lock_)(acquire|inspect|release)\w*/g);
+    expect(statements).toEqual(['acquire_many', 'inspect_many', 'release_many']);
+    expect(answers.slice(0, 3)).toMatchObject([{ acquired: false }, { released: true }, { fencingToken: 2 ** 52 + 1 }]);
+    expect(states.map(({ owner }) => owner)).toEqual(keys.map((key, index) => (index < 2 ? 'other' : `of ${key}`)));
+    expect(states[1]).toMatchObject({ released: true });
+    expect(released).toEqual(keys.map((_, index) => index >= 2));
+    const after = await Promise.all(keys.map((key) => other.inspect(key)));
+    expect(after.map(({ locked }) => locked)).toEqual(keys.map((_, index) => index < 2));
+  });
+
+  it('does not let an attempt overtake the release of its key', async () => {
+    const store = await lab.open();
+    await store.acquire('limited', 'o', TTL_MS);
+    const earlier = [store.acquire('unrelated', 'o', TTL_MS), store.release('limited', 'o', TTL_MS)];
+    expect(await store.acquire('limited', 'next', TTL_MS)).toMatchObject({ acquired: false, released: true });
+    await Promise.all(earlier);
+  });
+
+  it('fails only the call whose key the database can not encode', async () => {
+    await lab.rows(`create database latin encoding 'LATIN1' locale 'C' template template0`);
+    const store = await lab.open({}, new URL('/latin', lab.server.url).href);
+    const results = await Promise.allSettled(['a', 'b', '鍵', 'c'].map((key) => store.acquire(key, 'o', TTL_MS)));
+    expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'rejected', 'fulfilled']);
   });
 
   it('sends releases before attempts, and attempts in order', async () => {
@@ -41,7 +77,9 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     await store.acquire('held', 'o', TTL_MS);
     proxy.delay(2);
     const order: string[] = [];
-    const attempts = ['a', 'b', 'c', 'd'].map((key) => store.acquire(key, 'o', TTL_MS).then(() => order.push(key)));
+    const attempt = (key: string) => store.acquire(key, 'o', TTL_MS).then(() => order.push(key));
+    // Another statement keeps the first attempt apart from the others.
+    const attempts = [attempt('a'), store.isDone('a', 'work'), ...['b', 'c', 'd'].map(attempt)];
     await Promise.all([...attempts, store.release('held', 'o').then(() => order.push('released'))]);
     expect(order).toEqual(['a', 'released', 'b', 'c', 'd']);
   });
@@ -51,7 +89,7 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     await store.acquire('held', 'o', TTL_MS);
     const log = await lab.logFromNow();
     proxy.delay(250);
-    const waiting = Array.from({ length: 16 }, (_, index) => store.acquire(`burst:${index}`, 'o', TTL_MS));
+    const waiting = Array.from({ length: 16 }, (_, index) => store.shared.acquire(`burst:${index}`, 'o', TTL_MS));
     await waiting[1];
     const refused = await store.acquire('late', 'o', TTL_MS).catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);

@@ -40,16 +40,20 @@ export class LockBudget {
     private readonly clock: Clock,
   ) {}
 
-  /** Sends a statement that may take a lock. No other query may run meanwhile. @throws LockTableFullError */
-  async take(send: () => Promise<readonly Row[]>): Promise<readonly Row[]> {
+  /**
+   * Sends a statement that may take `wanted` locks. No other query may run meanwhile.
+   * @param send gets how many of them it may take, at least one
+   * @throws LockTableFullError
+   */
+  async take(wanted: number, send: (allowed: number) => Promise<readonly Row[]>): Promise<readonly Row[]> {
     const ageMs = this.clock.monotonic() - this.#countedAt;
     if (ageMs > COUNT_VALID_MS) this.#credit = Math.min(this.#credit, UNCOUNTED_LOCKS);
-    if (this.#credit <= 0) {
+    if (this.#credit < wanted) {
       if (!this.#refusal || ageMs > REFUSAL_VALID_MS) await this.#count();
       if (this.#refusal) throw this.#refusal;
     }
-    const rows = await send();
-    if (rows[0]?.['token'] || rows[0]?.['locked'] === 't') this.#credit--;
+    const rows = await send(Math.min(wanted, this.#credit));
+    for (const row of rows) if (row['token'] || row['locked'] === 't') this.#credit--;
     return rows;
   }
 

@@ -1,8 +1,9 @@
-import { systemRuntime, type Runtime } from '../../../common/runtime.js';
+import { nextTick, systemRuntime, type Runtime } from '../../../common/runtime.js';
 import type { ServerClock } from '../../server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
+import { StatementBatch } from './statement-batch.js';
 
 /** A SQL statement. One with a name is prepared once per connection. */
 export interface Statement {
@@ -13,6 +14,8 @@ export interface Statement {
   readonly lowPriority?: true;
   /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */
   readonly lockTable?: 'takes' | 'frees';
+  /** The same for several calls: each parameter is an array, and the result has one row for each call, in order. */
+  readonly many?: Pick<Statement, 'name' | 'text'>;
 }
 
 export interface QueryOptions {
@@ -36,6 +39,7 @@ export interface SessionSettings {
 }
 
 interface PendingQuery {
+  readonly batch?: StatementBatch;
   readonly send: () => Promise<readonly Row[]>;
   readonly limitMs: number;
   /** The next three are only used for low priority. Times are on the monotonic clock. */
@@ -54,11 +58,15 @@ const PING: Statement = {
 const CONNECT_LIMIT_MS = 5000;
 /** After the event loop was blocked, an answer may have arrived that was not read yet. */
 const RECHECK_DELAY_MS = 1;
+/** The error for a parameter with a character that the encoding of the database lacks. */
+const UNTRANSLATABLE_CHARACTER = '22P05';
 
 /**
  * One connection to the server. It sends one query at a time, in order, except that queries of low priority wait for
  * all others. If the server does not answer in time, the session is lost for good: a slow server can't be told from a
  * broken network, and the locks on the session can't be relied on.
+ *
+ * Successive calls of a statement with `many` are one query, which is sent at the end of the tick.
  */
 export class Session {
   readonly #queue: PendingQuery[] = [];
@@ -112,23 +120,28 @@ export class Session {
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
   query(statement: Statement, values: readonly unknown[] = [], options: QueryOptions = {}): Promise<readonly Row[]> {
     const { limitMs = this.settings.timeoutMs, neededMs = Number.POSITIVE_INFINITY } = options;
-    const text = this.#textOf(statement);
-    // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
-    const query = {
-      text,
-      values,
-      types: TEXT_ONLY,
-      name: this.settings.prepare === false ? undefined : statement.name,
-    };
-    const run = (): Promise<readonly Row[]> => this.client.query(query).then(rowsOf);
-    const send = statement.lockTable === 'takes' ? () => this.#budget.take(run) : run;
+    if (this.lostReason) return Promise.reject(this.lostReason);
     if (statement.lockTable === 'frees') this.#budget.released();
-    if (!statement.lowPriority) return this.#enqueue(this.#queue, send, limitMs);
-    const now = this.runtime.clock.monotonic();
+    const queue = this.#queueOf(statement);
+    const now = statement.lowPriority ? this.runtime.clock.monotonic() : 0;
+    const neededUntil = statement.lowPriority ? now + neededMs : Number.POSITIVE_INFINITY;
     // Any number of queries can be queued at the same moment, because the pace is only known after an answer.
-    const waitMs = this.#lowPriorityQueue.length * this.#lowPriorityPaceMs;
+    const waitMs = statement.lowPriority ? queue.length * this.#lowPriorityPaceMs : 0;
     if (waitMs > this.settings.timeoutMs) return Promise.reject(overloaded('would wait', waitMs));
-    return this.#enqueue(this.#lowPriorityQueue, send, limitMs, now, now + neededMs);
+    if (!statement.many) {
+      const run = (): Promise<readonly Row[]> => this.#run(statement, values);
+      const send = statement.lockTable === 'takes' ? () => this.#budget.take(1, run) : run;
+      return this.#enqueue(queue, send, limitMs, now, neededUntil);
+    }
+    // A call never overtakes a query that has priority, such as the release of its key.
+    const last = (queue.at(-1) ?? this.#queue.at(-1) ?? this.#current)?.batch;
+    if (last?.accepts(statement)) return last.add(values, neededUntil);
+    const batch = new StatementBatch(statement);
+    const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, batch);
+    const timing = { limitMs, queuedAt: now, queriesAhead: queue.length, neededUntil: Number.POSITIVE_INFINITY };
+    queue.push({ batch, send, resolve: batch.resolve, reject: batch.reject, ...timing });
+    this.#sendNext();
+    return batch.add(values, neededUntil);
   }
 
   /** Resolves when the server has answered a query that was sent after this call. Calls of one tick share a query. */
@@ -147,6 +160,47 @@ export class Session {
     if (!this.#end(reason)) return;
     if (isIdle) await closeClient(this.client, limitMs, this.runtime.timers);
     else destroyClient(this.client);
+  }
+
+  #queueOf({ lowPriority }: Statement): PendingQuery[] {
+    return lowPriority ? this.#lowPriorityQueue : this.#queue;
+  }
+
+  #run(statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+    const name = this.settings.prepare === false ? undefined : statement.name;
+    // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
+    const query = { text: this.#textOf(statement), values, types: TEXT_ONLY, name };
+    return this.client.query(query).then(rowsOf);
+  }
+
+  async #sendBatch(statement: Statement, batch: StatementBatch): Promise<readonly Row[]> {
+    await Promise.resolve();
+    await new Promise<void>((resolve) => nextTick(resolve));
+    if (this.lostReason) throw this.lostReason;
+    // The rest of the tick may have taken long, which says nothing about the server.
+    const now = (this.#lastSentAt = this.runtime.clock.monotonic());
+    for (const { reject } of batch.close(now)) reject(overloaded('waited', now - this.#current!.queuedAt));
+    const run = (count: number): Promise<readonly Row[]> => this.#runFirst(count, statement, batch);
+    const { length } = batch.calls;
+    if (length === 0) return [];
+    return statement.lockTable === 'takes' ? this.#budget.take(length, run) : run(length);
+  }
+
+  /** Sends the first calls of the current batch. The others become the next query of their queue. */
+  #runFirst(count: number, statement: Statement, batch: StatementBatch): Promise<readonly Row[]> {
+    if (this.lostReason) return Promise.reject(this.lostReason);
+    if (count < batch.calls.length) {
+      const rest = batch.splitAt(count);
+      const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, rest);
+      const query = { ...this.#current!, batch: rest, send, resolve: rest.resolve, reject: rest.reject };
+      this.#queueOf(statement).unshift({ ...query, queriesAhead: query.queriesAhead + 1 });
+    }
+    if (count === 1) return this.#run(statement, batch.calls[0]!.values);
+    return this.#run(statement.many!, batch.columns).catch((error: Error & { readonly code?: string }) => {
+      if (error.code !== UNTRANSLATABLE_CHARACTER) throw error;
+      // The statement has not begun, and one key must not fail the others.
+      return this.#runFirst(Math.ceil(count / 2), statement, batch);
+    });
   }
 
   #textOf(statement: Statement): string {

@@ -10,16 +10,16 @@ const KEPT_MS = 'ceil(extract(epoch from kept_until - clock_timestamp()) * 1000)
 /**
  * Writes the owner and a new token into the row of the key. `granted` has no row if the key is kept after its release.
  * `on conflict` locks the row before it reads `kept_until`, so this waits for a release that is writing it.
- * $1: id of the lock, $2: readable key, $3: owner.
+ * By default, $1: id of the lock, $2: readable key, $3: owner.
  */
-const grant = (names: SqlNames, token: string, from = ''): string => `
+const grant = (names: SqlNames, token: string, from = '', values = '$1::bigint, $2::text, $3::text'): string => `
 granted as (
   insert into ${names.fences} as fence (id, key, owner, token)
-  select $1::bigint, $2::text, $3::text, ${token} ${from}
+  select ${values}, ${token} ${from}
   on conflict (id) do update
     set token = greatest(fence.token + 1, excluded.token), key = excluded.key, owner = excluded.owner, kept_until = null
     where fence.kept_until is null or fence.kept_until <= clock_timestamp()
-  returning token
+  returning id, token
 )`;
 
 /** For how long a key that was not granted is kept after its release, in ms. */
@@ -45,7 +45,26 @@ select (select token from granted) as token,
   case when locked and not exists (select from granted) then pg_advisory_unlock($1::bigint) end as unlocked,
   ${keptMs(names)}
 from attempt`,
+  // Two sessions can't wait for each other's rows, because each only writes those of the keys that it has locked.
+  many: {
+    name: 'lock_acquire_many',
+    text: (names) => `
+with attempt as materialized (
+  select *, pg_try_advisory_lock(id) as locked
+  from unnest($1::bigint[], $2::text[], $3::text[]) with ordinality as requested (id, key, owner, place)
+),
+${grant(names, CLOCK_US, 'from attempt where locked', 'id, key, owner')}
+select token, case when locked and token is null then pg_advisory_unlock(id) end as unlocked,
+  case when token is null then (select ${KEPT_MS} from ${names.fences} where id = attempt.id) end as kept_ms
+from attempt left join granted using (id) order by place`,
+  },
 };
+
+/** Returns the `many` of a statement that calls one function for the id $1. */
+const forEachId = (name: string, expression: string): Statement => ({
+  name,
+  text: `select ${expression} from unnest($1::bigint[]) with ordinality as requested (id, place) order by place`,
+});
 
 /** Releases the advisory lock $1 of an attempt that failed: the statement may have taken it. */
 export const UNDO_ACQUIRE: Statement = { name: 'lock_undo', text: 'select pg_advisory_unlock($1::bigint)' };
@@ -116,6 +135,18 @@ select released,
   case when released and not pg_try_advisory_xact_lock($2::bigint)
     then pg_notify('${names.releases}', $1::bigint::text) end as notified
 from release`,
+  many: {
+    name: 'lock_release_many',
+    text: (names) => `
+with release as materialized (
+  select *, pg_advisory_unlock(id) as released
+  from unnest($1::bigint[], $2::bigint[], $3::boolean[]) with ordinality as requested (id, waiters, marked, place)
+)
+select released,
+  case when marked then pg_advisory_unlock_shared(${names.postgresOnly}) end as unmarked,
+  case when released and not pg_try_advisory_xact_lock(waiters) then pg_notify('${names.releases}', id::text) end as notified
+from release order by place`,
+  },
 };
 
 /**
@@ -215,11 +246,13 @@ export const START_WAITING: Statement = {
   lockTable: 'takes',
   lowPriority: true,
   text: 'select pg_try_advisory_lock_shared($1::bigint) as locked',
+  many: forEachId('lock_start_waiting_many', 'pg_try_advisory_lock_shared(id) as locked'),
 };
 export const STOP_WAITING: Statement = {
   name: 'lock_stop_waiting',
   lockTable: 'frees',
   text: 'select pg_advisory_unlock_shared($1::bigint)',
+  many: forEachId('lock_stop_waiting_many', 'pg_advisory_unlock_shared(id)'),
 };
 
 /**
@@ -337,6 +370,19 @@ select token, owner, ${KEPT_MS} as kept_ms, ${done} as last_done,
   (select count(*) from (${advisoryLocks('ShareLock')}) as waiting where waiting.id = $2::bigint) as waiters
 from (values ($1::bigint)) as requested (id) left join ${names.fences} using (id)`;
 
+/** Reads `pg_locks` twice for all keys, because that briefly blocks the lock table. */
+const inspectMany = (names: SqlNames, done: string): string => `
+with held as materialized (select id from (${advisoryLocks('ExclusiveLock')}) as held where id = any($1::bigint[])),
+shared as materialized (
+  select id from (${advisoryLocks('ShareLock')}) as shared where id = any($1::bigint[]) or id = any($2::bigint[])
+)
+select token, owner, ${KEPT_MS} as kept_ms, ${done} as last_done, requested.id in (select id from held) as locked,
+  (select count(*) from shared where shared.id = requested.id) as readers,
+  (select count(*) from shared where shared.id = requested.waiters) as waiters
+from unnest($1::bigint[], $2::bigint[]) with ordinality as requested (id, waiters, place)
+  left join ${names.fences} using (id)
+order by place`;
+
 const lastDone = (names: SqlNames): string => `(
     select encode(work, 'hex') from ${names.done} as done
     where done.id = requested.id and forgotten_at > clock_timestamp() order by done_at desc limit 1
@@ -347,6 +393,7 @@ export const INSPECT: Statement = {
   name: 'lock_inspect',
   lowPriority: true,
   text: (names) => inspect(names, lastDone(names)),
+  many: { name: 'lock_inspect_many', text: (names) => inspectMany(names, lastDone(names)) },
 };
 
 /** Like `INSPECT`, without the table of completed work, which a database from an earlier version may lack. */
@@ -354,6 +401,7 @@ export const INSPECT_LOCK: Statement = {
   name: 'lock_inspect_lock',
   lowPriority: true,
   text: (names) => inspect(names, 'null'),
+  many: { name: 'lock_inspect_lock_many', text: (names) => inspectMany(names, 'null') },
 };
 
 /** How many rows of the table one `LIST` reads. That takes a few ms, in which renewals have to wait. */
