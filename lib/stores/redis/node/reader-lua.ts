@@ -58,7 +58,7 @@ const WRITE_PATH = `
     local lastEnd = above and above.endsAt or firstEnd
     local wasLast = step.endsAt == lastEnd and endsAt < lastEnd
     if firstEnd <= nowMs or wasLast and not string.find(all, string.format(' %.0f', lastEnd), 1, true) then
-      count, endsAt, firstEnd = 0, 0, math.huge
+      count, endsAt, firstEnd = 0, 0, 2 ^ 53
       all = string.gsub(all, '\\n(%S+) (%d+)', function(other, ms)
         ms = tonumber(ms)
         if ms <= nowMs then return '' end
