@@ -95,7 +95,7 @@ export const CLIENT_CLOSED = 'closed: this client has ended, and will not connec
  * connection, a late answer, a quarantine, a transaction of the client, an unexpected reply (such as from a proxy).
  */
 const PERMANENT =
-  /^(?:not connected \()?(?:(?:NOAUTH|WRONGPASS|NOPERM|OOM|MISCONF) |ERR unknown command|MOVED is|it runs Redis|it is sharded|its client is in (?:subscriber|monitor) mode|closed: |.*certificate)/i;
+  /^(?:not connected \()?(?:(?:NOAUTH|WRONGPASS|NOPERM|OOM|MISCONF) |ERR unknown command|MOVED: |it runs Redis|it is sharded|its client is in (?:subscriber|monitor) mode|closed: |.*certificate)/i;
 
 export function toNodeFailure(node: string, reason: string): NodeFailure {
   return PERMANENT.test(reason) ? { node, reason, permanent: true } : { node, reason };

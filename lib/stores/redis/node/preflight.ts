@@ -175,7 +175,7 @@ export class PreflightCheck {
     }
     if (this.client.isCluster) return undefined;
     if (inCluster || topology === 'member') {
-      return 'MOVED is what it answers for most keys, since it is a member of a Cluster; give the whole Cluster as one node, by a client: `new Cluster([…])`, or with --cluster on the command line';
+      return 'MOVED: this server is a member of a Cluster. Pass the whole Cluster as one node: `new Cluster([…])`, or --cluster on the command line';
     }
     if (topology !== 'sharded' || !this.settings.hasQuarantine) return undefined;
     return 'it is sharded, and so does not support the quarantine. Set `quarantine: 0`, and make sure that it never restarts without its data';

@@ -117,7 +117,7 @@ describe('Members of a Cluster as nodes of their own', () => {
     for (const nodes of [urls, [urls[0]!], [urls[0]!, servers[0]!.url, servers[1]!.url]]) {
       const error = await refusal(nodes);
       expect(error).toMatchObject({ option: 'nodes', value: new URL(urls[0]!).host });
-      expect(error.message).toMatch(/MOVED.*member of a Cluster.*new Cluster/);
+      expect(error.message).toMatch(/MOVED: this server is a member of a Cluster.*new Cluster/);
     }
   });
 
