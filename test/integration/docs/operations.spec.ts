@@ -22,7 +22,6 @@ const rowsOf = (head: string): readonly (readonly string[])[] =>
   tables(text).find((table) => table.head[0] === head)!.rows;
 
 describe('The page on operations', () => {
-  const afterwards = cleanup();
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
@@ -36,26 +35,6 @@ describe('The page on operations', () => {
     const named = rowsOf('event').map(([name]) => code(name));
     expect(named.sort()).toEqual(/known are (.*)\./.exec(known)![1]!.split(', ').sort());
     expect(named).toEqual(propertiesOf('lib/locks/lock-events.ts', 'LockEventMap').sort());
-  });
-
-  it('shows a module with a namespace, whose locks exclude only those of the same namespace', async () => {
-    const server = await RedisServer.start();
-    afterwards(() => server.stop());
-    process.env['REDIS_URL'] = server.url;
-    const { BillingLocksModule } = await snippets
-      .claim('class BillingLocksModule')
-      .load<{ BillingLocksModule: Type<object> }>();
-    const tryInNewApplication = async (module: Type | DynamicModule): Promise<boolean> => {
-      const app = await Test.createTestingModule({ imports: [module] }).compile();
-      afterwards(() => app.close());
-      const lock = await app.get(LockManager).tryAcquire('job:report');
-      afterwards(async () => lock?.release());
-      return lock !== null;
-    };
-    expect(await tryInNewApplication(BillingLocksModule)).toBe(true);
-    expect(await on(server, (redis) => redis.keys('*{job:report}'))).toEqual(['lock:billing:{job:report}']);
-    expect(await tryInNewApplication(BillingLocksModule)).toBe(false);
-    expect(await tryInNewApplication(DistributedLockModule.forRoot({ nodes: [server.url] }))).toBe(true);
   });
 
   it('lists every metric of the code', () => {
@@ -136,5 +115,32 @@ describe('The page on operations', () => {
 
   it('has a test for each example', () => {
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
+  });
+});
+
+describe('The page on namespaces', () => {
+  const page = new Snippets('docs/namespaces.md');
+  const afterwards = cleanup();
+  beforeAll(() => page.write());
+  afterAll(() => page.remove());
+
+  it('shows a module with a namespace, whose locks exclude only those of the same namespace', async () => {
+    const server = await RedisServer.start();
+    afterwards(() => server.stop());
+    process.env['REDIS_URL'] = server.url;
+    const { BillingLocksModule } = await page
+      .claim('class BillingLocksModule')
+      .load<{ BillingLocksModule: Type<object> }>();
+    const tryInNewApplication = async (module: Type | DynamicModule): Promise<boolean> => {
+      const app = await Test.createTestingModule({ imports: [module] }).compile();
+      afterwards(() => app.close());
+      const lock = await app.get(LockManager).tryAcquire('job:report');
+      afterwards(async () => lock?.release());
+      return lock !== null;
+    };
+    expect(await tryInNewApplication(BillingLocksModule)).toBe(true);
+    expect(await on(server, (redis) => redis.keys('*{job:report}'))).toEqual(['lock:billing:{job:report}']);
+    expect(await tryInNewApplication(BillingLocksModule)).toBe(false);
+    expect(await tryInNewApplication(DistributedLockModule.forRoot({ nodes: [server.url] }))).toBe(true);
   });
 });

@@ -11,7 +11,12 @@ interface ThumbnailsService {
   create(photo: string, render: (photo: string) => Promise<void>): Promise<void>;
 }
 
-describe('The page on semaphores', () => {
+interface CatalogService {
+  exportPrices(send: (name: string, price: number) => Promise<void>): Promise<void>;
+  importPrices(prices: { book: number; pen: number }): Promise<void>;
+}
+
+describe('The page on semaphores and shared locks', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
@@ -38,6 +43,31 @@ describe('The page on semaphores', () => {
     await Promise.all(['thumbnails', 'thumbnails#slot-2'].map((key) => locks.holdElsewhere(key)));
     await Promise.all(Array.from({ length: 6 }, (_, index) => service.create(`${index}`, render)));
     expect([counts.length, Math.max(...counts)]).toEqual([6, 2]);
+    await module.close();
+  });
+
+  it('shows methods that read together, and one that changes their data alone', async () => {
+    const { CatalogService } = await snippets
+      .claim('class CatalogService')
+      .load<{ CatalogService: Type<CatalogService> }>();
+    const module = await Test.createTestingModule({
+      imports: [LockingTestingModule.forRoot()],
+      providers: [CatalogService],
+    }).compile();
+    await module.init();
+    const service: CatalogService = module.get(CatalogService);
+    const sent: string[] = [];
+    let onAllReading: () => void = () => undefined;
+    const allReading = new Promise<void>((resolve) => (onAllReading = resolve));
+    const send = async (name: string, price: number): Promise<void> => {
+      if (sent.push(`${name} ${price}`) === 3) onAllReading();
+      await allReading;
+    };
+    const exports = [1, 2, 3].map(() => service.exportPrices(send));
+    await Promise.all([...exports, service.importPrices({ book: 25, pen: 3 })]);
+    expect(sent.sort()).toEqual(['book 20', 'book 20', 'book 20', 'pen 2', 'pen 2', 'pen 2']);
+    await service.exportPrices(send);
+    expect(sent).toContain('book 25');
     await module.close();
   });
 

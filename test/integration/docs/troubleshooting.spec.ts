@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
+import { CLIENT_CLOSED, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';
 import { root } from './root.js';
 import { codeBlocks, tables } from './markdown.js';
 
@@ -46,7 +47,9 @@ const isInCode = (message: string): boolean => sources.some((texts) => canCreate
 
 describe('The page on troubleshooting', () => {
   const lines = codeBlocks(text, 'text').flatMap(({ code }) => code.trim().split('\n'));
-  const cells = tables(text)
+  // Redis writes most of these errors, so they are not in the code.
+  const [redisErrors] = /^### Redis errors\n[^]*?(?=^#)/m.exec(text)!;
+  const cells = tables(text.replace(redisErrors, ''))
     .flatMap(({ rows }) => rows.flat())
     .flatMap((cell) => /^`([^`]+)`$/.exec(cell)?.[1] ?? []);
 
@@ -56,6 +59,16 @@ describe('The page on troubleshooting', () => {
       expect(isInCode(message)).toBe(true);
     },
   );
+
+  it('lists the temporary errors of Redis, and then the permanent ones', () => {
+    const isPermanent = (cause: string): boolean =>
+      toNodeFailure('a', cause === 'closed' ? CLIENT_CLOSED : `${cause} and so on`).permanent === true;
+    const [temporary, permanent] = tables(redisErrors).map(({ rows }) =>
+      rows.map(([cause]) => cause!.replace(/`/g, '')),
+    );
+    expect(temporary!.filter(isPermanent)).toEqual([]);
+    expect(permanent!.filter(isPermanent)).toEqual(permanent);
+  });
 
   it('would notice that a message has changed', () => {
     expect(isInCode('Lock "…" is held by …')).toBe(true);

@@ -35,7 +35,7 @@ export function describeResult(findings: Findings, fault: Fault, adapter: Adapte
 function describeHarm(f: Findings): string[] {
   const { lostUpdates, overlapMs, fallingTokens, repeatedTokens } = f;
   const lost = lostUpdates?.none ?? 0;
-  const guarded = `without a guard, ${lostUpdates?.write} with a check only in the write, ${lostUpdates?.claim} with a claim`;
+  const guarded = `(checked: ${lostUpdates?.write}, claimed: ${lostUpdates?.claim})`;
   return [
     lost > 0 && `**${lost} lost ${lost === 1 ? 'update' : 'updates'}**${fallingTokens === null ? '' : ` ${guarded}`}`,
     overlapMs > MIN_OVERLAP_MS && `two holders for ${duration(overlapMs)}`,
@@ -60,12 +60,12 @@ function describeDelays(f: Findings, limits: readonly LimitName[], adapter: Adap
       f.notifiedMs > limitMs + MARGINS.timesMs &&
       `notified after ${duration(f.notifiedMs)}`,
     limits.includes('after pause') && f.lastCheck === 'held' && 'its check returned "held"',
-    minority && served < MIN_THROUGHPUT && `${percent(served)} of the usual throughput`,
+    minority && served < MIN_THROUGHPUT && `${percent(served)} throughput`,
     minority && releaseMs > MAX_RELEASE_MS && `a release takes ${duration(releaseMs)}`,
     limits.includes('no losses') &&
       f.losses > 0 &&
       `${f.losses} ${f.losses === 1 ? 'lock' : 'locks'} lost without a reason`,
-    isGrantLate(f, limits, adapter) && `next lock only ${duration(f.grantAfterFaultMs ?? 0)} after the fault`,
+    isGrantLate(f, limits, adapter) && `recovery takes ${duration(f.grantAfterFaultMs ?? 0)}`,
     f.recoveryMs === null && 'not all workers get the lock again within 8 s',
   ].filter((text) => text !== false);
 }
@@ -88,12 +88,12 @@ function describeLeftovers(f: Findings): string[] {
 }
 
 function describeSuccess(f: Findings, limits: readonly LimitName[]): string {
-  if (limits.includes('minority')) return `${percent(f.relativeThroughput ?? 0)} of the usual throughput`;
+  if (limits.includes('minority')) return `${percent(f.relativeThroughput ?? 0)} throughput`;
   if (limits.includes('kill')) return `next lock after ${duration(f.nextGrantMs ?? 0)}`;
   const hasRecovery = limits.includes('recovery') || limits.includes('quarantine');
-  const next = hasRecovery ? `, next lock ${duration(f.grantAfterFaultMs ?? 0)} after the fault` : '';
+  const next = hasRecovery ? `, recovery in ${duration(f.grantAfterFaultMs ?? 0)}` : '';
   if (f.notifiedMs !== null) return `notified after ${duration(f.notifiedMs)}${next}`;
-  if (limits.includes('no losses')) return 'no lock lost';
+  if (limits.includes('no losses')) return '';
   return f.lastCheck === 'held' ? 'still held' : '';
 }
 
@@ -107,7 +107,8 @@ export function duration(ms: number): string {
 
 const PAGE = new URL('../../../../docs/reliability.md', import.meta.url);
 const CHARTS = new URL('../../../../docs/reliability/', import.meta.url);
-const COMPARED = ['ours-3', 'redlock', 'sesamecare', 'redis-semaphore', 'redlock-universal'];
+const PEERS = ['redlock', 'sesamecare', 'redis-semaphore', 'redlock-universal'];
+const COMPARED = ['ours-3', ...PEERS];
 const STORES = ['ours-3', 'ours-5', 'ours-1', 'ours-pg', 'ours-fallback'];
 const CLUSTERS = ['ours-etcd', 'ours-zookeeper', 'ours-kubernetes'];
 
@@ -124,18 +125,19 @@ export function figuresOf({ run, results }: Results): string {
     `One run: ${run}.`,
     '',
     ...missingCells(results),
-    '## Comparison with other packages, on three nodes',
-    '',
-    ...matrix(results, COMPARED),
-    '',
-    ...Object.keys(chartsOf({ run, results })).flatMap((file) => [`![${titleOf(file)}](reliability/${file})`, '']),
     '## Results for each store',
     '',
     ...matrix(results, STORES),
     '',
-    'etcd and ZooKeeper have three servers each. Kubernetes has one API server, which is simulated. It also counts as the leader, and as most of the servers.',
+    'etcd and ZooKeeper have three servers each. Kubernetes has one API server, which also counts as the leader, and as most of the servers.',
     '',
-    ...matrix(results, CLUSTERS),
+    ...matrix(results, CLUSTERS, STORES),
+    '',
+    '## Comparison with other packages, on three nodes',
+    '',
+    ...matrix(results, PEERS, STORES),
+    '',
+    ...Object.keys(chartsOf({ run, results })).map((file) => `![${titleOf(file)}](reliability/${file})`),
     '',
     '## Mutations',
     '',
@@ -148,7 +150,7 @@ export function figuresOf({ run, results }: Results): string {
         const seen =
           role === 'control'
             ? describeResult(result.findings, faultOf(result.fault), adapterOf(result.adapter))
-            : violationsOf(result).join('; ');
+            : (violationsOf(result)[0] ?? '**not detected**');
         return `| ${name}<br>\`${id}\` | \`${result.fault}\` | ${seen} |`;
       }),
     '',
@@ -168,10 +170,13 @@ function missingCells(results: readonly Result[]): string[] {
   return faults.length === 0 ? [] : [`Results are missing for ${faults.join(', ')}.`, ''];
 }
 
-/** Faults with the same title share a row. */
-function matrix(results: readonly Result[], ids: readonly string[]): string[] {
+/** Faults with the same title share a row. Those that the table of `earlierIds` has described only have their id. */
+function matrix(results: readonly Result[], ids: readonly string[], earlierIds: readonly string[] = []): string[] {
   const adapters = ids.map(adapterOf);
-  const shown = FAULTS.filter((fault) => results.some((one) => one.fault === fault.id && ids.includes(one.adapter)));
+  const faultsOf = (some: readonly string[]): Fault[] =>
+    FAULTS.filter((fault) => results.some((one) => one.fault === fault.id && some.includes(one.adapter)));
+  const shown = faultsOf(ids);
+  const described = faultsOf(earlierIds).map(({ title }) => title);
   return [
     `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**` : name}<br>\`${id}\``).join(' | ')} |`,
     `|---|${adapters.map(() => '---|').join('')}`,
@@ -181,7 +186,8 @@ function matrix(results: readonly Result[], ids: readonly string[]): string[] {
         const result = faults.flatMap(({ id }) => find(results, id, adapter) ?? [])[0];
         return result ? describeResult(result.findings, faultOf(result.fault), adapter) : '–';
       });
-      return `| ${title}<br>${faults.map(({ id }) => `\`${id}\``).join(', ')} | ${cells.join(' | ')} |`;
+      const description = described.includes(title) ? '' : `${title}<br>`;
+      return `| ${description}${faults.map(({ id }) => `\`${id}\``).join(', ')} | ${cells.join(' | ')} |`;
     }),
   ];
 }
