@@ -94,19 +94,22 @@ export class EtcdStore implements LockStore {
     for (let token = this.#proposeToken(); ;) {
       const value = toText({ owner, token });
       const grant = [put(fence, toDigits(token), fenceLease), put(lock, value, lease)];
-      const success = [branch([isAbove(fence, toDigits(token - 1))], [range(fence)], grant)];
-      const outcome = this.leases.write(key, [isAbsent(lock), ...conditions], success, [range(lock)]);
+      const ifFree = branch([isAbove(fence, toDigits(token - 1))], [range(fence)], grant);
+      const attempt = branch([isAbsent(lock), ...conditions], [ifFree], [range(lock)]);
+      // The last write never runs. etcd doesn't check the space and the rights for nested ones, so without it, a lock
+      // would be granted that can't be renewed.
+      const outcome = this.leases.write(key, [], [attempt], [put(lock, '', 0)]);
       outcome.catch(() => this.#undo(key, value, token, fenceLease, end));
-      const { succeeded, ranges, revision } = await outcome;
+      const { ranges, revision } = await outcome;
       const found = ranges[0]?.[0];
       // The lock can be from an earlier try, whose answer was lost.
-      if (found ? found.value === value : succeeded && ranges.length === 0) {
+      if (ranges.length === 0 || found?.value === value) {
         this.#lastToken = Math.max(this.#lastToken, token);
         this.#setOwn({ key, owner, token, value, revision: found?.revision ?? revision, end, isKept: false });
         return { acquired: true, fencingToken: token };
       }
-      if (!succeeded) return found ? this.#toRefusal(found) : { acquired: false };
-      token = Number(found?.value) + 1;
+      if (found?.key !== fence) return found ? this.#toRefusal(found) : { acquired: false };
+      token = Number(found.value) + 1;
       if (!Number.isSafeInteger(token)) {
         const reason = 'the fence of the key is not a token, so another program may have written it';
         throw new LockUnavailableError(key, [{ node: 'etcd', reason, permanent: true }]);
