@@ -26,6 +26,9 @@ export interface SessionListener {
 
 /** Used after an error that another attempt doesn't change, such as a wrong password. */
 const REFUSED_PAUSE_MS = 10_000;
+/** If more sessions in a row end sooner than this, the pauses grow as if they had not opened. */
+const STABLE_MS = 1000;
+const TOLERATED_SHORT_SESSIONS = 2;
 /** How long closing a store waits for the server. */
 export const CLOSE_LIMIT_MS = 500;
 
@@ -47,6 +50,7 @@ export class ReconnectingSession {
   #downReason = new Error('not connected yet');
   #isClosed = false;
   #failedAttempts = 0;
+  #shortSessions = 0;
   /** The last reason that was logged since the connection was lost. */
   #loggedReason: string | undefined;
   #cancelRetry: (() => void) | undefined;
@@ -198,9 +202,9 @@ export class ReconnectingSession {
       this.#endReconnect();
     }
     this.#opening = undefined;
-    this.#failedAttempts = 0;
+    const openedAt = this.runtime.clock.monotonic();
     this.#session = session;
-    session.onLost = (reason) => this.#onLost(reason);
+    session.onLost = (reason) => this.#onLost(reason, this.runtime.clock.monotonic() - openedAt);
     if (this.#loggedReason !== undefined) this.context.log(`${this.name}: connected again`);
     this.#loggedReason = undefined;
     this.reachability.up();
@@ -239,7 +243,9 @@ export class ReconnectingSession {
     this.#reconnect = undefined;
   }
 
-  #onLost(reason: Error): void {
+  #onLost(reason: Error, ageMs: number): void {
+    this.#shortSessions = ageMs < STABLE_MS ? this.#shortSessions + 1 : 0;
+    this.#failedAttempts = Math.max(0, this.#shortSessions - TOLERATED_SHORT_SESSIONS);
     if (!this.#isClosed) this.#reconnect = new Promise((resolve) => (this.#resolveReconnect = resolve));
     this.#session = undefined;
     this.#scheduleRetry(reason);
