@@ -14,6 +14,7 @@ export class RewritingProxy {
   connections = 0;
   /** How often data has arrived from clients. */
   requests = 0;
+  #idleLimitMs = 0;
   readonly #sockets = new Set<Socket>();
   readonly #server = createServer({ noDelay: true }, (client) => this.#serve(client));
 
@@ -27,6 +28,12 @@ export class RewritingProxy {
 
   get port(): number {
     return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Closes each connection that is silent for this time. 0 ends that. */
+  closeIdle(limitMs: number): void {
+    this.#idleLimitMs = limitMs;
+    for (const socket of this.#sockets) socket.setTimeout(limitMs);
   }
 
   async close(): Promise<void> {
@@ -55,6 +62,7 @@ export class RewritingProxy {
     target.on('close', () => client.end());
     for (const socket of [client, target]) {
       this.#sockets.add(socket);
+      socket.setTimeout(this.#idleLimitMs).on('timeout', () => socket.destroy());
       socket.on('error', () => undefined); // 'close' follows
       socket.on('close', () => this.#sockets.delete(socket));
     }
