@@ -24,7 +24,7 @@ export async function lockOneAtATime(settings: ScenarioSettings): Promise<Table>
 }
 
 export async function lockSteadily(settings: ScenarioSettings): Promise<Table> {
-  const workload = { operations: scaleOperations(1000, settings), concurrency: CONCURRENCY };
+  const workload = { operations: scaleOperations(640, settings), concurrency: CONCURRENCY };
   const all = [openPlain, openPipelined, openFencedLock];
   return compareOnServer(settings, workload, open(settings, all), {
     title: `PostgreSQL, ${CONCURRENCY} free locks at once`,
