@@ -28,6 +28,12 @@ interface HeldReader extends HeldKey {
   readonly grantedAt: number;
 }
 
+interface Turn {
+  readonly result: AcquireResult;
+  /** The number of the last call that came before the attempt began, and so may share its refusal. */
+  readonly lastCall: number;
+}
+
 /** A refusal, as a row of `ACQUIRE_SHARED`. */
 const HELD_BY_READERS: AttemptOutcome = { row: { shared: 't' } };
 
@@ -43,6 +49,8 @@ export class ReaderLocks implements SharedLocks, Readers {
   readonly #byLock = new Map<AdvisoryId, Set<HeldReader>>();
   /** The keys for which exclusive attempts of this process have recently waited. */
   readonly #announcements = new Map<AdvisoryId, Announcement>();
+  readonly #lastTurns = new Map<string, Promise<Turn>>();
+  #calls = 0;
 
   constructor(
     private readonly locks: AdvisoryLocks,
@@ -59,7 +67,24 @@ export class ReaderLocks implements SharedLocks, Readers {
     return this.#byLock.has(lock) ? HELD_BY_READERS : undefined;
   }
 
+  /** Each call waits for the one before it. In the mutex, each grant would wake all others, which is quadratic. */
   async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
+    const number = ++this.#calls;
+    const takeTurn = async (previous?: Turn): Promise<Turn> => {
+      if (previous && !previous.result.acquired && number <= previous.lastCall) return previous;
+      const lastCall = this.#calls;
+      return { lastCall, result: await this.#acquireNow(key, owner, ttlMs) };
+    };
+    const turn = this.#lastTurns.get(key)?.then(takeTurn) ?? takeTurn();
+    this.#lastTurns.set(key, turn);
+    try {
+      return (await turn).result;
+    } finally {
+      if (this.#lastTurns.get(key) === turn) this.#lastTurns.delete(key);
+    }
+  }
+
+  async #acquireNow(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
     const { connection, held, attempts } = this.locks;
     const id = connection.idOf(key);
     const answerLocally = (): AttemptOutcome | undefined => {

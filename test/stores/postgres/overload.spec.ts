@@ -116,6 +116,17 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     expect(log().match(/execute lock_acquire:/g)).toHaveLength(2);
   });
 
+  it('sends two statements for any number of readers of a key that another process holds', async () => {
+    const [holder, store] = [await lab.open(), await lab.open()];
+    await holder.acquire('written', 'o', TTL_MS);
+    const log = await lab.logFromNow();
+    const readers = Array.from({ length: 100 }, (_, index) => store.shared.acquire('written', `${index}`, TTL_MS));
+    expect((await Promise.all(readers)).filter(({ acquired }) => acquired)).toEqual([]);
+    await lab.rows(`select 'end of the readers'`);
+    await eventually(() => expect(log()).toContain('end of the readers'));
+    expect(log().match(/execute lock_acquire_shared:/g)).toHaveLength(2);
+  });
+
   it('does not refuse a call because of an attempt that began before the call', async () => {
     const holder = await lab.open();
     const { proxy, store } = await openThroughProxy();
