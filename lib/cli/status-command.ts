@@ -42,7 +42,8 @@ export function formatHealth(health: StoreHealth, nowMs: number): string {
 /** A store is only `degraded` if it will grant locks soon: after a quarantine, or when locks have moved to the fallback. */
 function canLock({ status: state, nodes, failoverState }: StoreHealth): boolean {
   if (state === 'down' || failoverState === 'DRAINING') return false;
-  return failoverState !== undefined || 2 * nodes.filter((node) => node.state === 'up').length > nodes.length;
+  if (failoverState !== undefined || nodes.every((node) => node.state !== 'quarantined')) return true;
+  return 2 * nodes.filter((node) => node.state === 'up').length > nodes.length;
 }
 
 function formatOffset({ clockOffsetMs }: NodeHealth): string {

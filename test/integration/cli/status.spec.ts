@@ -115,6 +115,11 @@ describe('The command status', () => {
     expect(refused.said).not.toContain('hunter2');
   });
 
+  it('says that locks can be taken if one endpoint of a cluster is enough', () => {
+    const nodes = (['up', 'down', 'down'] as const).map((state, index) => ({ node: `etcd-${index}:2379`, state }));
+    expect(formatHealth({ status: 'degraded', nodes }, 0)).toContain('Locks can be taken.');
+  });
+
   it('shows the difference of the clocks', () => {
     const node = { state: 'up', latencyMs: 0.4 } as const;
     const nodes = [
