@@ -60,7 +60,8 @@ export default {
     project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], long),
     project('verification', ['verification/**/*'], long),
     project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
-    ...['observe', 'binding', 'transparent', 'marking'].map((INSTRUMENT) =>
+    // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
+    ...['binding', 'transparent', 'marking'].map((INSTRUMENT) =>
       project(`instrument-${INSTRUMENT}`, [NEST], {
         testEnvironmentOptions: { env: { INSTRUMENT } },
         setupFiles: ['./test/support/instrumented-nest.ts'],

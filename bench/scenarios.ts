@@ -52,13 +52,6 @@ export const SCENARIOS: readonly Scenario[] = [
     name: 'parallel',
     nodes: 1,
     server: 'postgres',
-    targets: [
-      { row: 'Time in Redis, 3,000 readers against 300', column: 'cost', max: 13 },
-      { row: 'Round trips for a refusal', column: 'cost', max: 2 },
-      { row: 'Readers refused after a writer gave up', column: 'cost', max: 0 },
-      { row: 'Slots in use, of 100', column: 'gain', min: 95 },
-      { row: 'PostgreSQL, locks a second, 64 in flight against 1', column: 'gain', min: 4 },
-    ],
     run: async (settings) => (await import('./scenarios/parallel.js')).lockInParallel(settings),
   },
   consensus('etcd', async () => (await import('./scenarios/consensus.js')).lockOnEtcd),

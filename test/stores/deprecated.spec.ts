@@ -64,7 +64,7 @@ describe('A store with deprecated names', () => {
   });
 
   it('keeps a queue with `stands`, `after`, `inLine`, `take` and `leave`', async () => {
-    const [take, leave, wake] = [jest.fn(), jest.fn(), jest.fn()];
+    const [take, leave, wake] = [jest.fn<(...args: string[]) => undefined>(), jest.fn(), jest.fn()];
     const acquire: LockStore['acquire'] = async (_key, _owner, _ttlMs, place?: Place) => {
       place?.wake?.();
       return { acquired: false, inLine: place?.stands === true && place.after === 'first' };
@@ -130,7 +130,7 @@ describe("A store with today's names is used directly", () => {
     ['MemoryStore', new MemoryStore()],
     ['FaultyStore', new FaultyStore(new MemoryStore())],
     ['with both names', { ...requiredMethods(), raise: jest.fn(), raiseFence: jest.fn() }],
-    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: jest.fn<() => undefined>(), check: (key: string) => key }],
+    ['with its own `take` and `check(key)`', { ...requiredMethods(), take: jest.fn(), check: (key: string) => key }],
     ['with `raiseFence` and its own `leave`', { ...requiredMethods(), raiseFence: jest.fn(), leave: jest.fn() }],
   ])('%s', (_, store) => expect(upgradeStore(store as LockStore)).toBe(store));
 });

@@ -1,7 +1,7 @@
 import { Test } from '@nestjs/testing';
 import { instruments, observeModule } from './instruments.js';
 
-// Jest loads this before each test file of the projects that have INSTRUMENT in their environment: Nest then passes every instance through that instrument.
+// The runner loads this before each test file of the projects that have INSTRUMENT in their environment: Nest then passes every instance through that instrument.
 
 const name = process.env['INSTRUMENT'];
 if (name === undefined || !(name in instruments)) throw new Error(`There is no instrument ${String(name)}.`);
