@@ -42,7 +42,7 @@ export function formatHealth(health: StoreHealth, nowMs: number): string {
 /** A store is only `degraded` if it will grant locks soon: after a quarantine, or when locks have moved to the fallback. */
 function canLock({ status: state, nodes, failoverState }: StoreHealth): boolean {
   if (state === 'down' || failoverState === 'DRAINING') return false;
-  if (failoverState !== undefined || nodes.every((node) => node.state !== 'quarantined')) return true;
+  if (failoverState !== undefined || nodes.every((node) => node.state !== 'quarantine')) return true;
   return 2 * nodes.filter((node) => node.state === 'up').length > nodes.length;
 }
 
