@@ -83,7 +83,10 @@ export async function jobs(
     if (name !== '') print(`\n${formatRuns(found[0]!)}`);
     for (const job of found) {
       if (job.overdue) print(`\n${toPrintable(describeOverdue(job))}\n`);
-      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job))}\n`);
+      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job, true, namespace))}\n`);
+    }
+    if (found.some(({ incomplete }) => incomplete && !incomplete.retry)) {
+      print('A method with its own `once` or with `oncePerTick` can only be resolved.\n');
     }
   }
   return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;

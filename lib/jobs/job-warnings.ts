@@ -62,9 +62,9 @@ export class JobWarnings {
 }
 
 /** Returns a sentence that names the incomplete run of a job, and others with the cause and what to do. */
-export function describeIncomplete(job: JobStatus, canRetry = true): string {
+export function describeIncomplete(job: JobStatus, canRetry = true, namespace?: string): string {
   const { scheduledAt, retry } = job.incomplete!;
-  const command = `npx nestjs-fenced-lock jobs ${JSON.stringify(job.name)}`;
+  const command = `npx nestjs-fenced-lock jobs ${JSON.stringify(job.name)}${namespace ? ` --namespace ${namespace}` : ''}`;
   const action = canRetry
     ? `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`
     : `do the rest in another way, and run \`${command} --resolve\``;
