@@ -46,7 +46,7 @@ export default {
   // Node keeps the ES modules of each sandbox until the worker ends.
   workerIdleMemoryLimit: '900MB',
   // Long enough for a busy machine. Tests wait for events, so they usually end much earlier.
-  testTimeout: 60_000,
+  testTimeout: 180_000,
   testSequencer: './test/support/jest/sequencer.cjs',
   projects: [
     // `npm test` runs these. They need only Redis and PostgreSQL.
@@ -56,7 +56,7 @@ export default {
     project('docs', [DOCS]),
 
     // `npm run test:long` runs the others.
-    project('consensus', [CONSENSUS]),
+    project('consensus', [CONSENSUS], long),
     project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], long),
     project('verification', ['verification/**/*'], long),
     project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),

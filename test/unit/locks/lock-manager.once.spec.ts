@@ -40,7 +40,10 @@ describe('LockManager with the option once', () => {
 
   it('runs work again that threw', async () => {
     const { locks } = manualLocks();
-    const work = jest.fn<() => Promise<string>>().mockRejectedValueOnce(new Error('broken')).mockResolvedValueOnce('result');
+    const work = jest
+      .fn<() => Promise<string>>()
+      .mockRejectedValueOnce(new Error('broken'))
+      .mockResolvedValueOnce('result');
     await expect(locks.withLock('migrate', ONCE, work)).rejects.toThrow('broken');
     expect(await locks.withLock('migrate', ONCE, work)).toBe('result');
   });
