@@ -1,7 +1,8 @@
 const { default: TestSequencer } = require('@jest/test-sequencer');
 
 /** The files that take longest. In a new clone, Jest knows no durations, and would start the largest files first. */
-const LONG = /\/(simulation|packed-package|kubernetes|libraries|site)\/|\/(every-store|[\w-]*contract)\.spec/;
+const LONG =
+  /\/(simulation|packed-package|deploys|schedule|kubernetes|libraries|site)\/|\/(sample|every-store|[\w-]*contract)\.spec/;
 /** The fault lab has timeouts of 0.3 s on real servers, so it runs when the other files have ended. */
 const LAST = /\/faults\/lab\.spec/;
 
