@@ -32,17 +32,15 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
 
     /** Runs a cron job in another instance, and returns its name. */
     async function runJob(version: Version, name: string): Promise<string> {
-      let hasRun = false;
       class Jobs {
         @Cron('* * * * * *')
         @version.WithLock(`job:${name}`)
-        async run(): Promise<void> {
-          hasRun = true;
-        }
+        async run(): Promise<void> {}
       }
       Object.defineProperty(Jobs, 'name', { value: name });
       const instance = await start(version, { imports: [ScheduleModule.forRoot()], providers: [Jobs] });
-      await eventually(() => expect(hasRun).toBe(true), PATIENT);
+      // `cron` can start a run during the startup, which the release does not record.
+      await eventually(() => expectSuccess(instance.locks, `${name}.run`), PATIENT);
       await instance.close();
       return `${name}.run`;
     }
