@@ -1,5 +1,6 @@
 import { TestEnvironment } from 'jest-environment-node';
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { createRequire } from 'node:module';
 import { runInContext } from 'node:vm';
 
 const EVENT_METHODS = [
@@ -12,6 +13,9 @@ const BUILT_INS = [
   ...['Array', 'Boolean', 'Error', 'Function', 'JSON', 'Map', 'Math', 'Number', 'Object', 'Promise', 'Reflect'],
   ...['RegExp', 'Set', 'String', 'Symbol', 'Uint8Array', 'WeakMap', 'isNaN', 'parseInt'],
 ];
+
+// When a test ends, Jest refuses imports until the next one starts, also those of concurrent tests that still run.
+createRequire(import.meta.url)('jest-runtime').default.prototype.leaveTestCode = () => undefined;
 
 /** Node 20 visits each storage that was ever used for each new promise, also those of earlier test files. */
 const storages = new Set();
