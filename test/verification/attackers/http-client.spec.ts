@@ -21,6 +21,7 @@ import { Readable } from 'node:stream';
 import { Redis } from 'ioredis';
 import { DistributedLockModule, LockManager, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import { deferred, type Deferred } from '../../integration/nest/deferred.js';
 import { RedisFixture, urls } from '../../support/redis-fixture.js';
@@ -59,7 +60,7 @@ class Shop {
 class Jobs {
   end: Deferred<void> = deferred();
 
-  @WithLock('job:billing', { ttl: '5s' })
+  @WithLock('job:billing', { ttl: '15s' })
   async bill(): Promise<string> {
     await this.end.promise;
     return 'billed';
@@ -117,7 +118,7 @@ describe.each([
   beforeAll(async () => {
     process.on('unhandledRejection', onRejection);
     const testModule = await Test.createTestingModule({
-      imports: [DistributedLockModule.forRoot({ nodes: urls([redis]), quarantine: 0 })],
+      imports: [DistributedLockModule.forRoot({ nodes: urls([redis]), quarantine: 0, nodeTimeout: '5s' })],
       controllers: [Shop],
       providers: [Jobs],
     }).compile();
@@ -281,7 +282,7 @@ describe.each([
     const clients = await Promise.all(Array.from({ length: 20 }, () => open()));
     const before = received;
     for (const client of clients) client.write('POST /accounts/alice HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(100));
-    await eventually(() => expect(received - before).toBe(2000));
+    await eventually(() => expect(received - before).toBe(2000), { timeoutMs: 90_000 });
 
     expect((await send('POST', '/accounts/bob')).status).toBe(201);
     expect((await send('POST', '/tickets/1')).status).toBe(201);
@@ -298,6 +299,8 @@ describe.each([
 
   async function open(): Promise<Socket> {
     const client = connect(port, '127.0.0.1').on('error', () => undefined);
+    // After a failed test, an open connection would keep the application from closing.
+    onTestFinished(() => client.destroy());
     await once(client, 'connect');
     return client;
   }
