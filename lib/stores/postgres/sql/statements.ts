@@ -355,7 +355,7 @@ select pg_try_advisory_lock(${WAITING_WRITER}) as announced
 where exists (select from (${advisoryLocks('ShareLock')}) as reader where reader.id = $1::bigint)`,
 };
 
-/** $2: whether to wake those who wait for the key. */
+/** $2: whether the statement notifies the sessions that wait for the key. */
 export const STOP_ANNOUNCING: Statement = {
   name: 'lock_stop_announcing',
   text: (names) => `
