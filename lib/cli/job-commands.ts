@@ -1,6 +1,7 @@
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
 import { describeIncomplete, describeOverdue } from '../jobs/job-warnings.js';
 import type { LockManager } from '../locks/lock-manager.js';
+import { toCommandFlags } from '../locks/lock-warnings.js';
 import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';
 import { EXIT, type CliArguments } from './usage.js';
 
@@ -18,7 +19,7 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
         overdue ? `overdue, ${result}` : result,
         formatDistance(lastSuccess, now),
         lastRun,
-        formatDistance(nextAt, now),
+        (nextAt && nextAt <= now ? 'was due ' : '') + formatDistance(nextAt, now),
       ];
       return [toPrintable(name), toPrintable(schedule), ...cells];
     },
@@ -58,7 +59,7 @@ function formatDistance(time: Date | undefined, now: Date): string {
 
 export async function jobs(
   locks: LockManager,
-  { key: name, json, forget, retry, resolve, namespace }: CliArguments,
+  { key: name, json, forget, retry, resolve, namespace, fallback }: CliArguments,
   print: (text: string) => void,
 ): Promise<number> {
   if (forget) {
@@ -81,12 +82,10 @@ export async function jobs(
   else {
     print(formatJobs(found, new Date()));
     if (name !== '') print(`\n${formatRuns(found[0]!)}`);
+    const flags = toCommandFlags(namespace, fallback);
     for (const job of found) {
-      if (job.overdue) print(`\n${toPrintable(describeOverdue(job))}\n`);
-      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job, true, namespace))}\n`);
-    }
-    if (found.some(({ incomplete }) => incomplete && !incomplete.retry)) {
-      print('A method with its own `once` or with `oncePerTick` can only be resolved.\n');
+      if (job.overdue) print(`\n${toPrintable(describeOverdue(job, flags))}\n`);
+      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job, flags))}\n`);
     }
   }
   return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;

@@ -187,7 +187,7 @@ export class LockMonitor {
   private async readJobs(): Promise<void> {
     this.nextJobsReadAt = Number.POSITIVE_INFINITY;
     try {
-      const jobs = (await this.locks.jobs()).map(toJobRow);
+      const jobs = (await this.locks.jobs()).map((job) => toJobRow(job, this.locks.context.warnings.commandFlags));
       if (JSON.stringify(jobs) !== JSON.stringify(this.jobs)) {
         this.jobs = jobs;
         this.jobsVersion++;
@@ -229,18 +229,19 @@ export class LockMonitor {
   };
 }
 
-function toJobRow(job: JobStatus): JobRow {
+function toJobRow(job: JobStatus, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs, missed } = job;
   return {
     ...{ name, schedule },
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
-    ...(overdue ? { overdue: explainOverdue(job) } : {}),
+    ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
     ...(incomplete && {
       incomplete: {
         scheduledAt: incomplete.scheduledAt.getTime(),
         result: incomplete.result,
         reason: explainIncomplete(job),
+        ...(incomplete.resolveOnly && { resolveOnly: true }),
       },
     }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.

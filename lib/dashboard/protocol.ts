@@ -119,7 +119,12 @@ export interface JobRow {
   /** Why the job is overdue, and what to do. Undefined if it is not overdue. */
   readonly overdue?: string;
   /** The latest scheduled time if it has no completed run, with the reason. */
-  readonly incomplete?: { readonly scheduledAt: number; readonly result: string; readonly reason: string };
+  readonly incomplete?: {
+    readonly scheduledAt: number;
+    readonly result: string;
+    readonly reason: string;
+    readonly resolveOnly?: true;
+  };
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
   /** Scheduled times without a run, latest first. */

@@ -1,3 +1,4 @@
+import { allowedCallDelayMs, findGaps } from './call-gaps.js';
 import {
   announcesNextTime,
   hasSameSchedule,
@@ -17,6 +18,8 @@ export interface IncompleteRun {
   readonly attempts: number;
   /** Why an instance will start another attempt: the option `catchUp`, or `retryJob()`. Undefined if none will. */
   readonly retry?: 'catchUp' | 'requested';
+  /** `retryJob()` can't start this job: it is an `@Interval` method, or has its own `once` or `oncePerTick`. */
+  readonly resolveOnly?: true;
 }
 
 export type RunEvent = StoredEvent & { readonly run: RecordedRun };
@@ -54,13 +57,14 @@ export function timeOf({ scheduledAt, startedAt }: RecordedRun): number {
 /** Returns the latest scheduled time that the events know of, and that has a run or should have one by now. */
 export function findDueTime(events: JobEvents, now: number): number | undefined {
   let latest = -Infinity;
+  const graceMs = START_GRACE_MS + allowedCallDelayMs(events);
   for (const event of events.toReversed()) {
     const { run, note, nextAt = Infinity, schedule } = event;
     if (run) latest = Math.max(latest, timeOf(run));
-    const mayStillStart = note?.kind === 'called' && now < note.scheduledAt + START_GRACE_MS;
+    const mayStillStart = note?.kind === 'called' && now < event.at + START_GRACE_MS;
     if (note && note.kind !== 'unclear' && !mayStillStart) latest = Math.max(latest, note.scheduledAt);
     // An interval has no common times.
-    const isExpected = nextAt + START_GRACE_MS <= now && !schedule.startsWith('every ') && announcesNextTime(event);
+    const isExpected = nextAt + graceMs <= now && !schedule.startsWith('every ') && announcesNextTime(event);
     if (isExpected && nextAt > latest && !isReplaced(event, events, nextAt)) latest = nextAt;
   }
   return latest === -Infinity ? undefined : latest;
@@ -90,17 +94,28 @@ export function findIncompleteRun(events: JobEvents, time: number, now: number):
   const last = findDecidingRun(events, time);
   const notes = events.flatMap(({ note }) => (note?.scheduledAt === time ? note : []));
   const hasNote = (kind: JobNote['kind']): boolean => notes.some((note) => note.kind === kind);
-  if (last?.type === 'done' || last?.type === 'running' || isResolved(events, time)) return undefined;
-  if (!last && (hasNote('marked') || hasNote('unneeded'))) return undefined;
+  if (last?.type === 'running' || isResolved(events, time)) return undefined;
+  const base = { scheduledAt: new Date(time), ...(events.at(-1)?.mode && { resolveOnly: true as const }) };
+  if (last ? last.type === 'done' : hasNote('marked') || hasNote('unneeded')) {
+    const lacksCalls = findGaps(events, time).length > 0 && !isBeingCalled(events, time, now);
+    return lacksCalls ? { ...base, result: 'missed', attempts: 1 } : undefined;
+  }
   const overlaps = ({ type, at, run }: RunEvent): boolean => run.startedAt < time && (type === 'running' || at > time);
   const result =
     (last?.type as 'failed' | 'lost' | undefined) ?? (runsOf(events).some(overlaps) ? 'skipped' : 'missed');
   const attempts = Math.max(last ? (last.run.attempt ?? 1) : 0, hasNote('exhausted') ? MOST_ATTEMPTS : 0);
-  const incomplete: IncompleteRun = { scheduledAt: new Date(time), result, attempts };
+  const incomplete: IncompleteRun = { ...base, result, attempts };
   if (notes.some(({ kind, afterToken }) => kind === 'retry' && afterToken === (last?.run.token ?? 0)))
     return { ...incomplete, retry: 'requested' };
   const isFinal = hasFailed(events, time) || attempts >= MOST_ATTEMPTS || (!last && hasNote('unclear'));
   return isFinal || now >= time + provenWindowMs(events, time, last) ? incomplete : { ...incomplete, retry: 'catchUp' };
+}
+
+/** Whether a job that calls the method for one key after the other may still be at work. */
+export function isBeingCalled(events: JobEvents, time: number | undefined, now: number): boolean {
+  return runsOf(events).some(
+    ({ type, at, run }) => run.scheduledAt === time && (type === 'running' || now < at + START_GRACE_MS),
+  );
 }
 
 /** The last decision of an operator counts. */

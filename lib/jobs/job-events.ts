@@ -48,20 +48,40 @@ export interface JobNote {
   /**
    * - `due`: it has passed. Events only name the next time, and a downtime can last longer.
    * - `called`: a job has called the method for it. Only such a call reveals the schedule of a method with `oncePerTick`.
+   * - `finished`, `interrupted`: that job has ended on an instance that ran some of its calls, or a shutdown has cut it off.
+   * - `omitted`: that job has skipped its call with the key of the event, and has found no mark for it.
    * - `unneeded`: the work that the job names with `once` was done already.
    * - `marked`: its mark exists, although the end of its run is not recorded.
    * - `unclear`: a process held the key that may have run the job without a record.
    * - `exhausted`: all automatic attempts are used.
    * - `retry`, `resolved`: the decision of an operator.
    */
-  readonly kind: 'due' | 'called' | 'unneeded' | 'marked' | 'unclear' | 'exhausted' | 'retry' | 'resolved';
+  readonly kind:
+    | 'due'
+    | 'called'
+    | 'finished'
+    | 'interrupted'
+    | 'omitted'
+    | 'unneeded'
+    | 'marked'
+    | 'unclear'
+    | 'exhausted'
+    | 'retry'
+    | 'resolved';
   readonly scheduledAt: number;
   /** The token of the last run at that moment, or 0. */
   readonly afterToken?: number;
+  /** How long after the scheduled time the job has made its first call. */
+  readonly delayMs?: number;
+  /** The mark that an omitted call lacks. */
+  readonly mark?: string;
 }
 
-/** `scheduled`: an application has started with a new schedule. `forgotten`: earlier events don't count any more. */
-const TYPES = ['scheduled', 'running', 'done', 'failed', 'lost', 'note', 'forgotten'] as const;
+/**
+ * `scheduled`: an application has started with a new schedule. `gap`: an `interrupted` or `omitted` note, which the notes
+ * of other instances must not replace. `forgotten`: earlier events don't count any more.
+ */
+const TYPES = ['scheduled', 'running', 'done', 'failed', 'lost', 'gap', 'note', 'forgotten'] as const;
 export type JobEventType = (typeof TYPES)[number];
 export type StoredEvent = JobEvent & { readonly type: JobEventType; readonly name: string };
 

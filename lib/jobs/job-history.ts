@@ -1,10 +1,12 @@
 import { isPermanent, LockOptionsError, LockUnavailableError, toNodeFailures } from '../common/errors.js';
 import { readOwner } from '../stores/owner.js';
+import { findGaps } from './call-gaps.js';
 import {
   findDecidingRun,
   findDueTime,
   findIncompleteRun,
   hasFailed,
+  isResolved,
   runsOf,
   type IncompleteRun,
   type RunEvent,
@@ -75,7 +77,8 @@ export class JobHistory {
       .appendToLog(`${log} ${type}`, entry, keepForMs)
       .catch(throwHistoryError);
     // Without this, the change is only visible in a minute. Ticks are too frequent for it.
-    if (!run && event.note?.kind !== 'unneeded') this.#recentUntil = Number.NEGATIVE_INFINITY;
+    if (!run && event.note?.kind !== 'unneeded' && event.note?.kind !== 'finished')
+      this.#recentUntil = Number.NEGATIVE_INFINITY;
   }
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */
@@ -91,12 +94,11 @@ export class JobHistory {
     // A run may have ended normally since the first read.
     if (killed.size > 0) jobs = await this.#readJobs();
     const current = jobs.map(withoutForgotten).filter((events) => events.length > 0);
-    const checked = current.map((events) =>
-      this.#withMark(
-        withLost(events, (token) => killed.has(token)),
-        findDueTime(events, now),
-      ),
-    );
+    const checked = current.map(async (events) => {
+      const time = findDueTime(events, now);
+      const ended = withLost(events, (token) => killed.has(token));
+      return this.#withClosedGaps(await this.#withMark(ended, time), time);
+    });
     const records = toJobRecords(await Promise.all(checked), now);
     this.#recent = Promise.resolve(records.map(({ status }) => status));
     this.#recentUntil = this.context.runtime.clock.monotonic() + validMs;
@@ -150,7 +152,7 @@ export class JobHistory {
     if (!findIncompleteRun(events, scheduledAt, this.now)) return false;
     if (kind === 'retry' && record.events.at(-1)!.mode !== undefined) {
       const remedy =
-        'only a `@Cron` method that runs once for each scheduled time can be repeated. Do the work in another way, and mark the run as resolved.';
+        'only a `@Cron` method without its own `once` or `oncePerTick` can be repeated. Do the work in another way, and mark the run as resolved.';
       throw new LockOptionsError('retry of job', name, remedy);
     }
     const afterToken = findDecidingRun(record.events, scheduledAt)?.run.token ?? 0;
@@ -200,16 +202,33 @@ export class JobHistory {
   async #withMark(events: JobEvents, time: number | undefined): Promise<JobEvents> {
     if (time === undefined || !findIncompleteRun(events, time, 0) || hasFailed(events, time)) return events;
     const last = findDecidingRun(events, time);
+    if (last ? last.type === 'done' : findGaps(events, time).length > 0) return events;
     const key = last?.run.key || lastKey(events);
     const { name: method, id = method } = last ?? events.at(-1)!;
     const isMarked = (job: string): Promise<boolean> =>
       hasMark(this.context, key!, workName(job, time)).catch(() => false);
     if (!key || !(await Promise.all([method, id].map(isMarked))).includes(true)) return events;
     const note = this.#toNote(events, { kind: 'marked', scheduledAt: time, afterToken: last?.run.token ?? 0 });
-    // The mark expires long before the history.
+    return [...events, await this.#keepMark(note)];
+  }
+
+  /** Adds a note for each omitted call that another instance has completed since. */
+  async #withClosedGaps(events: JobEvents, time: number | undefined): Promise<JobEvents> {
+    if (time === undefined || isResolved(events, time)) return events;
+    // Many instances can have omitted the same call.
+    const gaps = new Map(findGaps(events, time).map((gap) => [`${gap.key} ${gap.note?.mark}`, gap]));
+    const notes = [...gaps.values()].map(async ({ key, note: { mark } = {} }) => {
+      if (!key || !mark || !(await hasMark(this.context, key, mark).catch(() => false))) return [];
+      return this.#keepMark({ ...this.#toNote(events, { kind: 'marked', scheduledAt: time, mark }), key });
+    });
+    return [...events, ...(await Promise.all(notes)).flat()];
+  }
+
+  /** A mark expires long before the history. */
+  async #keepMark(note: StoredEvent): Promise<StoredEvent> {
     const { name, type, ...event } = note;
     await this.append(name, type, event).catch(() => undefined);
-    return [...events, note];
+    return note;
   }
 }
 

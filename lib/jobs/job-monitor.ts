@@ -1,13 +1,14 @@
 import { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/promises.js';
-import { findDecidingRun, runsOf, START_GRACE_MS } from './incomplete-run.js';
-import { announcesNextTime, type JobNote } from './job-events.js';
+import { allowedCallDelayMs, findGaps } from './call-gaps.js';
+import { findDecidingRun, isBeingCalled, runsOf, START_GRACE_MS } from './incomplete-run.js';
+import { announcesNextTime, type JobEvents, type JobNote } from './job-events.js';
 import type { JobHistory } from './job-history.js';
 import { workName } from './job-identity.js';
-import type { JobRecorder } from './job-recorder.js';
+import { OVERDUE_GRACE_MS, type JobRecorder } from './job-recorder.js';
 import type { JobRecord } from './job-status.js';
 import { JobWarnings } from './job-warnings.js';
-import { hasMark, type Job, type JobContext, type JobSchedule, type RegisteredJob } from './job.js';
+import { hasMark, type Job, type JobContext, type JobSchedule, type RegisteredJob, type Tick } from './job.js';
 
 /** The scheduler adds its jobs only when the application has started. */
 const FIRST_CHECK_MS = 1000;
@@ -15,7 +16,17 @@ const IDLE_CHECK_MS = 60_000;
 /** While a run is incomplete, or the store is unavailable. */
 const URGENT_CHECK_MS = 3000;
 /** While another instance runs a job. This asks only for its key, and not for the whole history. */
-const WATCH_MS = 2000;
+export const WATCH_MS = 2000;
+
+/** The calls of a job on this instance. */
+interface Calls {
+  /** The last scheduled time that has reached the method. */
+  time: number;
+  open: number;
+  pausedUntil: number;
+  /** Cancels the check for the case that the next tick does not come. */
+  cancelCheck?: () => void;
+}
 
 /** Compares the history with the schedules: reports incomplete runs, and starts those that are to be repeated. */
 export class JobMonitor {
@@ -23,14 +34,16 @@ export class JobMonitor {
   readonly #watches = new Map<string, Promise<void>>();
   /** The methods with `oncePerTick` that a job has called on this instance, by their ids. */
   readonly #calledJobs = new Map<string, Job>();
-  /** By the id of the job: the last scheduled time that has reached its method, and the calls in progress. */
-  readonly #calls = new Map<string, { time: number; open: number; pausedUntil: number }>();
+  /** By the id of the job. */
+  readonly #calls = new Map<string, Calls>();
   #records = new Map<string | undefined, JobRecord>();
   #jobs: readonly RegisteredJob[] | undefined;
   /** A repeated run must not inherit the request or the transaction of the code that has caused the check. */
   readonly #checkInOwnContext = AsyncResource.bind(() => void this.#check());
   #isChecking = false;
   #nextCheckAt = Infinity;
+  /** By the clock of the store. */
+  #checkedAt = 0;
   #cancelCheck: (() => void) | undefined;
   #cancelDueTimers: (() => void)[] = [];
 
@@ -42,8 +55,16 @@ export class JobMonitor {
   ) {
     this.#warnings = new JobWarnings(context);
     stopped.addEventListener('abort', () =>
-      [this.#cancelCheck, ...this.#cancelDueTimers].forEach((cancel) => cancel?.()),
+      [
+        this.#cancelCheck,
+        ...this.#cancelDueTimers,
+        ...[...this.#calls.values()].map((each) => each.cancelCheck),
+      ].forEach((cancel) => cancel?.()),
     );
+  }
+
+  get isRunning(): boolean {
+    return this.#jobs !== undefined && !this.history.isPaused;
   }
 
   start(jobs: readonly RegisteredJob[]): void {
@@ -59,6 +80,10 @@ export class JobMonitor {
     this.#cancelCheck = timers.start(this.#checkInOwnContext, ms);
   }
 
+  checkIfIncomplete(id: string): void {
+    if (this.#isChecking || this.#records.get(id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
+  }
+
   /** Returns the other names under which an earlier release has run the job. Its marks have only the name. */
   formerNames(id: string): string[] {
     const names = new Set(this.#records.get(id)?.events.flatMap((event) => (event.id ? [] : event.name)));
@@ -66,8 +91,13 @@ export class JobMonitor {
   }
 
   /** Must be called when a tick has reached the method of a job. */
-  ticked(id: string, time = 0): void {
-    Object.assign(this.#callsOf(id), { time, pausedUntil: 0 });
+  ticked(id: string, { time = 0, nextTime }: Tick): void {
+    const calls = Object.assign(this.#callsOf(id), { time, pausedUntil: 0 });
+    calls.cancelCheck?.();
+    if (nextTime - time >= IDLE_CHECK_MS || !this.isRunning || this.stopped.aborted) return;
+    // The history is not read for each time of so frequent a job.
+    const dueInMs = nextTime - time + START_GRACE_MS;
+    calls.cancelCheck = this.context.runtime.timers.start(() => this.checkWithin(FIRST_CHECK_MS), dueInMs);
   }
 
   isLastTick(id: string, time: number): boolean {
@@ -91,7 +121,7 @@ export class JobMonitor {
     const note: JobNote = { kind: 'unneeded', scheduledAt };
     if (!this.recorder.rememberTick(job, schedule, note)) return;
     void this.recorder.note(job, schedule, note);
-    if (this.#isChecking || this.#records.get(job.id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
+    this.checkIfIncomplete(job.id);
   }
 
   /** Must be called when the work of a job starts. Returns the function to call at its end. */
@@ -106,7 +136,7 @@ export class JobMonitor {
 
   /** Checks the history when the present holder of the key has ended, unless it has left this mark. */
   async watch(key: string, mark?: string): Promise<void> {
-    if (!this.#jobs || this.history.isPaused) return;
+    if (!this.isRunning) return;
     if (!this.#watches.has(key)) this.#watches.set(key, this.#watch(key, mark));
     await this.#watches.get(key);
   }
@@ -128,7 +158,7 @@ export class JobMonitor {
     }
   }
 
-  #callsOf(id: string): { time: number; open: number; pausedUntil: number } {
+  #callsOf(id: string): Calls {
     if (!this.#calls.has(id)) this.#calls.set(id, { time: 0, open: 0, pausedUntil: 0 });
     return this.#calls.get(id)!;
   }
@@ -138,13 +168,14 @@ export class JobMonitor {
     this.checkWithin(this.#isChecking ? FIRST_CHECK_MS : IDLE_CHECK_MS);
     if (this.#isChecking || this.history.isPaused) return;
     this.#isChecking = true;
+    this.#checkedAt = this.history.now;
     try {
       const records = await this.#completeHistory();
       if (this.stopped.aborted) return;
       const ownJobs = new Map(this.#jobs!.map((job) => [this.#records.get(job.id), job]));
       for (const cancel of this.#cancelDueTimers.splice(0)) cancel();
       for (const record of records) {
-        this.#warnings.report(record.status, record.events.at(-1)!.mode === undefined);
+        this.#warnings.report(record.status);
         this.#follow(record, ownJobs.get(record));
       }
       await Promise.all(this.#jobs!.map((job) => this.#repeat(job)));
@@ -186,32 +217,43 @@ export class JobMonitor {
 
   /** Arranges a check for the moment at which a run can turn out to be lost or missed. */
   #follow({ events }: JobRecord, job: RegisteredJob | undefined): void {
-    const {
-      nextAt = Infinity,
-      overdueAt = Infinity,
-      catchUpMs,
-      mode,
-      note,
-    } = events.findLast(announcesNextTime) ?? events[0]!;
+    const { now } = this.history;
+    const latest = events.findLast(announcesNextTime) ?? events[0]!;
+    const { nextAt = Infinity, overdueAt = Infinity, catchUpMs, mode } = latest;
     // The time may have become due while the history was read.
-    if (note?.kind === 'called' && this.history.now < note.scheduledAt + START_GRACE_MS + FIRST_CHECK_MS)
+    if (latest.note?.kind === 'called' && now < latest.at + START_GRACE_MS + FIRST_CHECK_MS)
       this.checkWithin(FIRST_CHECK_MS);
-    // The next run of a frequent job comes before the next check. `overdueAt` is a period and a minute after `nextAt`.
-    if (overdueAt - nextAt <= 2 * IDLE_CHECK_MS && !catchUpMs) return;
-    const { type, name, run } = runsOf(events).at(-1) ?? {};
-    const key = run?.key || job?.key;
-    if (type === 'running' && key)
-      void this.watch(key, run!.attempt || !run!.scheduledAt ? undefined : workName(name!, run!.scheduledAt));
-    const dueInMs = nextAt + START_GRACE_MS - this.history.now;
+    // `overdueAt` is a period, a minute and the length of the run after `nextAt`.
+    const periodMs = overdueAt - nextAt - OVERDUE_GRACE_MS - (latest.run?.durationMs ?? 0);
+    const isFrequent = periodMs < IDLE_CHECK_MS && !catchUpMs && latest.type !== 'scheduled';
+    // Without a mark, each watch ends with a read.
+    if (!isFrequent || mode === undefined) this.#followRun(events, job);
+    if (isFrequent) return;
+    const dueAt = nextAt + START_GRACE_MS + allowedCallDelayMs(events);
+    const dueInMs = dueAt - now;
     if (dueInMs < -FIRST_CHECK_MS || dueInMs > IDLE_CHECK_MS + URGENT_CHECK_MS || mode === 'interval') return;
     // A tick asks for one check if it starts no run. That may have been this one, which has come too early.
     const hasPassed = dueInMs < START_GRACE_MS;
     const checkUnlessTicked = (): void => {
+      if (this.#checkedAt >= dueAt) return;
       if (!job || hasPassed || this.#callsOf(job.id).time < nextAt) this.checkWithin(0);
     };
     this.#cancelDueTimers.push(
       this.context.runtime.timers.start(checkUnlessTicked, dueInMs > 0 ? dueInMs + 10 : FIRST_CHECK_MS),
     );
+  }
+
+  #followRun(events: JobEvents, job: RegisteredJob | undefined): void {
+    const last = runsOf(events).at(-1);
+    if (!last) return;
+    const { attempt, scheduledAt: time } = last.run;
+    const key = last.run.key || job?.key;
+    const isLoop = last.mode === 'called' && time !== undefined;
+    if (last.type === 'running' && key)
+      return void this.watch(key, attempt || !time || isLoop ? undefined : workName(last.name, time));
+    if (!isLoop || !isBeingCalled(events, time, this.#checkedAt)) return;
+    const isFinished = events.some(({ note }) => note?.kind === 'finished' && note.scheduledAt === time);
+    if (!isFinished || findGaps(events, time).length > 0) this.checkWithin(URGENT_CHECK_MS);
   }
 
   async #repeat(job: RegisteredJob): Promise<void> {

@@ -17,7 +17,7 @@ import type { Job, JobContext, JobLock, JobSchedule, Tick } from './job.js';
 import { latestTime } from './scheduled-times.js';
 
 /** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
-const OVERDUE_GRACE_MS = 60_000;
+export const OVERDUE_GRACE_MS = 60_000;
 /** How long a run keeps its key until its end is recorded. A free key without an end looks like a crash. */
 const LONGEST_WRITE_MS = 500;
 
@@ -86,7 +86,8 @@ export class JobRecorder {
   }
 
   note(job: Job, schedule: JobSchedule, note: JobNote): Promise<void> {
-    return this.history.record(job.name, 'note', {
+    const isGap = note.kind === 'omitted' || note.kind === 'interrupted';
+    return this.history.record(job.name, isGap ? 'gap' : 'note', {
       ...toEvent(job, schedule, this.context.runtime.clock.wall()),
       note,
     });

@@ -1,3 +1,4 @@
+import { allowedCallDelayMs } from './call-gaps.js';
 import {
   findDueTime,
   findIncompleteRun,
@@ -97,7 +98,7 @@ function toStatus(name: string, events: JobEvents, now: number): JobStatus {
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
   const dueAt = findDueTime(events, now);
-  const incomplete = dueAt !== undefined && findIncompleteRun(events, dueAt, now);
+  const incomplete = dueAt === undefined ? undefined : findIncompleteRun(events, dueAt, now);
   return {
     name,
     schedule,
@@ -107,7 +108,7 @@ function toStatus(name: string, events: JobEvents, now: number): JobStatus {
     ...(isResolved(events, dueAt) ? { resolved: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: findMissedTimes(events, now),
+    missed: withFirstMiss(findMissedTimes(events, now - allowedCallDelayMs(events)), incomplete),
   };
 }
 
@@ -131,6 +132,12 @@ function findOverdueTime(events: JobEvents, success: StoredEvent | undefined): n
   if (!success || !change) return overdueAt(success ?? change ?? events[0]!);
   // During a deployment, an instance with the previous schedule can run the job after the change.
   return change.at > success.at ? overdueAt(change) : Math.max(overdueAt(change), overdueAt(success));
+}
+
+/** The first time of a job has no run before it that would reveal it. */
+function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun | undefined): readonly MissedTimes[] {
+  if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0) return missed;
+  return [{ result: 'missed', scheduledAt: incomplete.scheduledAt }];
 }
 
 /** Compares the scheduled time of each run with the next times that the run before it has recorded. */

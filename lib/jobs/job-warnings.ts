@@ -5,7 +5,7 @@ import type { JobRun, JobStatus } from './job-status.js';
 import type { JobContext, JobSchedule, RegisteredJob } from './job.js';
 
 /** A frequent job that keeps failing is logged only this often. */
-const QUIET_MS = 3_600_000;
+export const QUIET_MS = 3_600_000;
 
 /** Logs each problem of a job once. */
 export class JobWarnings {
@@ -18,10 +18,10 @@ export class JobWarnings {
     this.#startedAt = context.runtime.clock.wall();
   }
 
-  report(job: JobStatus, canRetry: boolean): void {
-    const { log, runtime } = this.context;
+  report(job: JobStatus): void {
+    const { log, runtime, warnings } = this.context;
     const { name, overdue, incomplete } = job;
-    if (overdue && !this.#overdue.has(name)) log.warn(describeOverdue(job));
+    if (overdue && !this.#overdue.has(name)) log.warn(describeOverdue(job, warnings.commandFlags));
     if (overdue) this.#overdue.add(name);
     else if (this.#overdue.delete(name)) log.warn(`The scheduled job ${name} runs again.`);
     if (!incomplete || incomplete.retry === 'requested') return;
@@ -33,7 +33,7 @@ export class JobWarnings {
     };
     if (last && (last.time === next.time ? last.state === next.state : next.at - last.at < QUIET_MS)) return;
     this.#incomplete.set(name, next);
-    log.warn(describeIncomplete(job, canRetry));
+    log.warn(describeIncomplete(job, warnings.commandFlags));
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times. */
@@ -62,19 +62,21 @@ export class JobWarnings {
 }
 
 /** Returns a sentence that names the incomplete run of a job, and others with the cause and what to do. */
-export function describeIncomplete(job: JobStatus, canRetry = true, namespace?: string): string {
-  const { scheduledAt, retry } = job.incomplete!;
-  const command = `npx nestjs-fenced-lock jobs ${JSON.stringify(job.name)}${namespace ? ` --namespace ${namespace}` : ''}`;
-  const action = canRetry
-    ? `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`
-    : `do the rest in another way, and run \`${command} --resolve\``;
+export function describeIncomplete(job: JobStatus, flags: string): string {
+  const { scheduledAt, retry, resolveOnly } = job.incomplete!;
+  const command = commandFor(job.name, flags);
+  const action = resolveOnly
+    ? `do the rest in another way, and run \`${command} --resolve\``
+    : `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`;
   const advice = retry ? '' : ` Check what was done. Then ${action}.`;
   return `No run of ${job.name} (${job.schedule}) is completed for ${formatTime(scheduledAt)}: ${explainIncomplete(job)}${advice}`;
 }
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
 export function explainIncomplete({ incomplete, runs }: JobStatus): string {
-  const { result, attempts, retry } = incomplete!;
+  const { result, attempts, retry, resolveOnly } = incomplete!;
+  if (result === 'missed' && resolveOnly && attempts > 0)
+    return 'only some of its calls have run. The log of the instances names the skipped keys, or the shutdown that has interrupted the job.';
   const { pod, pid, error } = runs.find((run) => run.result === result) ?? {};
   const cause = {
     failed: `it has failed on ${pod} (pid ${pid})${error ? ` with ${error}` : ''}. The log of that process has the error.`,
@@ -89,18 +91,22 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
 }
 
 /** Returns a sentence that names the overdue job, and others with its last run and what to do. */
-export function describeOverdue(job: JobStatus): string {
-  return `The scheduled job ${job.name} (${job.schedule}) is overdue: ${explainOverdue(job)}`;
+export function describeOverdue(job: JobStatus, flags: string): string {
+  return `The scheduled job ${job.name} (${job.schedule}) is overdue: ${explainOverdue(job, flags)}`;
 }
 
 /** Returns why a job is overdue, without its name. */
-export function explainOverdue({ name, lastSuccess, runs: [last] }: JobStatus): string {
+export function explainOverdue({ name, lastSuccess, runs: [last] }: JobStatus, flags: string): string {
   const success = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
-  return `no run has succeeded ${success}. ${describeLastRun(name, last)}`;
+  return `no run has succeeded ${success}. ${describeLastRun(commandFor(name, flags), last)}`;
 }
 
-function describeLastRun(job: string, run: JobRun | undefined): string {
-  const removal = `If the job was removed on purpose, run \`npx nestjs-fenced-lock jobs ${JSON.stringify(job)} --forget\`.`;
+function commandFor(job: string, flags: string): string {
+  return `npx nestjs-fenced-lock jobs ${JSON.stringify(job)}${flags}`;
+}
+
+function describeLastRun(command: string, run: JobRun | undefined): string {
+  const removal = `If the job was removed on purpose, run \`${command} --forget\`.`;
   const cause = 'the application has no such schedule any more, or no instance is running';
   if (!run) return `It has never started: ${cause}. ${removal}`;
   const { result, startedAt, pod, pid, error } = run;

@@ -34,6 +34,8 @@ export interface Tick {
   readonly repeat?: { readonly reason: 'catchUp' | 'requested' | 'test'; readonly afterToken: number };
 }
 
+export type TimedTick = Tick & { readonly time: number };
+
 /** A tick, as the code that the scheduler has started sees it. */
 export interface TickScope {
   readonly tick: Tick;
@@ -43,6 +45,8 @@ export interface TickScope {
   isTaken?: boolean;
   /** Whether this instance has started work for the tick. Then a shutdown does not skip its further calls. */
   hasWorked?: boolean;
+  /** Resolves when the scheduled code has ended. Undefined if it has returned no promise. */
+  ended?: Promise<unknown>;
   /** Whether only one instance runs this code for the tick. */
   readonly isInRun?: boolean;
 }
@@ -80,7 +84,8 @@ export interface JobContext {
   readonly store: LockStore;
   readonly capabilities: Capabilities;
   readonly runtime: Runtime;
-  readonly shutdown: { waitFor(task: Promise<unknown>): void };
+  readonly shutdown: { waitFor(task: Promise<unknown>, outer?: undefined, onTimeout?: () => void): void };
+  readonly warnings: { readonly commandFlags: string };
   readonly completedWork: {
     isDone(
       keys: JobCall['keys'],
@@ -99,9 +104,9 @@ export function hasMark({ completedWork }: JobContext, key: string, mark: string
   return completedWork.isDone([key], mark, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: true });
 }
 
-/** Whether the work that a call names with `once` is done. False if the store does not say. */
+/** Whether the work that a call names with `once` is done. Rejects if the store does not say. */
 export function isWorkDone({ completedWork }: JobContext, keys: JobCall['keys'], work: string): Promise<boolean> {
-  return completedWork.isDone(keys, work, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: false }).catch(() => false);
+  return completedWork.isDone(keys, work, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: false });
 }
 
 /** What jobs use of a lock. */

@@ -3,7 +3,7 @@ import { MOST_ATTEMPTS } from './incomplete-run.js';
 import type { JobHistory } from './job-history.js';
 import { workName } from './job-identity.js';
 import type { JobRecorder } from './job-recorder.js';
-import { hasMark, type Job, type JobContext, type JobLock, type Tick } from './job.js';
+import { hasMark, type Job, type JobContext, type JobLock, type TimedTick } from './job.js';
 
 export interface AttemptContext {
   readonly context: JobContext;
@@ -20,7 +20,7 @@ export interface AttemptContext {
 export async function claimAttempt(
   { context, history, recorder }: AttemptContext,
   job: Job,
-  { time, schedule, repeat }: Tick & { time: number },
+  { time, schedule, repeat }: TimedTick,
   lock: JobLock,
 ): Promise<number> {
   const markOf = (attempt: number): string => `attempt ${attempt} of ${workName(job.id, time)}`;

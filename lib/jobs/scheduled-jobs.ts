@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { CallingJobs } from './calling-jobs.js';
 import { JobHistory } from './job-history.js';
 import { JobIdentities } from './job-identity.js';
 import { JobMonitor } from './job-monitor.js';
@@ -14,6 +15,7 @@ export class ScheduledJobs {
   readonly identities = new JobIdentities();
   readonly recorder: JobRecorder;
   readonly monitor: JobMonitor;
+  readonly callers: CallingJobs;
   readonly outages: JobOutages;
   readonly unfinishedRuns: UnfinishedRuns;
   readonly #warnedMethods = new Set<string>();
@@ -25,6 +27,7 @@ export class ScheduledJobs {
     this.history = new JobHistory(context);
     this.recorder = new JobRecorder(context, this.history);
     this.monitor = new JobMonitor(context, this.history, this.recorder, this.stopped);
+    this.callers = new CallingJobs(context, this.recorder, this.monitor, this.stopped);
     this.outages = new JobOutages(context);
     this.unfinishedRuns = new UnfinishedRuns(context);
   }

@@ -2,7 +2,8 @@ import { Backoff } from '../common/backoff.js';
 import { LONGEST_MS } from '../common/duration.js';
 import { formatTime, LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
 import { pause } from '../common/promises.js';
-import { START_GRACE_MS } from './incomplete-run.js';
+import type { CallingJobs } from './calling-jobs.js';
+import { MOST_ATTEMPTS, START_GRACE_MS } from './incomplete-run.js';
 import { shortHash, workName } from './job-identity.js';
 import type { JobMonitor } from './job-monitor.js';
 import type { JobOutages } from './job-outages.js';
@@ -26,6 +27,7 @@ const ACQUIRE_DELAY_MS = 50;
 
 interface RunContext extends AttemptContext {
   readonly monitor: JobMonitor;
+  readonly callers: CallingJobs;
   readonly outages: JobOutages;
   readonly unfinishedRuns: UnfinishedRuns;
   readonly stopped: AbortSignal;
@@ -54,12 +56,12 @@ export class ScheduledRun {
 
   /** Resolves with undefined if the run is done. */
   async start(): Promise<unknown> {
-    const { context, monitor, recorder } = this.jobs;
-    const { job, keys, settings } = this.call;
+    const { context, monitor, callers } = this.jobs;
+    const { job, settings } = this.call;
     const { time, nextTime, schedule, repeat, isFalseStart } = this.tick;
     if (isFalseStart) return undefined;
-    monitor.ticked(job.id, time);
-    if (job.mode === 'called' && time !== undefined) monitor.called(job, schedule, time);
+    monitor.ticked(job.id, this.tick);
+    if (job.mode === 'called' && time !== undefined) callers.called(job, { ...this.tick, time }, this.#scope!);
     try {
       if (settings.once !== undefined) return await this.#attemptNamedWork(settings.once);
       if (settings.oncePerTick === false) return await this.#attempt({});
@@ -73,17 +75,27 @@ export class ScheduledRun {
       return await (repeat ? this.#attempt(this.#nameRun(time)) : this.#attemptUntilNextTick(this.#nameRun(time)));
     } catch (error) {
       if (this.#hasStarted || time === undefined) throw error;
-      if (!(error instanceof LockBusyError)) monitor.checkWithin(START_GRACE_MS);
-      else if (repeat) return undefined;
-      else {
-        void monitor.watch(keys[0], this.#marks[0]);
-        // The first release relies on `minHold`, and records no runs.
-        const { minHoldMs = 0 } = settings;
-        const mayHaveRun = minHoldMs > 0 && Number(error.holder?.since ?? time) > time - minHoldMs;
-        if (job.catchUpMs && mayHaveRun) void recorder.note(job, schedule, { kind: 'unclear', scheduledAt: time });
-      }
+      if (repeat && error instanceof LockBusyError) return undefined;
+      this.#followSkipped(time, error);
       throw error;
     }
+  }
+
+  /** Makes sure that the run is reported, unless another instance completes it. */
+  #followSkipped(time: number, error: unknown): void {
+    const { monitor, recorder, callers } = this.jobs;
+    const { job, keys, settings } = this.call;
+    const { once: mark = this.#marks[0], minHoldMs = 0 } = settings;
+    const isCall = job.mode === 'called' && mark !== undefined && !(error instanceof LockShutdownError);
+    if (isCall) callers.skipped({ job, keys, mark, tick: { ...this.tick, time } });
+    if (!(error instanceof LockBusyError)) return monitor.checkWithin(START_GRACE_MS);
+    const heldSince = Number(error.holder?.since ?? time);
+    // That holder does other work, and may keep the key for long.
+    if (heldSince < time) monitor.checkWithin(START_GRACE_MS);
+    if (!isCall) void monitor.watch(keys[0], this.#marks[0]);
+    // The first release relies on `minHold`, and records no runs.
+    if (job.catchUpMs && minHoldMs > 0 && heldSince > time - minHoldMs)
+      void recorder.note(job, this.tick.schedule, { kind: 'unclear', scheduledAt: time });
   }
 
   /** The job names its work with `once`, so a scheduled time needs no run if that work is done. */
@@ -101,7 +113,7 @@ export class ScheduledRun {
       // The holder may be doing this work, for an earlier time or for a call of the application.
       void monitor.watch(keys[0]).then(async () => {
         if (stopped.aborted || !monitor.isLastTick(job.id, time)) return;
-        if (await isWorkDone(context, keys, work)) monitor.foundDone(job, schedule, time);
+        if (await isWorkDone(context, keys, work).catch(() => false)) monitor.foundDone(job, schedule, time);
       });
       throw error;
     }
@@ -168,7 +180,7 @@ export class ScheduledRun {
   }
 
   async #run(lock: JobLock, work: () => Promise<unknown>): Promise<unknown> {
-    const { monitor, recorder, unfinishedRuns, stopped } = this.jobs;
+    const { monitor, recorder, callers, unfinishedRuns, stopped } = this.jobs;
     const { job, settings } = this.call;
     const { tick } = this;
     const { time = 0, nextTime, repeat } = tick;
@@ -180,6 +192,7 @@ export class ScheduledRun {
     if (lock.loss) throw lock.loss;
     this.#hasStarted = true;
     if (this.#scope) this.#scope.hasWorked = true;
+    if (job.mode === 'called') callers.working(job, { ...tick, time }, this.#scope!);
     // The mark of the previous run must still exist.
     if (hasMark && !repeat && settings.rememberForMs === undefined && nextTime - time <= LONGEST_WAIT_MS) {
       unfinishedRuns.checkPrevious(job.name, lock.key, 2 * time - nextTime).catch(() => undefined);
@@ -193,6 +206,10 @@ export class ScheduledRun {
       // At the level of the warning that it answers.
       if (repeat && repeat.reason !== 'test' && result === 'done')
         this.jobs.context.log.warn(`The run of ${job.name} for ${formatTime(new Date(time))} is now completed.`);
+      if (result === 'lost' && stopped.aborted && job.catchUpMs && attempt! < MOST_ATTEMPTS)
+        this.jobs.context.log.warn(
+          `The shutdown has interrupted the run of ${job.name} for ${formatTime(new Date(time))}. Within \`catchUp\`, another instance starts it again.`,
+        );
       if (result === 'lost' || !hasMark) return;
       if (this.#isRequested) await Promise.allSettled(this.#marks.map((mark) => lock.addMark(mark)));
       // Otherwise, each instance would repeat a failing job.

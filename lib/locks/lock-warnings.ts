@@ -33,6 +33,8 @@ interface WarningGroup {
  * they share one line: a broken connection or a shutdown can end hundreds of them.
  */
 export class LockWarnings {
+  /** Ends each command in a message. Without it, the command would act on the locks of another namespace. */
+  commandFlags = '';
   readonly #groups = new Map<string, WarningGroup>();
   /** Locks whose last renewal failed. Renewals are retried often, so only the first failure is logged. */
   readonly #notRenewed = new Set<HeldLock>();
@@ -62,7 +64,7 @@ export class LockWarnings {
     const failures = describeFailures(toNodeFailures(error));
     const until = formatEnd(freeAt);
     this.#add(`not released ${until} ${failures}`, key, (locks) => {
-      return `${locks} could not be released: ${failures} Each key can stay taken until ${until}. To free it earlier, run \`npx nestjs-fenced-lock release <key>\`.`;
+      return `${locks} could not be released: ${failures} Each key can stay taken until ${until}. To free it earlier, run \`npx nestjs-fenced-lock release <key>${this.commandFlags}\`.`;
     });
   }
 
@@ -128,4 +130,9 @@ export function describeLocks(keys: readonly string[]): string {
 
 function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** Returns the flags that the command line needs for an application with these options, each after a space. */
+export function toCommandFlags(namespace: string | undefined, hasFallback: boolean): string {
+  return (namespace === undefined ? '' : ` --namespace ${namespace}`) + (hasFallback ? ' --fallback' : '');
 }

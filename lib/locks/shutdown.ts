@@ -64,9 +64,9 @@ export class Shutdown {
     return group;
   }
 
-  /** Keeps the store open until the promise has settled. */
-  waitFor(task: Promise<unknown>, outer?: WorkGroup): void {
-    const work: Work = { indexInSet: 0 };
+  /** Keeps the store open until the promise has settled. Calls `onTimeout` when its time is over. */
+  waitFor(task: Promise<unknown>, outer?: WorkGroup, onTimeout?: () => void): void {
+    const work: Work = onTimeout ? { indexInSet: 0, isNested: true, refuse: onTimeout } : { indexInSet: 0 };
     const group = this.add(work, outer, false);
     const remove = (): void => group.remove(work);
     task.then(remove, remove);

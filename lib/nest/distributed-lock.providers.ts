@@ -3,6 +3,7 @@ import { APP_FILTER, ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../common/errors.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { LockManager } from '../locks/lock-manager.js';
+import { toCommandFlags } from '../locks/lock-warnings.js';
 import { isStoreSource, type LockStore } from '../stores/lock-store.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
 import { describeStore } from '../stores/support/describe-store.js';
@@ -129,6 +130,8 @@ export async function openManager(
   const store = await openStore(settings, runtime);
   void describeStore(store, settings.namespace).then(log.info);
   const locks = new LockManager(store, options, runtime);
+  const { namespace, source } = settings;
+  locks.context.warnings.commandFlags = toCommandFlags(namespace, 'nodes' in source && Boolean(source.fallback));
   telemetry?.recordMetrics(locks, store, lockLabels(modules.values(), name));
   return bindMethods(locks);
 }

@@ -1,3 +1,4 @@
+import type { ComponentChild } from 'preact';
 import { useState } from 'preact/hooks';
 import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
 import { formatCount, formatDateTime, formatDistance, formatDuration, formatProcess } from './format.js';
@@ -73,15 +74,15 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
           : `${nextAt > now ? 'next run' : 'was due'} ${formatDistance(nextAt, now)}`}
         {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
       </p>
-      {overdue !== undefined && <p class="reason">{overdue}</p>}
+      {overdue !== undefined && <p class="reason">{withCode(overdue)}</p>}
       {incomplete && (
         <p class="reason">
-          No run is completed for {formatDateTime(incomplete.scheduledAt)}: {incomplete.reason}
+          No run is completed for {formatDateTime(incomplete.scheduledAt)}: {withCode(incomplete.reason)}
         </p>
       )}
       {incomplete && onRequest && (
         <div class="job-actions">
-          {(['retry', 'resolve'] as const).map((action) => (
+          {(incomplete.resolveOnly ? (['resolve'] as const) : (['retry', 'resolve'] as const)).map((action) => (
             <button
               key={action}
               type="button"
@@ -95,6 +96,11 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
       {isOpen && <HistoryTable entries={entries} />}
     </li>
   );
+}
+
+/** The reasons are written for the log, with commands and options in backticks. */
+function withCode(text: string): ComponentChild[] {
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>));
 }
 
 /** What happened at a scheduled time: a run, or no run. */

@@ -1,4 +1,5 @@
-import { runWithTick, type JobSchedule, type JobTrigger, type Tick } from '../../jobs/job.js';
+import { types } from 'node:util';
+import { currentTick, runWithTick, type JobSchedule, type JobTrigger, type Tick } from '../../jobs/job.js';
 import { latestTime, ZonedSchedule, type TimeAfter } from '../../jobs/scheduled-times.js';
 
 /** The parts of a job of the package `cron` that are used here. */
@@ -8,6 +9,7 @@ export interface CronJob {
   /** The name of `isActive` in version 3. */
   readonly running?: boolean;
   readonly onComplete?: unknown;
+  readonly _callbacks?: ((...args: unknown[]) => unknown)[];
   start(): void;
   stop(): unknown;
   fireOnTick(...args: unknown[]): unknown;
@@ -48,6 +50,7 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
       runWithTick({ time: undefined, nextTime: nextTime(), schedule: { text: 'unknown' } }, fireOnTick);
     return undefined;
   }
+  observeEnd(job);
   // The application can replace the times of a job.
   let cached: readonly [CronTime, CronSchedule] | undefined;
   const schedule = (): CronSchedule =>
@@ -87,6 +90,20 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
     isActive,
     fire: (tick) => void runWithTick(tick, fireOnTick),
   };
+}
+
+/** `fireOnTick()` does not wait for the code of the job. */
+function observeEnd({ _callbacks: callbacks = [] }: CronJob): void {
+  for (const [index, callback] of callbacks.entries()) {
+    callbacks[index] = function (...args) {
+      const result = callback.apply(this, args);
+      const scope = currentTick.getStore();
+      if (!scope || !types.isPromise(result)) return result;
+      scope.ended = Promise.allSettled([scope.ended, result]);
+      // A new promise, so that a rejection stays unhandled if the scheduler does not handle it.
+      return result.then();
+    };
+  }
 }
 
 /** Returns the tick for which the scheduler starts a job at this time. A run starts late if the process was busy. */

@@ -96,8 +96,8 @@ describe('The command jobs', () => {
 
   it('explains a missed run, and asks for another attempt or resolves it', async () => {
     const run = await setUp(true);
-    expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*jobs "Jobs.added" --retry/s);
-    expect((await run('jobs Jobs.added --namespace shop')).said).toMatch(/--namespace shop --retry.*only be resolved/s);
+    expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*was due 1h.*jobs "Jobs.added" --retry/s);
+    expect((await run('jobs Jobs.added --namespace shop')).said).toMatch(/--namespace shop --retry/);
     expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.ok });
     expect((await run('jobs Jobs.added')).said).toContain('(on request)');
     expect(await run('jobs Jobs.added --resolve')).toEqual({ code: EXIT.ok, said: 'Resolved.\n' });

@@ -69,6 +69,45 @@ describe('Without `catchUp`', () => {
     expect([starts, linesWith('it was missed').length]).toEqual([[], 1]);
   });
 
+  it('a run whose key stays taken by other work is reported within seconds', async () => {
+    await start(billing({}));
+    void world.operator.withLock('job:billing', {}, () => sleep(100_000));
+    await pass(15_000);
+    expect(linesWith('it was missed')).toHaveLength(1);
+    expect(await world.operator.jobs()).toMatchObject([{ missed: [{ result: 'missed', scheduledAt: DUE }] }]);
+  });
+
+  it.each([
+    ['* * * * *', 60_000],
+    ['*/20 * * * * *', 20_000],
+  ])('a job with %s that stops is reported seconds after its next time', async (schedule, periodMs) => {
+    const { app } = await start(billing({}, schedule));
+    await pass(25_000);
+    await app.get(SchedulerRegistry).getCronJob('billing').stop();
+    await pass(periodMs - 10_000);
+    expect(linesWith('it was missed')).toHaveLength(1);
+  });
+
+  it('an instance without the job follows each minute with one read', async () => {
+    const worker = await start(jobClass(NAME, [Cron('* * * * *'), WithLock('a')], () => 0));
+    await pass(30_000);
+    const { store } = await start([]);
+    await pass(60_000);
+    store.calls.readLogs = 0;
+    await pass(600_000);
+    expect(store.calls.readLogs).toBe(10);
+    worker.crash();
+    await pass(45_000);
+    expect(linesWith('it was missed')).toHaveLength(1);
+  });
+
+  it('the command in the warning has the namespace', async () => {
+    await miss(billing({}));
+    await start(billing({}), { namespace: 'shop' });
+    await pass(3000);
+    expect(linesWith('jobs "Billing.bill" --namespace shop --retry')).toHaveLength(1);
+  });
+
   it('a frequent job that keeps failing is reported once', async () => {
     error = new RangeError();
     await start(billing({}, '*/5 * * * * *'));
@@ -103,6 +142,7 @@ describe('`catchUp`', () => {
     await pass(120_000);
     expect([starts.length, ends, (await other.health()).status]).toEqual([2, 1, 'up']);
     expect(linesWith('is now completed')).toHaveLength(1);
+    expect(linesWith('another instance starts it again')).toHaveLength(Number(end === 'stop'));
   });
 
   it('starts only the latest of the missed runs, through the other decorators', async () => {

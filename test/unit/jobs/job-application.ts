@@ -35,6 +35,8 @@ export function jobClass(
 interface InstanceOptions {
   readonly cronJobs?: boolean;
   readonly defaults?: LockDefaults;
+  readonly namespace?: string;
+  readonly shutdownTimeout?: number;
   readonly store?: LockStore;
   readonly module?: typeof DistributedLockModule;
 }
@@ -58,12 +60,23 @@ export function setUpApplications() {
     operator: new LockManager({} as LockStore),
     async start(
       providers: Type | Type[],
-      { cronJobs = true, defaults = {}, store: inner = shared, module = DistributedLockModule }: InstanceOptions = {},
+      {
+        cronJobs = true,
+        defaults = {},
+        shutdownTimeout = 1,
+        namespace,
+        store: inner = shared,
+        module = DistributedLockModule,
+      }: InstanceOptions = {},
     ) {
       const store = new FaultyStore(inner);
       const imports = [
         ScheduleModule.forRoot({ cronJobs }),
-        module.forRoot({ store, defaults: { ttl: 6, ...defaults }, shutdownTimeout: 1 }),
+        module.forRoot({
+          ...(namespace ? { namespace, store: { open: async () => store } } : { store }),
+          defaults: { ttl: 6, ...defaults },
+          shutdownTimeout,
+        }),
       ];
       const app = await (await Test.createTestingModule({ imports, providers: [providers].flat() }).compile()).init();
       apps.add(app);

@@ -1,0 +1,23 @@
+import { keyOf, type JobEvents, type StoredEvent } from './job-events.js';
+
+/** A caller that was slow once must not delay the next report for long. */
+const LONGEST_CALL_DELAY_MS = 900_000;
+
+/**
+ * Returns the notes that say that calls of a method with `oncePerTick` are missing for this time. Its runs can't show
+ * that, because only the calling job knows all keys.
+ */
+export function findGaps(events: JobEvents, time: number): StoredEvent[] {
+  const ofTime = events.filter(({ run, note }) => (run ?? note)?.scheduledAt === time);
+  const closes = (gap: StoredEvent, event: StoredEvent): boolean =>
+    gap.note?.kind === 'interrupted'
+      ? event.note?.kind === 'finished'
+      : event.note?.kind === 'marked' && event.note.mark === gap.note?.mark && keyOf(event) === keyOf(gap);
+  return ofTime.filter((gap) => gap.type === 'gap' && !ofTime.some((event) => closes(gap, event)));
+}
+
+/** Returns how long a job may prepare its first call of the method: twice as long as the last time. */
+export function allowedCallDelayMs(events: JobEvents): number {
+  const delayMs = Number(events.findLast(({ note }) => note?.kind === 'finished')?.note?.delayMs) || 0;
+  return Math.min(2 * Math.max(0, delayMs), LONGEST_CALL_DELAY_MS);
+}
