@@ -2,9 +2,9 @@ import { LockOptionsError } from '../../../common/errors.js';
 import { anyResults, withTimeout } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
-import { type Server, type RedisClient, serversOf } from '../redis-client.js';
+import { serversOf, type RedisClient, type Server } from '../redis-client.js';
 import { protocolName } from './key-names.js';
-import { isPermissionError, isClientState } from './node-errors.js';
+import { isClientState, isPermissionError } from './node-errors.js';
 import { findMissingPermissions, findTopology, type MissingPermissions, type Topology } from './server-probe.js';
 
 /** Checks the nodes of one store. Errors that it finds before the store opens prevent that. Later ones are logged. */
@@ -18,7 +18,7 @@ export class PreflightChecks {
   ) {}
 
   add(client: RedisClient, name: string, hasQuarantine: boolean): PreflightCheck {
-    const settings = { ...this.settings, name, hasQuarantine, onChecked: this.#logError };
+    const settings = { ...this.settings, name, hasQuarantine, onChecked: this.#onChecked };
     const added = new PreflightCheck(client, settings, this.runtime);
     this.#checks.push(added);
     return added;
@@ -37,17 +37,22 @@ export class PreflightChecks {
     }
   }
 
-  readonly #logError = (check: PreflightCheck): void => {
+  readonly #onChecked = (check: PreflightCheck): void => {
+    // With different databases, both entries of a server would grant the key.
+    for (const [index, each] of this.#checks.entries())
+      each.duplicateError = findDuplicate(each, this.#checks.slice(0, index));
     const error = this.#isOpen ? this.#findError(check) : undefined;
     if (error !== undefined) check.logOnce(`Redis node ${check.name}: ${error}.`);
   };
 
   #findError(check: PreflightCheck): string | undefined {
-    if (check.configurationError !== undefined) return check.configurationError;
-    const isSameServer = ({ runIds }: PreflightCheck): boolean => runIds.some((id) => check.runIds.includes(id));
-    const sameServer = this.#checks.find((other) => other !== check && isSameServer(other));
-    return sameServer && `it leads to the same server as ${sameServer.name}, which would vote twice`;
+    return check.configurationError ?? findDuplicate(check, this.#checks);
   }
+}
+
+function findDuplicate(check: PreflightCheck, others: readonly PreflightCheck[]): string | undefined {
+  const sameServer = others.find((other) => other !== check && other.runIds.some((id) => check.runIds.includes(id)));
+  return sameServer && `it leads to the same server as ${sameServer.name}, which would vote twice`;
 }
 
 export interface PreflightSettings {
@@ -78,6 +83,8 @@ export class PreflightCheck {
   runIds: readonly string[] = [];
   /** Why the node can never store locks with its present configuration. */
   configurationError: string | undefined;
+  /** Set if an earlier node is the same server. */
+  duplicateError: string | undefined;
   /** Called when the node turns out to be a sharded Redis behind one address. */
   onSharded: (() => void) | undefined;
   #permissionError: string | undefined;
@@ -97,7 +104,7 @@ export class PreflightCheck {
 
   /** Why the node must not be asked for locks. */
   get error(): string | undefined {
-    return this.configurationError ?? this.#permissionError;
+    return this.configurationError ?? this.duplicateError ?? this.#permissionError;
   }
 
   /** Checks the node again in the background, at most once a second. */

@@ -94,7 +94,7 @@ describe('A server that is listed twice', () => {
     await one.kill();
     const proxy = await TcpProxy.start(one.port);
     ends.push(() => proxy.close());
-    const store = await open([one.url, other.url, proxy.url()]);
+    const store = await open([`${one.url}/1`, other.url, proxy.url()]);
     await one.restart();
     await eventually(() => expect(logged.join()).toContain('which would vote twice'));
     expect(await store.acquire('a', 'o', TTL_MS)).toMatchObject({ acquired: true });
