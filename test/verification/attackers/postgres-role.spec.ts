@@ -224,6 +224,7 @@ describe('A role that can only connect to the database of the locks', () => {
     await admin.query(`drop table ${TABLES.join(', ')}`);
     const store = await open(); // creates them
     expect(await store.acquire('key', 'o', TTL_MS)).toMatchObject({ acquired: true });
+    expect(await store.shared!.acquire('read', 'o', TTL_MS)).toMatchObject({ acquired: true });
     let woken = 0;
     ends.push(async () => stop());
     const stop = other.onRelease('key', () => woken++);
@@ -244,8 +245,22 @@ describe('A role that can only connect to the database of the locks', () => {
     const { epoch } = await store.sendReport(report);
     await store.changeState(epoch, 'DRAINING', 'Redis is gone');
     expect(await store.migrate(epoch + 1, 'carried', 'o', TTL_MS, 1)).toBe(true);
+    await store.confirmDrained(epoch + 1, 'a', 'drained');
     await store.changeState(epoch + 1, 'POSTGRES', 'drained');
     expect(await store.acquireInState('POSTGRES', 'key', 'q', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it('gets no right from the advice of the warning about a missing function', async () => {
+    await admin.query(`${ONLY_LOCKS_LOCK!}; revoke execute on function pg_advisory_lock_shared(bigint) from locks`);
+    const lines: string[] = [];
+    const log = (line: string) => void lines.push(line);
+    const store = await connectPostgres({ connection: urlOf('locks'), timeout: '20s' }, { ttlMs: TTL_MS, log });
+    ends.push(() => store.close());
+    await eventually(() => expect(lines.join()).toContain('on function pg_advisory_lock_shared(bigint) to'));
+    await admin.query(`${/grant execute.* to/.exec(lines.join())![0]} locks`);
+    const call = 'select pg_advisory_lock_shared(1::bigint)';
+    expect((await (await connect('locks')).query(call)).rowCount).toBe(1);
+    await expect(mallory.query(call)).rejects.toMatchObject(DENIED);
   });
 
   it('cannot even connect after the other statements of the page', async () => {

@@ -23,6 +23,10 @@ select case
 end as obstacle`,
 };
 
+const SHARED_FUNCTIONS = ['pg_try_advisory_lock_shared', 'pg_try_advisory_xact_lock_shared', 'pg_advisory_lock_shared']
+  .map((name) => `'${name}(bigint)'`)
+  .join(', ');
+
 const FIND_RISKS: Statement = {
   text: (names) => `
 with exposed as (
@@ -32,7 +36,9 @@ with exposed as (
     and privilege_type in ('INSERT', 'UPDATE', 'DELETE') and (acl.grantee = 0 or ${API_ROLES})
 )
 select string_agg(distinct name, ', ') as tables, string_agg(distinct role, ', ') as roles,
-  ${missingRights(names.done)} as done, ${missingRights(names.logs)} as logs
+  ${missingRights(names.done)} as done, ${missingRights(names.logs)} as logs,
+  (select string_agg(name, ', ') from unnest(array[${SHARED_FUNCTIONS}]) as name
+    where not has_function_privilege(name, 'execute')) as functions
 from exposed`,
 };
 
@@ -46,10 +52,15 @@ export async function findObstacle(session: Session): Promise<string | undefined
 export async function findAccessProblems(session: Session): Promise<string[]> {
   const obstacle = await findObstacle(session);
   if (obstacle !== undefined) return [`grants no locks: ${obstacle}.`];
-  const [{ tables, roles, done, logs } = {}] = await session.query(FIND_RISKS);
+  const [{ tables, roles, done, logs, functions } = {}] = await session.query(FIND_RISKS);
   const problems: string[] = [];
   if (done) problems.push(`does not support the option \`once\`: its role needs the rights ${done}.`);
   if (logs) problems.push(`keeps no history of scheduled jobs: its role needs the rights ${logs}.`);
+  if (functions) {
+    problems.push(
+      `can fail for waiting calls, shared locks and a failover. Run \`grant execute on function ${functions} to <its role>\`.`,
+    );
+  }
   if (tables) {
     problems.push(
       `lets ${roles} change the tables of the locks, and so end locks and mark work as done. Make sure that the role ` +
