@@ -12,10 +12,12 @@ export interface Entry {
   readonly campaign: string;
   readonly scenario: string;
   readonly isMutation: boolean;
+  /** The number of seeds in the tests. 0 for a mutation that needs too many. */
+  readonly runs: number | undefined;
   readonly simulate: Simulate;
 }
 
-function entries<S extends { readonly name: string }>(
+function entries<S extends { readonly name: string; readonly runs?: number }>(
   name: string,
   simulate: (seed: number, scenario: S, ...trace: [Parameters<Simulate>[1]]) => ReturnType<Simulate>,
   { SCENARIOS, MUTATIONS }: { readonly SCENARIOS: readonly S[]; readonly MUTATIONS: readonly S[] },
@@ -24,6 +26,7 @@ function entries<S extends { readonly name: string }>(
     campaign: name,
     scenario: scenario.name,
     isMutation: MUTATIONS.includes(scenario),
+    runs: scenario.runs,
     simulate: (seed, trace) => simulate(seed, scenario, trace),
   }));
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does.
+ * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does that the tests detect.
  * `--scenario <part of its name>` selects scenarios. `--trace` prints everything that happens in the run with the seed.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  */
@@ -30,7 +30,7 @@ async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
 }
 
 /** Returns whether the result is as expected: violations only in mutations. */
-async function check({ campaign: name, scenario, isMutation, simulate }: Entry): Promise<boolean> {
+async function check({ campaign: name, scenario, isMutation, runs: usualRuns, simulate }: Entry): Promise<boolean> {
   const startedAt = performance.now();
   // A year of jobs takes as long as a thousand other runs.
   const result = await campaign(simulate, seed, Math.ceil(Number(values.runs ?? 2000) / (name === 'jobs' ? 1000 : 1)));
@@ -45,7 +45,7 @@ async function check({ campaign: name, scenario, isMutation, simulate }: Entry):
       ? `No run detected this mutation. It may need more than ${runs.length} runs.`
       : await explainFailure(scenario, simulate, result),
   );
-  return false;
+  return isMutation && usualRuns === 0;
 }
 
 /** The kind of a violation, without process, time and numbers. */

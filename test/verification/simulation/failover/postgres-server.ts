@@ -116,7 +116,7 @@ export class SimulatedPostgres {
   }
 
   #takeOver(session: Session, epoch: number, key: string, token: number, postgresOnly: boolean): boolean | undefined {
-    if (this.#record.state !== 'DRAINING' || !this.isCurrentEpoch(epoch)) return undefined;
+    if (this.#record.state !== 'DRAINING' || this.#record.epoch !== epoch) return undefined;
     const lock = this.#lock(key);
     if (lock && lock.session !== session) return false;
     this.#locks.set(key, { session, postgresOnly });
@@ -218,10 +218,6 @@ export class SimulatedPostgres {
 
   protected get hasPostgresOnlyLocks(): boolean {
     return [...this.#locks.keys()].some((key) => this.#lock(key)?.postgresOnly);
-  }
-
-  protected isCurrentEpoch(epoch: number): boolean {
-    return this.#record.epoch === epoch;
   }
 
   protected nextToken(last: number): number {

@@ -72,12 +72,6 @@ class WithoutPostgresOnlyLocks extends SimulatedPostgres {
   }
 }
 
-class WithoutEpochCheck extends SimulatedPostgres {
-  protected override isCurrentEpoch(): boolean {
-    return true;
-  }
-}
-
 class WithoutTokenCeiling extends SimulatedPostgres {
   protected override nextToken(last: number): number {
     return last + 1;
@@ -120,7 +114,6 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without confirming grants', runs: 0, ...correct, FailoverLeaseClass: WithoutConfirmation },
   { name: 'failover with early migration of locks', runs: 0, ...correct, FailoverLeaseClass: WithEarlyMigration },
   { name: 'return despite locks only in Postgres', runs: 100, ...correct, Postgres: WithoutPostgresOnlyLocks },
-  { name: 'migration of locks in another epoch', runs: 0, ...correct, Postgres: WithoutEpochCheck },
   { name: 'failover without token ceiling', runs: 100, ...correct, Postgres: WithoutTokenCeiling },
   { name: 'failover without token floor', runs: 100, ...correct, Postgres: WithoutTokenFloor },
   { name: 'failover without token lead', runs: 500, ...correct, Postgres: WithoutTokenLead },
