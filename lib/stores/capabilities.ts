@@ -12,7 +12,7 @@ const CAPABILITIES = {
   ],
   transfer: [
     ['transfer'],
-    "it can't transfer locks. In PostgreSQL, also as a `fallback`, and in ZooKeeper, a lock belongs to the connection of one process. Use Redis without a `fallback`.",
+    "it can't transfer locks. In PostgreSQL, also as a `fallback`, and in ZooKeeper, a lock belongs to the connection of one process. Use Redis without a `fallback`, or etcd.",
   ],
   inspect: [['inspect'], 'it has no `inspect`. Use a store that has it.'],
   list: [['list'], 'it has no `list`. Use a store that has it.'],
