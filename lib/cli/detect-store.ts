@@ -1,7 +1,7 @@
 import { once, type EventEmitter } from 'node:events';
 import { LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import { withTimeout } from '../common/promises.js';
-import { messageOf } from '../common/redact.js';
+import { messageOf, quote } from '../common/redact.js';
 import { systemRuntime } from '../common/runtime.js';
 import { parseConnection } from '../stores/postgres/connection-address.js';
 import { clientFactory, destroyClient, rowsOf, type PgClient } from '../stores/postgres/session/pg-client.js';
@@ -53,9 +53,12 @@ export async function detectStore(args: CliArguments, env: NodeJS.ProcessEnv): P
       `${problem}, and ${node} can't be checked for locks (${reason}). ${CHOOSE}`,
     );
   }
-  throw new UsageError(
-    `${problem}, and ${redis === 'used' ? 'both have' : 'neither has'} been used for locks. ${CHOOSE}`,
-  );
+  if (redis === 'used') throw new UsageError(`${problem}, and both have been used for locks. ${CHOOSE}`);
+  const scope =
+    args.namespace === undefined
+      ? 'without a namespace. If the application has a `namespace`, add --namespace <name>. Otherwise'
+      : `in the namespace ${quote(args.namespace)}. If that is the \`namespace\` of the application`;
+  throw new UsageError(`${problem}, and neither has been used for locks ${scope}, ${CHOOSE.toLowerCase()}`);
 }
 
 async function findRedisUse(url: string, root: string, key: string): Promise<RedisUse> {

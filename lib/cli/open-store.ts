@@ -5,6 +5,7 @@ import { DEFAULT_REDIS_URL } from '../nest/distributed-lock.options.js';
 import type { EtcdOptions } from '../stores/etcd/index.js';
 import { connectFailover } from '../stores/failover/connect-failover.js';
 import { toFailoverSettings } from '../stores/failover/failover.options.js';
+import type { KubernetesOptions } from '../stores/kubernetes/index.js';
 import type { LockStore, StoreContext } from '../stores/lock-store.js';
 import { connectPostgres, PostgresStore } from '../stores/postgres/index.js';
 import { toPostgresSettings, type PostgresOptions } from '../stores/postgres/postgres.options.js';
@@ -17,10 +18,7 @@ import type { RedlockStore } from '../stores/redis/redlock.store.js';
 import { splitUrls } from '../stores/support/server-url.js';
 import type { ZooKeeperOptions } from '../stores/zookeeper/index.js';
 import { toRedisNodes } from './redis-nodes.js';
-import { type CliArguments, UsageError } from './usage.js';
-
-/** The `--node` for locks in the Kubernetes cluster in which this process runs. */
-const KUBERNETES = 'kubernetes';
+import { type CliArguments, KUBERNETES, UsageError } from './usage.js';
 
 /** With the additional `s`, the connections are encrypted. */
 const ZOOKEEPER_URL = /^zookeepers?:/;
@@ -34,6 +32,8 @@ export interface StoreAddress {
   readonly etcd?: EtcdOptions;
   /** Given if the nodes are ZooKeeper servers. */
   readonly zookeeper?: ZooKeeperOptions;
+  /** Given for `--node kubernetes`. */
+  readonly kubernetes?: KubernetesOptions;
   readonly sentinelPassword?: string;
   /** No address was given, so `nodes` contains the default of the module. */
   readonly isDefault: boolean;
@@ -47,12 +47,13 @@ export interface StoreAddress {
  * @throws UsageError without the address in the message, because it can contain a password.
  */
 export function readStoreAddress(
-  { nodes, fallback, store, sentinel }: CliArguments,
+  { nodes, fallback, store, sentinel, leaseNamespace }: CliArguments,
   env: NodeJS.ProcessEnv,
 ): StoreAddress {
   if (nodes.includes(KUBERNETES)) {
     if (nodes.length > 1 || fallback) throw new UsageError('--node kubernetes allows no other node and no --fallback');
-    return { nodes, database: undefined, isDefault: false, variables: [] };
+    const kubernetes = leaseNamespace === undefined ? {} : { leaseNamespace };
+    return { nodes, database: undefined, kubernetes, isDefault: false, variables: [] };
   }
   const isZooKeeper = nodes.some((node) => ZOOKEEPER_URL.test(node));
   if (isZooKeeper || nodes.some((node) => ETCD_URL.test(node))) {
@@ -154,9 +155,9 @@ function readZooKeeperAddress(nodes: readonly string[], env: NodeJS.ProcessEnv):
 
 /** Connects to the lock store. Only `run` creates tables and writes to the nodes when it connects. */
 export async function openStore(args: CliArguments, address: StoreAddress, context: StoreContext): Promise<LockStore> {
-  const { nodes, database, etcd, zookeeper } = address;
+  const { nodes, database, etcd, kubernetes, zookeeper } = address;
   if (etcd) return (await import('../stores/etcd/index.js')).connectEtcd(etcd, context);
-  if (nodes[0] === KUBERNETES) return (await import('../stores/kubernetes/index.js')).connectKubernetes({}, context);
+  if (kubernetes) return (await import('../stores/kubernetes/index.js')).connectKubernetes(kubernetes, context);
   if (zookeeper) return (await import('../stores/zookeeper/index.js')).connectZooKeeper(zookeeper, context);
   const isReadOnly = args.command !== 'run';
   const openPostgres = (connection: string) => {

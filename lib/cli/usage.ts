@@ -38,6 +38,8 @@ Lock store, as in forRoot():
   --node <url>           URL of a Redis node, or of an etcd server (http or https) or
                          ZooKeeper server (zookeeper://host:port). Repeat it for each.
   --node kubernetes      in a pod: the Kubernetes cluster in which it runs.
+  --lease-namespace <name>
+                         the Kubernetes namespace of the locks. Default that of the pod.
   REDIS_NODES            without --node: the URLs, separated by commas.
   DATABASE_URL           without these: URL of a PostgreSQL database.
   REDIS_URL              or URL of a Redis. Default redis://localhost:6379.
@@ -85,6 +87,9 @@ Exit codes:
   ${EXIT.commandNotFound}  the command was not found
 `;
 
+/** The `--node` for locks in the Kubernetes cluster in which this process runs. */
+export const KUBERNETES = 'kubernetes';
+
 export type CommandName = 'ls' | 'status' | 'inspect' | 'release' | 'jobs' | 'run';
 
 export interface CliArguments {
@@ -97,6 +102,7 @@ export interface CliArguments {
   readonly sentinel: string | undefined;
   readonly fallback: boolean;
   readonly namespace: string | undefined;
+  readonly leaseNamespace: string | undefined;
   readonly json: boolean;
   readonly yes: boolean;
   readonly forget: boolean;
@@ -128,6 +134,7 @@ export const OPTIONS = {
   sentinel: { ...STRING, commands: COMMANDS },
   fallback: { ...FLAG, commands: COMMANDS },
   namespace: { ...STRING, commands: COMMANDS },
+  'lease-namespace': { ...STRING, commands: COMMANDS },
   'node-timeout': { ...STRING, commands: COMMANDS },
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
@@ -170,6 +177,9 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (['inspect', 'release', 'run'].includes(command) && (key === '' || more.length > 0)) {
     throw new UsageError(`${command} takes one key`);
   }
+  if ('lease-namespace' in values && !values.node?.includes(KUBERNETES)) {
+    throw new UsageError('--lease-namespace requires --node kubernetes');
+  }
   const program = separator < 0 ? [] : args.slice(separator + 1);
   if ((command === 'run') !== program.length > 0) {
     throw new UsageError(
@@ -185,6 +195,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     sentinel: values.sentinel,
     fallback: values.fallback ?? false,
     namespace: values.namespace,
+    leaseNamespace: values['lease-namespace'],
     json: values.json ?? false,
     yes: values.yes ?? false,
     retry: values.retry ?? false,

@@ -27,7 +27,7 @@ describe('The page on the command line', () => {
     const rows = new Map(rowsOf('option').map(([option, value]) => [code(option), code(value)]));
     const ofRun = Object.entries(OPTIONS).flatMap(([name, { commands }]) =>
       (commands as readonly string[]).includes('run') &&
-      !['node', 'store', 'cluster', 'sentinel', 'fallback', 'namespace'].includes(name)
+      !['node', 'store', 'cluster', 'sentinel', 'fallback', 'namespace', 'lease-namespace'].includes(name)
         ? [`--${name}`]
         : [],
     );

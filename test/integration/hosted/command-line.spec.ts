@@ -39,6 +39,7 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
     forTest(connectPostgres(database.url, { ttlMs: TTL_MS, log: () => undefined, namespace }));
 
   it('runs nothing beside a holder in Redis, unless --store says so', async () => {
+    await expect(detectStore(parseArguments(['ls'])!, env)).rejects.toThrow(/without a namespace.*add --namespace/);
     await (await openRedis([redis.url])).store.acquire('job', 'o', 10 * TTL_MS);
     expect(await exitCode('run job -- true', env)).toBe(EXIT.busy);
     expect(await exitCode('run job --store postgres -- true', env)).toBe(EXIT.ok);
@@ -47,7 +48,7 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
   });
 
   it('chooses PostgreSQL only if Redis has no locks', async () => {
-    await expect(detect('a')).rejects.toThrow(/neither has.*--store redis/);
+    await expect(detect('a')).rejects.toThrow(/neither has.*in the namespace "a".*--store redis/);
     await (await openPostgres('a')).close();
     expect(await detect('a')).toBe('postgres');
     await openRedis([redis.url], { namespace: 'a' });

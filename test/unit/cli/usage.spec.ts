@@ -39,6 +39,7 @@ describe('parseArguments', () => {
 
   it.each([
     ['rm a', 'unknown command'],
+    ['ls --lease-namespace shop', 'requires --node kubernetes'],
     ['ls a', 'takes no key'],
     ['inspect', 'takes one key'],
     ['release a b', 'takes one key'],
@@ -85,7 +86,7 @@ describe('readStoreAddress', () => {
 
   it('accepts the Kubernetes cluster of the pod, but nothing else with it', () => {
     expect(readStoreAddress(args('ls --node kubernetes'), env)).toEqual({
-      ...{ nodes: ['kubernetes'], database: undefined, isDefault: false, variables: [] },
+      ...{ nodes: ['kubernetes'], kubernetes: {}, database: undefined, isDefault: false, variables: [] },
     });
     for (const more of ['--node redis://x', '--fallback']) {
       expect(refusal(() => readStoreAddress(args(`ls --node kubernetes ${more}`), env))).toMatch(
