@@ -5,14 +5,17 @@ import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js'
 const SHORTEST_S = 2;
 const STEP = 1.1;
 const LARGEST_ID = 2 ** 53 - 1;
-/** etcd deletes all entries of a lease in one step, and does nothing else meanwhile: about 0.7 s for 100 000 entries. */
-const MOST_ENTRIES = 10_000;
+/**
+ * With authentication, etcd 3.5.30 checks the rights for all entries of a lease whenever it gets another one. With
+ * thousands of entries, that takes far longer than the write, and the cluster does nothing else meanwhile.
+ */
+const MOST_ENTRIES = 200;
 
 interface SharedLease {
   readonly id: Promise<number>;
   readonly end: Deadline;
-  /** At most so many have this lease. */
-  entries: number;
+  /** An entry that is written again counts once, so that a busy key needs no further leases. */
+  readonly entries: Set<string>;
 }
 
 /**
@@ -29,22 +32,25 @@ export class Leases {
     private readonly runtime: Runtime,
   ) {}
 
-  /** Returns the id of a lease that lasts for at least `ms`, and at most a fifth and 2 s longer. */
-  lasting(ms: number, key: string): Promise<number> {
+  /**
+   * Returns the id of a lease that lasts for at least `ms`, and at most a fifth and 2 s longer.
+   * @param entry the name of the entry, if the key can have many
+   */
+  lasting(ms: number, key: string, entry = key): Promise<number> {
     const { clock, random } = this.runtime;
     // Rounded up to a power of the step, so that there are few durations, and one step longer, to be shared for a while.
     const power = Math.ceil(Math.log(ms / 1000) / Math.log(STEP)) + 1;
     const seconds = Math.max(SHORTEST_S, Math.ceil(STEP ** power));
     const shared = this.#leases.get(seconds);
-    if (shared && shared.entries < MOST_ENTRIES && shared.end.remaining >= ms) {
-      shared.entries++;
+    if (shared && shared.entries.size < MOST_ENTRIES && shared.end.remaining >= ms) {
+      shared.entries.add(entry);
       return shared.id;
     }
     // Counts from before the request, so the server keeps the lease for longer.
     const end = new Deadline(clock, now(clock), validityMs(seconds * 1000));
     // Never 0, which means "no lease".
     const id = this.client.grantLease(key, 1 + Math.floor(random.fraction() * LARGEST_ID), seconds);
-    this.#leases.set(seconds, { id, end, entries: 1 });
+    this.#leases.set(seconds, { id, end, entries: new Set([entry]) });
     id.catch(() => this.#leases.clear());
     return id;
   }
