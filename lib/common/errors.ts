@@ -128,8 +128,8 @@ export class LockUnavailableError extends LockError {
   constructor(
     readonly key: string,
     causes: readonly NodeFailure[],
-    // Stores throw this error for all operations, so the message must not claim an outcome.
-    message = `Lock ${quote(key)} is unavailable: ${describeFailures(causes)}`,
+    // Stores throw this error for all operations, so the message must not claim an outcome. Some have no key.
+    message = `${key === '' ? 'The lock store' : `Lock ${quote(key)}`} is unavailable: ${describeFailures(causes)}`,
   ) {
     super(message);
     this.causes = causes.map(withLasting);
@@ -363,8 +363,12 @@ export function toNodeFailures(error: unknown): readonly NodeFailure[] {
   return [{ node: 'store', reason: messageOf(error) }];
 }
 
+/** Reasons that have their own advice, or for which the nodes are not to blame. */
+const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$/;
+
 export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
+  if (causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason))) return `${reasons}.`;
   const hasEnd = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
   return `${reasons}. ${hasEnd ? 'Try again after that.' : 'Check these nodes.'}`;
 }

@@ -19,6 +19,15 @@ export function isLeaseMissing(error: unknown): boolean {
   return String(error).includes(LEASE_MISSING);
 }
 
+/** Adds the remedy to an error of the login or the rights. `root` is the prefix of all entries. */
+function withRemedy(reason: string, root: string): string {
+  const credentials = '`username` and `password`, or ETCDCTL_USER and ETCDCTL_PASSWORD on the command line';
+  if (reason.includes('user name is empty')) return `${reason}. Give ${credentials}`;
+  if (reason.includes('invalid user ID')) return `${reason}. Check ${credentials}`;
+  if (!reason.includes('permission denied')) return reason;
+  return `${reason}. Give the user \`readwrite\` on the prefix ${root}, which depends on the namespace`;
+}
+
 export interface Outcome extends TransactionResult {
   /** Whether an earlier try got no answer. If that one has succeeded, the conditions are false now. */
   readonly isRepeated: boolean;
@@ -36,6 +45,7 @@ export class EtcdClient {
   constructor(
     grpc: Grpc,
     { endpoints, timeoutMs, credentials }: EtcdSettings,
+    private readonly root: string,
     private readonly runtime: Runtime,
     log: (message: string) => void,
   ) {
@@ -101,7 +111,7 @@ export class EtcdClient {
           return { node, state: 'up', latencyMs: clock.monotonic() - sentAt };
         });
       } catch (error) {
-        return { node, state: 'down', reason: (error as MemberError).message };
+        return { node, state: 'down', reason: withRemedy((error as MemberError).message, this.root) };
       }
     };
     // One server is enough, because it forwards requests to the leader.
@@ -128,9 +138,10 @@ export class EtcdClient {
         const reply = await this.#logins[index]!.send((metadata) => member.call(method, request, metadata, read));
         return { reply, isRepeated };
       } catch (error) {
-        const { message: reason, isTemporary, mayHaveRun } = error as MemberError;
+        const { message, isTemporary, mayHaveRun } = error as MemberError;
+        const reason = withRemedy(message, this.root);
         const { node } = member.reachability;
-        failures.set(node, PERMANENT.test(reason) ? { node, reason, permanent: true } : { node, reason });
+        failures.set(node, PERMANENT.test(message) ? { node, reason, permanent: true } : { node, reason });
         isRepeated ||= mayHaveRun;
         if (!isTemporary) break;
         if (this.#current === index) this.#current = (index + 1) % this.#members.length;

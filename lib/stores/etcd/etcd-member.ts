@@ -1,5 +1,6 @@
 import type { Runtime } from '../../common/runtime.js';
 import { Reachability } from '../reachability.js';
+import { ReconnectGate } from '../support/reconnect-gate.js';
 import { requireLeader, type Grpc, type GrpcClient, type GrpcError, type Metadata } from './grpc.js';
 import { Message, type Encoded } from './protobuf.js';
 
@@ -11,6 +12,7 @@ const DEADLINE_EXCEEDED = 4;
 /** CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL and UNAVAILABLE. With other codes, the cluster refuses a request. */
 const CONNECTION_CODES = [1, 2, DEADLINE_EXCEEDED, 13, 14];
 const NOT_SENT = 'No connection established';
+const BROKEN = /Connection dropped|Call cancelled|RST_STREAM|ECONNRESET|EPIPE|Write error/;
 /** A learner serves no clients. The code is UNAVAILABLE up to etcd 3.5, and FAILED_PRECONDITION from 3.6 on. */
 const LEARNER = 'rpc not supported for learner';
 
@@ -32,6 +34,8 @@ export class MemberError extends Error {
   readonly isTemporary: boolean;
   /** Whether the request may have been executed. */
   readonly mayHaveRun: boolean;
+  /** Whether an open connection has broken. `@grpc/grpc-js` pauses only after those that it could not open. */
+  readonly hasBrokenConnection: boolean;
 
   constructor({ code, details, message }: GrpcError) {
     // `@grpc/grpc-js` adds the time and advice that does not help here.
@@ -40,12 +44,14 @@ export class MemberError extends Error {
     const isLearner = details.includes(LEARNER);
     this.isTemporary = isLearner || CONNECTION_CODES.includes(code);
     this.mayHaveRun = this.isTemporary && !isLearner && !details.startsWith(NOT_SENT);
+    this.hasBrokenConnection = this.mayHaveRun && BROKEN.test(details);
   }
 }
 
 /** One server of the cluster. */
 export class EtcdMember {
   readonly reachability: Reachability;
+  readonly #gate: ReconnectGate;
   #client: GrpcClient;
   /** When a client that does not work may be replaced, on the monotonic clock. */
   #reconnectAt = 0;
@@ -60,6 +66,7 @@ export class EtcdMember {
     log?: (message: string) => void,
   ) {
     this.reachability = new Reachability(`etcd ${endpoint.host}`, log);
+    this.#gate = new ReconnectGate(runtime, (error) => error instanceof MemberError && error.hasBrokenConnection);
     this.#client = grpc.connect(endpoint);
   }
 
@@ -70,6 +77,11 @@ export class EtcdMember {
     metadata: Metadata,
     read = (reply: Message): T => reply as T,
   ): Promise<T> {
+    return this.#gate.send(() => this.#call(method, request, metadata, read), this.timeoutMs);
+  }
+
+  #call<T>(method: string, request: Encoded, metadata: Metadata, read: (reply: Message) => T): Promise<T> {
+    if (this.#isClosed) return Promise.reject(new Error('the store is closed'));
     const decode = (bytes: Buffer): T => read(new Message(bytes));
     const client = this.#client;
     const path = `/etcdserverpb.${method}`;

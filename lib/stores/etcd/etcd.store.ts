@@ -1,10 +1,11 @@
 import { Deadline, now } from '../../common/deadline.js';
 import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
-import type { Runtime } from '../../common/runtime.js';
+import { realTime, type Runtime } from '../../common/runtime.js';
 import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
+import { UndoQueue } from '../support/undo-queue.js';
 import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
 import type { KeyNames } from './key-names.js';
 import type { Leases } from './leases.js';
@@ -48,7 +49,6 @@ const DAY_MS = 86_400_000;
 const TOKEN_DIGITS = 16;
 /** A transaction of etcd has at most 128 operations. */
 const LONGEST_PAGE = 100;
-const UNDO_INTERVAL_MS = 1000;
 
 /**
  * Locks keys in an etcd cluster. A lock is an entry under a lease that is longer than its ttl. So this process deletes
@@ -58,8 +58,8 @@ export class EtcdStore implements LockStore {
   readonly #client: EtcdClient;
   readonly #queue: WaitQueue;
   readonly #ownLocks = new Map<string, OwnLock>();
+  readonly #undos: UndoQueue;
   #lastToken = 0;
-  #isClosed = false;
 
   constructor(
     client: EtcdClient,
@@ -68,6 +68,7 @@ export class EtcdStore implements LockStore {
     private readonly runtime: Runtime,
   ) {
     this.#client = client;
+    this.#undos = new UndoQueue(realTime(runtime));
     this.#queue = new WaitQueue({ client, names, leases, runtime });
   }
 
@@ -190,8 +191,9 @@ export class EtcdStore implements LockStore {
   }
 
   async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
-    const lease = await this.leases.lasting(rememberForMs, key);
-    const mark = put(this.names.done(key) + work, this.#remember(work, rememberForMs), lease);
+    const name = this.names.done(key) + work;
+    const lease = await this.leases.lasting(rememberForMs, key, name);
+    const mark = put(name, this.#remember(work, rememberForMs), lease);
     return (await this.#writeAsOwner(key, owner, mark)) !== undefined;
   }
 
@@ -210,6 +212,8 @@ export class EtcdStore implements LockStore {
       const outcome = await this.leases.write(log, [isUnchanged(name, found?.revision ?? 0)], [write], [range(name)]);
       if (outcome.succeeded) return;
       found = outcome.ranges[0]![0];
+      // An earlier try has succeeded, but its answer was lost.
+      if (outcome.isRepeated && this.#recall<readonly string[]>(found)?.includes(entry)) return;
       await conflicts.backOff();
     }
   }
@@ -245,14 +249,10 @@ export class EtcdStore implements LockStore {
     const root = this.names.lock('');
     const size = Math.min(limit, LONGEST_PAGE);
     const from = cursor === undefined ? {} : { from: `${root}${cursor}\0` };
-    const page = await this.#client.run(
-      prefix,
-      [],
-      [range(root + prefix, { isPrefix: true, limit: size + 1, ...from })],
-    );
+    const page = await this.#client.run('', [], [range(root + prefix, { isPrefix: true, limit: size + 1, ...from })]);
     const locks = page.ranges[0]!.slice(0, size).map((lock) => ({ key: lock.key.slice(root.length), lock }));
     const fences = locks.map(({ key }) => range(this.names.fence(key)));
-    const { ranges } = await this.#client.run(prefix, [], fences);
+    const { ranges } = await this.#client.run('', [], fences);
     const keys = locks.map(({ key, lock }, index) => ({ key, ...this.#toState(key, lock, ranges[index]![0]) }));
     return page.ranges[0]!.length > size ? { keys, cursor: keys.at(-1)!.key } : { keys };
   }
@@ -281,7 +281,7 @@ export class EtcdStore implements LockStore {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#undos.close();
     for (const { cancelTimer } of this.#ownLocks.values()) cancelTimer();
     this.#queue.close();
     this.#client.close();
@@ -303,15 +303,12 @@ export class EtcdStore implements LockStore {
     const [lock, fence] = [this.names.lock(key), this.names.fence(key)];
     const raise = branch([isAbove(fence, toDigits(token - 1))], [], [put(fence, toDigits(token), fenceLease)]);
     const removal = branch([hasValue(lock, value)], [remove(lock)]);
-    const send = (): void => {
+    const send = (): Promise<unknown> =>
       this.leases.write(key, [], [raise, removal]).catch((error: LockUnavailableError) => {
         // If the cluster refuses this for such a reason, it has refused the attempt as well.
-        const wasRefused = isLeaseMissing(error) || isPermanent(error);
-        if (wasRefused || this.#isClosed || end.remaining <= 0) return;
-        this.runtime.timers.start(send, UNDO_INTERVAL_MS);
+        if (!isLeaseMissing(error) && !isPermanent(error)) throw error;
       });
-    };
-    send();
+    this.#undos.add(send, end);
   }
 
   /** Deletes the lock with this value, and returns whether it existed. */

@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
+import { messageOf } from '../../common/redact.js';
 import type { EtcdSettings } from './etcd.options.js';
 import type { Encoded } from './protobuf.js';
 
@@ -57,6 +58,8 @@ export interface Grpc {
 const PING_INTERVAL_MS = 10_000;
 /** The largest reply has the history of all jobs. */
 const MAX_REPLY_BYTES = 256 * 2 ** 20;
+/** The errors of Node.js, Jest and bundlers. Their code is the same if a dependency of the package is missing. */
+const NOT_INSTALLED = /(?:find \w+|resolve) ['"]@grpc\/grpc-js['"]/;
 
 /** With these headers, a server without a connection to the others refuses a request, instead of staying silent. */
 export function requireLeader(metadata: Metadata): Metadata {
@@ -68,10 +71,6 @@ export function requireLeader(metadata: Metadata): Metadata {
 /** @throws LockOptionsError if `@grpc/grpc-js` is not installed or does not accept the certificates. */
 export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<Grpc> {
   const loaded = await importGrpc();
-  if (!loaded) {
-    const remedy = 'the package `@grpc/grpc-js` is missing: run `npm install @grpc/grpc-js`.';
-    throw new LockOptionsError('store', 'etcd', remedy);
-  }
   const { Client, Metadata, credentials } = ('Client' in loaded
     ? loaded
     : (loaded as { default: object }).default) as unknown as GrpcModule;
@@ -99,10 +98,14 @@ export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<G
 }
 
 /** The import must be directly in a `try` block. Otherwise bundlers report a missing optional package as an error. */
-async function importGrpc(): Promise<object | undefined> {
+async function importGrpc(): Promise<object> {
   try {
     return await import('@grpc/grpc-js');
-  } catch {
-    return undefined;
+  } catch (error) {
+    const reason = messageOf(error);
+    const problem = NOT_INSTALLED.test(reason)
+      ? 'is missing: run `npm install @grpc/grpc-js`.'
+      : `can't be loaded: ${reason}`;
+    throw new LockOptionsError('store', 'etcd', `the package \`@grpc/grpc-js\` ${problem}`);
   }
 }

@@ -35,7 +35,7 @@ export async function connectEtcd(
   const settings = toEtcdSettings(options);
   const names = keyNames(namespace);
   // Servers respond in real time, also if a test has fake timers.
-  const client = new EtcdClient(await loadGrpc(settings), settings, realTime(runtime), log);
+  const client = new EtcdClient(await loadGrpc(settings), settings, names.root, realTime(runtime), log);
   try {
     await checkProtocol(client, names);
   } catch (error) {

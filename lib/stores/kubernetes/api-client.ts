@@ -10,6 +10,7 @@ import { messageOf } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import { Reachability } from '../reachability.js';
 import { ServerClock } from '../server-clock.js';
+import { ReconnectGate } from '../support/reconnect-gate.js';
 import {
   ApiError,
   CONFLICT,
@@ -68,6 +69,7 @@ export class ApiClient {
   hasFailedWrite = false;
   readonly #server: URL;
   readonly #runtime: Runtime;
+  readonly #gate: ReconnectGate;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS });
   #files: { readonly token: string; readonly ca: string } | undefined;
   #filesReadAt = 0;
@@ -79,6 +81,8 @@ export class ApiClient {
     log: (message: string) => void,
   ) {
     this.#runtime = realTime(runtime);
+    // Each response resolves, whatever its status. An abort concerns only its own request.
+    this.#gate = new ReconnectGate(this.#runtime, (error) => (error as Error).name !== 'AbortError');
     this.#server = settings.server ?? serverOfPod(process.env);
     this.path = `/apis/coordination.k8s.io/v1/namespaces/${settings.leaseNamespace ?? this.readFile('namespace')}/leases`;
     const node = `kubernetes ${this.#server.host}`;
@@ -168,7 +172,7 @@ export class ApiClient {
     const { clock, random } = this.#runtime;
     const endsAt = clock.monotonic() + limitMs;
     for (let failures = 0, wasRefused = false; ; failures++) {
-      const response = await this.#exchange(apiRequest, signal);
+      const response = await this.#gate.send(() => this.#exchange(apiRequest, signal), limitMs);
       const status = response.statusCode!;
       if ([OK, CREATED, NOT_FOUND, CONFLICT].includes(status)) return response;
       const body = parse(await text(response));

@@ -7,6 +7,7 @@ import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } 
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
 import type { SharedLogs } from '../shared-logs.js';
 import { KeyedListeners } from '../support/keyed-listeners.js';
+import { UndoQueue } from '../support/undo-queue.js';
 import { AccessCheck } from './access-check.js';
 import { ApiClient } from './api-client.js';
 import { ApiError, BAD_REQUEST, CredentialsError, GONE, isUndecided } from './api-error.js';
@@ -50,6 +51,7 @@ export class KubernetesStore implements LockStore {
   readonly #access: AccessCheck;
   readonly #marks: Marks;
   readonly #logs: Logs;
+  readonly #undos: UndoQueue;
   readonly #log: StoreContext['log'];
   /** By name of the object. */
   readonly #held = new Map<string, HeldKey>();
@@ -67,6 +69,7 @@ export class KubernetesStore implements LockStore {
     this.#access = new AccessCheck(this.#api, this.#leases, this.#runtime.clock);
     this.#marks = new Marks(this.#api, context);
     this.#logs = new Logs(this.#api, context.namespace);
+    this.#undos = new UndoQueue(this.#runtime);
     const listener = { readAll: () => this.#readAll(), onEvent: this.#onEvent.bind(this), log: context.log };
     this.#watch = new LeaseWatch(this.#api, this.#leases.listPath, listener, this.#runtime);
   }
@@ -175,7 +178,7 @@ export class KubernetesStore implements LockStore {
 
   /** Lists the keys in the order of their hashes. A page can be empty, because the server also returns free keys. */
   list({ prefix, limit, cursor }: KeyQuery): Promise<KeyPage> {
-    return this.#runFor(prefix, async () => {
+    return this.#runFor('', async () => {
       const page = await this.#leases.list(limit, cursor).catch((error: unknown) => {
         if (!(error instanceof ApiError) || !cursor || ![BAD_REQUEST, GONE].includes(error.status)) throw error;
         throw new LockOptionsError('cursor', cursor, 'give the cursor of the previous page, within a few minutes.');
@@ -241,6 +244,7 @@ export class KubernetesStore implements LockStore {
 
   async close(): Promise<void> {
     this.#cancelCleanup?.();
+    this.#undos.close();
     this.#api.close();
   }
 
@@ -289,7 +293,7 @@ export class KubernetesStore implements LockStore {
       const lease = await this.#leases.read(name);
       if (lease && isHeldBy(lease, owner)) await this.#leases.write({ ...lease, ...FREE });
     };
-    this.#repeat(release, ttlMs).catch(() => undefined);
+    this.#undos.add(release, this.#startLease(ttlMs));
   }
 
   /** Changes the object of a held key. Returns false if the lock is lost. */

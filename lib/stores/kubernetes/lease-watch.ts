@@ -68,14 +68,22 @@ export class LeaseWatch {
   }
 
   async #run(onConnected: () => void, onFailed: (error: unknown) => void): Promise<void> {
+    let isStarting = true;
+    const onAccepted = (): void => {
+      isStarting = false;
+      onConnected();
+    };
     while (!this.api.isClosed) {
       try {
         this.#version ??= await this.listener.readAll();
-        await this.#watch(this.#version, onConnected);
+        await this.#watch(this.#version, onAccepted);
       } catch (error) {
         // The server may have forgotten the changes since this version, or come back from an older backup.
         this.#version = undefined;
-        this.#log(error);
+        // The caller of `start` reports the error of the first try.
+        if (!isStarting) this.#log(error);
+        else if (error instanceof ApiError) this.#loggedStatuses.add(error.status);
+        isStarting = false;
         onFailed(error);
       }
       const pauseMs = BACKOFF.pauseMs(this.#failures++, this.runtime.random);

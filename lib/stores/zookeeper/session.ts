@@ -103,7 +103,7 @@ export class Session {
 
   /** Connects, in the background if no server responds. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
-    this.#connect();
+    this.#connect(0, true);
     await this.#connecting.catch((error: unknown) => {
       if (error instanceof LockOptionsError) throw error;
     });
@@ -227,7 +227,7 @@ export class Session {
   }
 
   /** Tries each server once, and again after a pause if all fail. */
-  #connect(delayMs = 0): void {
+  #connect(delayMs = 0, isOpening = false): void {
     this.#connecting = this.#tryServers(delayMs);
     this.#connecting.then(
       () => {
@@ -238,7 +238,8 @@ export class Session {
       },
       (error: Error) => {
         if (this.#isClosed) return;
-        if (this.#failures === 0) this.log(`${this.name}: no connection: ${error.message}`);
+        const isThrown = isOpening && error instanceof LockOptionsError;
+        if (this.#failures === 0 && !isThrown) this.log(`${this.name}: no connection: ${error.message}`);
         this.reachability.down(error.message);
         const pauseMs = RECONNECT_BACKOFF.pauseMs(this.#failures++, this.runtime.random);
         this.#cancelRetry = this.runtime.timers.start(() => this.#connect(), pauseMs);

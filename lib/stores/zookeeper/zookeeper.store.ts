@@ -327,7 +327,7 @@ export class ZooKeeperStore implements LockStore {
 
   /** Lists the keys in order. The cursor is the last key that was read. */
   async list({ prefix, limit, cursor }: KeyQuery): Promise<KeyPage> {
-    const names = await this.#runFor(prefix, () => this.#session.request(getChildren(this.#pathOf('keys'))));
+    const names = await this.#runFor('', () => this.#session.request(getChildren(this.#pathOf('keys'))));
     const isWanted = (key: string): boolean => key.startsWith(prefix) && (cursor === undefined || key > cursor);
     const found = names.map(fromName).filter(isWanted).sort();
     const batch = found.slice(0, BATCH);

@@ -122,8 +122,12 @@ describe('EtcdStore with authentication', () => {
   });
 
   it.each([
-    ['a wrong password', () => login('app', 'wrong'), 'invalid user ID or password'],
-    ['no user', () => servers![0]!.url, 'user name is empty'],
+    [
+      'a wrong password',
+      () => login('app', 'wrong'),
+      /invalid user ID or password\. Check `username`.*ETCDCTL_USER[^.]*\.$/,
+    ],
+    ['no user', () => servers![0]!.url, /user name is empty\. Give `username`.*ETCDCTL_USER[^.]*\.$/],
   ])('refuses %s at the start', async (_, options, reason) => {
     const connecting = connectEtcd(options());
     await expect(connecting).rejects.toThrow(LockOptionsError);
@@ -132,6 +136,6 @@ describe('EtcdStore with authentication', () => {
 
   it('refuses a namespace without access at the start', async () => {
     const connecting = connectEtcd(login('app', 'secret'), { namespace: 'other', log: () => undefined });
-    await expect(connecting).rejects.toThrow('permission denied');
+    await expect(connecting).rejects.toThrow(/permission denied.*the prefix locks-other\/[^.]*\.$/);
   });
 });

@@ -85,6 +85,22 @@ describe('EtcdStore', () => {
     expect(await store.checkHealth()).toMatchObject({ status: 'degraded', nodes });
   });
 
+  it('says that it is closed, without naming a lock, when it is asked for a list', async () => {
+    const store = await lab.open();
+    await store.close();
+    const listing = store.list({ prefix: 'job:', limit: 1 });
+    await expect(listing).rejects.toThrow(/^The lock store is unavailable: .*the store is closed\.$/);
+  });
+
+  it('appends an entry once if the reply is lost', async () => {
+    const [store, log] = [await lab.open({ endpoints: proxy.url }), lab.key()];
+    proxy.requests.length = 0;
+    proxy.respond = (_, forward) =>
+      forward().then((reply) => (proxy.count('KV/Txn') === 2 ? refusal(status.UNAVAILABLE, 'lost') : reply));
+    await store.appendToLog(log, 'entry', TTL_MS);
+    expect((await store.readLogs()).get(log)).toEqual(['entry']);
+  });
+
   it('changes nothing with a health check', async () => {
     const store = await lab.open();
     await store.checkHealth();

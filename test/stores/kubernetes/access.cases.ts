@@ -1,6 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { openStore, readStoreAddress } from '../../../lib/cli/open-store.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
 import { CertificateAuthority } from '../../support/certificates.js';
 import { eventually } from '../../support/eventually.js';
 import { VERBS, type Verb } from '../../support/kubernetes-server.js';
@@ -54,9 +56,20 @@ export function accessCases(lab: KubernetesLab): void {
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
   });
 
-  it('names a wrong token', async () => {
+  it('names a wrong token, and does not also log it', async () => {
     await expect(lab.open(await accountWith('token', 'secret'))).rejects.toThrow(/Invalid store.*refuses the `token`/);
-    expect(lab.log.join()).not.toMatch(/unreachable|secret/);
+    expect(lab.log).toEqual([]);
+  });
+
+  it('uses the --lease-namespace of the command line instead of that of the pod', async () => {
+    await (await lab.open()).acquire('k', 'a', TTL_MS);
+    const args = parseArguments(['ls', '--node', 'kubernetes', '--lease-namespace', 'shop'])!;
+    const address = readStoreAddress(args, {});
+    const pod = { server: lab.api.url, timeout: '20s', ...(await accountWith('namespace', 'other')) };
+    const context = { ttlMs: TTL_MS, log: () => undefined };
+    const store = await openStore(args, { ...address, kubernetes: { ...pod, ...address.kubernetes } }, context);
+    lab.onEnd(() => store.close!());
+    expect(await store.inspect!('k')).toMatchObject({ locked: true, owner: 'a' });
   });
 
   it('reads the token again when the server refuses it', async () => {

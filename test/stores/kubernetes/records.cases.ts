@@ -1,5 +1,9 @@
 import { expect, it } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
 import { systemRuntime } from '../../../lib/common/runtime.js';
+import { DistributedLockModule, ScheduledTime, WithLock } from '../../../lib/index.js';
 import type * as kubernetes from '../../../lib/stores/kubernetes/index.js';
 import { Logs } from '../../../lib/stores/kubernetes/logs.js';
 import { MARKS_PER_BUCKET } from '../../../lib/stores/kubernetes/marks.js';
@@ -9,6 +13,7 @@ import { loadRelease } from '../../support/releases.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 
 const TTL_MS = 600_000;
+const DAY_MS = 86_400_000;
 const VALUE = 'nestjs-fenced-lock/value';
 
 export function recordsCases(lab: KubernetesLab): void {
@@ -20,6 +25,34 @@ export function recordsCases(lab: KubernetesLab): void {
     await store.deleteUnusedLeases(-TTL_MS);
     expect(await store.inspect('k')).toEqual({ locked: false });
     expect(await run()).toBeUndefined();
+  });
+
+  it('catches up on a missed cron run once, and shows it in the history', async () => {
+    const runs: number[] = [];
+    // Half a day ago, so that the next run is not due during the test.
+    const missed = new Date(new Date(Date.now() - DAY_MS / 2).setUTCMinutes(0, 0, 0));
+    const schedule = `0 ${missed.getUTCHours()} * * *`;
+    @Injectable()
+    class Jobs {
+      @Cron(schedule, { timeZone: 'UTC' })
+      @WithLock('billing', { catchUp: '1d' })
+      async bill(@ScheduledTime() time?: Date): Promise<void> {
+        runs.push(Number(time));
+      }
+    }
+    const deployed = { at: Number(missed) - 1000, nextAt: Number(missed), schedule, catchUpMs: DAY_MS };
+    await (await lab.open()).appendToLog('Jobs.bill scheduled', JSON.stringify(deployed), DAY_MS);
+    const startInstance = async (): Promise<void> => {
+      const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store: await lab.open() })];
+      const app = await Test.createTestingModule({ imports, providers: [Jobs] }).compile();
+      lab.onEnd(() => app.close());
+      await app.init();
+    };
+    await Promise.all([startInstance(), startInstance()]);
+    const locks = await lab.openManager();
+    const job = { name: 'Jobs.bill', runs: [{ scheduledAt: missed, result: 'done' }] };
+    await eventually(async () => expect(await locks.jobs()).toMatchObject([job]), { everyMs: 200, timeoutMs: 40_000 });
+    expect(runs).toEqual([Number(missed)]);
   });
 
   it('marks nothing for a holder that has not noticed its loss', async () => {

@@ -144,9 +144,11 @@ describe('ZooKeeperStore', () => {
     };
     const servers = await startZooKeeper(1, { config });
     lab.onEnd(() => stopZooKeeper(servers));
-    const opening = lab.open({ endpoints: servers[0]!.address });
+    const log: string[] = [];
+    const opening = lab.open({ endpoints: servers[0]!.address }, { log });
     await expect(opening).rejects.toThrow(LockOptionsError);
     await expect(opening).rejects.toThrow('requires a login with SASL');
+    expect(log).toEqual([]);
   });
 });
 

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
@@ -14,6 +15,10 @@ const SETTLE_MS = 1000;
 const WATCH_MS = 1500;
 /** Connections and requests. A loop without pauses causes many hundreds. A slow machine only lowers the rate. */
 const MAX_PER_SECOND = 150;
+/** While no connection works, the traffic must not depend on the number of calls. */
+const MANY_CALLS = 30;
+/** At most 7 connections, with the parts of their handshakes. */
+const MAX_SHARED_PER_SECOND = 60;
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
 describe.each(Object.entries(EVERY_STORE))('The store for %s', (_, setup) => {
@@ -54,23 +59,28 @@ describe.each(Object.entries(EVERY_STORE))('The store for %s', (_, setup) => {
     }, PATIENT);
   }
 
-  /** Counts the traffic during a fault while one call holds a key, one waits for that, and one asks for a free key. */
-  async function expectBackoff(begin: () => unknown): Promise<void> {
+  /** Counts the traffic during a fault while one call holds a key, one waits for that, and others ask for free keys. */
+  async function expectBackoff(begin: () => unknown, breaksConnections = false): Promise<void> {
     const ending = new AbortController();
+    setMaxListeners(0, ending.signal);
     const options = { ttl, wait: '60s', signal: ending.signal } as const;
     const key = randomUUID();
     await locks.acquire(key, { ttl, wait: '60s' });
     const waiting = Promise.allSettled([locks.acquire(key, options)]);
     await begin();
+    const sharesBackoff = breaksConnections && setup.connectsOnDemand;
+    // Calls from before the backoff have a connection each, which a slow machine would open during the count.
+    if (sharesBackoff) for (let failures = 0; failures < 3; failures++) await canLock();
+    const calls = sharesBackoff ? MANY_CALLS : 1;
     const count = (): number => proxies.reduce((sum, proxy) => sum + proxy.connections + proxy.requests, 0);
-    const asking = Promise.allSettled([locks.acquire(randomUUID(), options)]);
+    const asking = Promise.allSettled(Array.from({ length: calls }, () => locks.acquire(randomUUID(), options)));
     await sleep(SETTLE_MS);
     const [before, startedAt] = [count(), performance.now()];
     await sleep(WATCH_MS);
     const perSecond = (1000 * (count() - before)) / (performance.now() - startedAt);
     ending.abort();
     await Promise.all([waiting, asking]);
-    expect(perSecond).toBeLessThan(MAX_PER_SECOND * (setup.connectsOnDemand ? 3 : 1));
+    expect(perSecond).toBeLessThan(sharesBackoff ? MAX_SHARED_PER_SECOND : MAX_PER_SECOND);
   }
 
   function rewriteReplies(rewrite?: Rewrite): void {
@@ -81,14 +91,14 @@ describe.each(Object.entries(EVERY_STORE))('The store for %s', (_, setup) => {
     ['closes each connection', () => 'close'],
     ['responds in another protocol', () => Buffer.from('HTTP/1.1 502 Bad Gateway\r\n\r\n')],
   ])('backs off and is down while the server %s', async (_fault, rewrite) => {
-    await expectBackoff(() => rewriteReplies(rewrite));
+    await expectBackoff(() => rewriteReplies(rewrite), true);
     await expectAgreement(false);
     rewriteReplies();
     await expectAgreement(true);
   });
 
   it('backs off while the server closes each connection after its first reply', async () => {
-    await expectBackoff(() => rewriteReplies((reply, _request, index) => (index === 0 ? reply : 'close')));
+    await expectBackoff(() => rewriteReplies((reply, _request, index) => (index === 0 ? reply : 'close')), true);
     rewriteReplies();
     await expectAgreement(true);
   });

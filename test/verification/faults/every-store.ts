@@ -29,7 +29,7 @@ export interface StoreSetup<Servers extends readonly Server[] = readonly Server[
   start(): Promise<Servers>;
   /** @param ports of a proxy for each server */
   open(ports: readonly number[], servers: Servers): Promise<LockStore>;
-  /** Whether each try of each call opens a connection during a fault, which causes more traffic. */
+  /** Whether requests open the connections, so that all calls have to share one backoff. */
   readonly connectsOnDemand?: true;
   /** States in which the servers respond, but refuse locks. */
   readonly refusals: readonly {

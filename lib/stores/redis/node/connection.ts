@@ -45,7 +45,10 @@ export const DEFAULTS = {
 /** A connection that breaks again within this time is not replaced at once, so that no busy loop arises. */
 const STABLE_MS = 1000;
 
-/** Returns the pause before each attempt to reconnect. The first has none, because requests may wait for it. */
+/**
+ * Returns the pause before each attempt to reconnect. The first has none, because requests may wait for it. Clients count
+ * from 1 again after each connection that got ready. That is intended: even a short one can carry a renewal.
+ */
 export function createRetryStrategy(): (attempt: number) => number {
   // The last two, because the connection for subscriptions shares this function.
   const brokenAt = [Number.NEGATIVE_INFINITY, Number.NEGATIVE_INFINITY];

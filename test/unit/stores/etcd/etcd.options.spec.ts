@@ -1,9 +1,19 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
-import { etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
+import { connectEtcd, etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
 import { toEtcdSettings } from '../../../../lib/stores/etcd/etcd.options.js';
+import { freePort } from '../../../support/free-port.js';
 
 const endpoints = 'https://etcd-1:2379';
+
+it.each([
+  ["Cannot find package '@grpc/grpc-js' imported from /app/main.js", 'is missing: run `npm install'],
+  ["Cannot find module 'long' from '/app/node_modules/@grpc/grpc-js/index.js'", "loaded: Cannot find module 'long'"],
+])('connectEtcd explains the import error: %s', async (message, expected) => {
+  jest.resetModules();
+  jest.unstable_mockModule('@grpc/grpc-js', () => Promise.reject(new Error(message)));
+  await expect(connectEtcd(`http://127.0.0.1:${await freePort()}`)).rejects.toThrow(expected);
+});
 
 describe('The options of etcd(…)', () => {
   it('can be a URL, several, or an object', () => {
