@@ -136,7 +136,7 @@ function readZooKeeperAddress(nodes: readonly string[], env: NodeJS.ProcessEnv):
   const isLikeFirst = ({ protocol, pathname, username }: URL): boolean =>
     protocol === first!.protocol && pathname === first!.pathname && username === '';
   if (!first || urls.length < nodes.length || !urls.every(isLikeFirst)) {
-    const credentials = 'The user and the password belong into ZOOKEEPER_USER and ZOOKEEPER_PASSWORD';
+    const credentials = 'The user and the password belong in ZOOKEEPER_USER and ZOOKEEPER_PASSWORD';
     throw new UsageError(
       `give all ZooKeeper servers as zookeeper://host:port, with the same path if any. ${credentials}`,
     );
