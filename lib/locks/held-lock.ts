@@ -53,7 +53,18 @@ export interface HeldLockContext {
   transfer(lock: HeldLock, settings: LockSettings, options: TransferOptions): Promise<string>;
 }
 
-/** A lock from its grant to its release or loss. */
+/** The calls that have re-entered a lock. */
+interface Reentry {
+  holders: number;
+  /** The number of renewals when the outer call released the lock, if these calls still held it. */
+  leftAtRenewal?: number;
+}
+
+interface HoldingCall {
+  endPart(): void;
+}
+
+/** A lock from its grant to its release or loss. A process may hold many, so rare state is in objects of its own. */
 export class HeldLock extends Lock implements Watchable, StoredLock {
   readonly keys: readonly [string, ...string[]];
   readonly key: string;
@@ -77,18 +88,16 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Callers of `renew()` that wait for the renewal in flight. They get its error, if it failed. */
   #renewalCallers: ((error: unknown) => void)[] | undefined = undefined;
   #release: Promise<boolean> | undefined = undefined;
-  #releaseTimeoutAt = Number.POSITIVE_INFINITY;
-  #onReleaseTimeout: (() => void) | undefined = undefined;
+  /** Set when the release has been sent. `endsAt` is on the monotonic clock. */
+  #releaseTimeout: { readonly endsAt: number; readonly fail: (error: Error) => void } | undefined = undefined;
   #loss: LockLostError | undefined = undefined;
   /** When the release began or the loss was noticed, on the monotonic clock. */
   #endNoticedAt: number | undefined = undefined;
   #abortController: AbortController | undefined = undefined;
   /** Whether the work has looked at the state of its lock. Otherwise an abort can't make it stop. */
   #isWatched = false;
-  #innerHolders = 0;
-  /** The number of renewals when the outer call released the lock, if re-entered calls still held it. */
-  #leftAtRenewal: number | undefined = undefined;
-  #onSettled: (() => void) | undefined = undefined;
+  #reentry: Reentry | undefined = undefined;
+  #call: HoldingCall | undefined = undefined;
   readonly #stopWatchingLoss: (() => void) | undefined;
 
   constructor(
@@ -103,7 +112,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.owner = grant.owner;
     this.owners = grant.owners;
     this.token = grant.fencingToken;
-    this.#lease = new Lease(settings, context.clock, grant.sentAt, at, grant.leaseMs);
+    this.#lease = new Lease(settings, grant.sentAt, at, grant.leaseMs);
     context.watchdog.watch(this, at);
     context.listener.onGranted(this);
     this.#stopWatchingLoss = context.client.onLoss?.(this, (reason = 'disconnected') => this.abort(reason));
@@ -171,12 +180,13 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** When the key is free if its release fails, in ms since 1970. */
   get freeAt(): number {
     const at = now(this.context.clock);
-    return at.wall + Math.max(this.#releaseTimeoutAt - at.monotonic, this.#lease.keepForMs(at));
+    const expiresAt = this.#releaseTimeout?.endsAt ?? Number.POSITIVE_INFINITY;
+    return at.wall + Math.max(expiresAt - at.monotonic, this.#lease.keepForMs(at));
   }
 
   /** Whether a successful renewal is overdue. */
   get isLate(): boolean {
-    return this.#lease.isLate;
+    return this.#lease.isLate(now(this.context.clock));
   }
 
   get hasEnded(): boolean {
@@ -193,18 +203,19 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   get isReentered(): boolean {
-    return this.#innerHolders > 0;
+    return this.#reentry !== undefined && this.#reentry.holders > 0;
   }
 
   /** Keeps the lock for a re-entered call. Returns the release function of that call. */
   addHolder(): () => Promise<boolean> {
-    this.#innerHolders++;
-    return async () => (--this.#innerHolders === 0 && this.#leftAtRenewal !== undefined ? this.release() : this.held);
+    const reentry = (this.#reentry ??= { holders: 0 });
+    reentry.holders++;
+    return async () => (--reentry.holders === 0 && reentry.leftAtRenewal !== undefined ? this.release() : this.held);
   }
 
-  /** Calls back once, when the lock is released or lost. After an abort by a shutdown, only the release counts. */
-  onSettled(callback: () => void): void {
-    this.#onSettled = callback;
+  /** A lock is settled when it is released or lost. After an abort by a shutdown, only the release counts. */
+  endPartWhenSettled(call: HoldingCall): void {
+    this.#call = call;
     if (this.hasEnded) this.#settle();
   }
 
@@ -255,7 +266,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
 
   release(): Promise<boolean> {
     if (this.awaitsMark && this.held) this.context.listener.onEarlyRelease(this);
-    else if (this.isReentered) this.#leftAtRenewal ??= this.renewals;
+    else if (this.isReentered) this.#reentry!.leftAtRenewal ??= this.renewals;
     else return (this.#release ??= new Promise((resolve) => this.#sendRelease(resolve)));
     return Promise.resolve(this.held);
   }
@@ -284,19 +295,19 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   dueAt(at: Timestamp): number {
-    if (this.#onReleaseTimeout) return this.#releaseTimeoutAt;
+    if (this.#releaseTimeout) return this.#releaseTimeout.endsAt;
     const expiresAt = this.#lease.expiresAt(at);
     return this.#lease.needsRenewals ? Math.min(expiresAt, this.#lease.renewalDueAt(at)) : expiresAt;
   }
 
   toleranceMs(at: Timestamp): number {
-    if (!this.#lease.needsRenewals || this.#renewalSentAt || this.#onReleaseTimeout) return 0;
+    if (!this.#lease.needsRenewals || this.#renewalSentAt || this.#releaseTimeout) return 0;
     // Only a renewal may be early. A lease never ends before its time.
     return this.#lease.renewalDueAt(at) < this.#lease.expiresAt(at) ? this.#lease.renewalToleranceMs : 0;
   }
 
   onDue(at: Timestamp): void {
-    if (this.#onReleaseTimeout) return this.#onReleaseTimeout();
+    if (this.#releaseTimeout) return this.#releaseTimeout.fail(new Error('no answer in time'));
     if (this.#endIfExpired(at) || !this.#lease.needsRenewals) return;
     if (this.#lease.renewalDueAt(at) - at.monotonic > this.#lease.renewalToleranceMs) return;
     if (this.#renewalSentAt) this.#lease.scheduleRenewal(at);
@@ -351,12 +362,12 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.renewals++;
     if (this.#lease.extend(sentAt)) this.context.watchdog.reschedule(this);
     this.context.listener.onRenewed(this, isLate);
-    if (this.#leftAtRenewal === this.renewals - RENEWALS_PER_TTL - 1) this.context.listener.onOutlived(this);
+    if (this.#reentry?.leftAtRenewal === this.renewals - RENEWALS_PER_TTL - 1) this.context.listener.onOutlived(this);
   }
 
   #settle(): void {
-    this.#onSettled?.();
-    this.#onSettled = undefined;
+    this.#call?.endPart();
+    this.#call = undefined;
   }
 
   #answerRenewalCallers(error: unknown): void {
@@ -396,9 +407,9 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     // A lost lock is released as well, because a minority of nodes may still have it.
     const keepForMs = wasHeld && this.isReported ? this.#lease.keepForMs(at) : 0;
     const request = send ? send(keepForMs) : client.release(this, keepForMs);
-    request.then(finish, (error: unknown) => finish(false, error ?? 'unknown'));
-    this.#releaseTimeoutAt = at.monotonic + this.settings.ttlMs;
-    this.#onReleaseTimeout = () => finish(false, new Error('no answer in time'));
+    const fail = (error: unknown): void => finish(false, error ?? 'unknown');
+    request.then(finish, fail);
+    this.#releaseTimeout = { endsAt: at.monotonic + this.settings.ttlMs, fail };
     if (!wasHeld) watchdog.watch(this, at);
     this.#stopWatchingLoss?.();
   }

@@ -1,6 +1,5 @@
-import { monotonicEnd, now, validityMs, type Timestamp } from '../common/deadline.js';
+import { monotonicEnd, validityMs, type Timestamp } from '../common/deadline.js';
 import type { LossReason } from '../common/errors.js';
-import type { Clock } from '../common/runtime.js';
 import type { LockSettings } from './lock.options.js';
 
 export const RENEWALS_PER_TTL = 3;
@@ -30,7 +29,6 @@ export class Lease {
    */
   constructor(
     private readonly settings: LockSettings,
-    private readonly clock: Clock,
     sentAt: Timestamp,
     at: Timestamp,
     initialMs?: number,
@@ -43,9 +41,9 @@ export class Lease {
   }
 
   /** Whether the lock is renewed, and a renewal is missing. */
-  get isLate(): boolean {
-    const lateAt = monotonicEnd(this.#startsAt, this.#intervalMs * LATE_INTERVALS, now(this.clock));
-    return this.needsRenewals && lateAt <= this.clock.monotonic();
+  isLate(at: Timestamp): boolean {
+    const lateAt = monotonicEnd(this.#startsAt, this.#intervalMs * LATE_INTERVALS, at);
+    return this.needsRenewals && lateAt <= at.monotonic;
   }
 
   /** Whether to send renewals. A lock without `autoRenew` is renewed once if its initial lease is short. */

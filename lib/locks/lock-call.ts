@@ -13,6 +13,7 @@ import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { isFailedAttempt, repeatAfterSplitVote, type Acquirer, type FailedAttempt, type Keys } from './acquirer.js';
+import { CallWork } from './call-work.js';
 import type { CompletedWork } from './completed-work.js';
 import type { ForcedReleases } from './forced-releases.js';
 import type { HeldLock } from './held-lock.js';
@@ -27,7 +28,6 @@ import { ReentrantLock } from './reentrancy.js';
 import { checkSlotKey, type Semaphores } from './semaphore.js';
 import type { Shutdown } from './shutdown.js';
 import type { Wait, Waiters } from './waiters.js';
-import type { Work, WorkGroup } from './work-group.js';
 
 /** What all calls of a manager share. */
 export interface LockCallContext {
@@ -50,13 +50,9 @@ export interface LockCallContext {
 const DONE_CHECK_BACKOFF = new Backoff(50, 250);
 
 /** One call for a lock, from its first attempt until its work has ended and the lock is released. */
-export class LockCall implements Work {
-  lock: HeldLock | undefined = undefined;
+export class LockCall {
   isNested = false;
-  indexInSet = 0;
-  #group: WorkGroup | undefined = undefined;
-  /** The call ends with the last of its parts: acquiring, holding the lock, and running the work. */
-  #openParts = 0;
+  readonly #work = new CallWork(this);
   #isRefused = false;
   #stopWaiting: ((reason: unknown) => void) | undefined = undefined;
 
@@ -67,6 +63,11 @@ export class LockCall implements Work {
     private readonly settings: LockSettings,
     private readonly transferred?: TransferredLock,
   ) {}
+
+  /** Undefined until the call has its lock. */
+  get lock(): HeldLock | undefined {
+    return this.#work.lock;
+  }
 
   /** `LockManager.acquire` describes the errors. */
   async acquire(): Promise<Lock> {
@@ -87,8 +88,8 @@ export class LockCall implements Work {
       throw new LockShutdownError(keys[0]);
     }
     this.isNested = outer !== undefined;
-    this.#group = shutdown.add(this, outer?.group, shutdown.isStartingUp && !settings.isElection);
-    this.#openParts++;
+    this.#work.group = shutdown.add(this.#work, outer?.group, shutdown.isStartingUp && !settings.isElection);
+    this.#work.beginPart();
     const startedAt = runtime.clock.monotonic();
     try {
       // A leader keeps its key, and so does a holder that awaits this call.
@@ -98,9 +99,7 @@ export class LockCall implements Work {
         await (transferred ? transferred.giveBack(lock) : lock.release());
         this.#throwIfStopped();
       }
-      this.lock = lock;
-      this.#openParts++;
-      lock.onSettled(this.#endPart);
+      this.#work.hold(lock);
       reporter.granted(lock, runtime.clock.monotonic() - startedAt);
       return lock;
     } catch (error) {
@@ -108,7 +107,7 @@ export class LockCall implements Work {
       reporter.refused({ keys, label: settings.label }, error, runtime.clock.monotonic() - startedAt);
       throw error;
     } finally {
-      this.#endPart();
+      this.#work.endPart();
     }
   }
 
@@ -116,11 +115,11 @@ export class LockCall implements Work {
   async run<T>(work: (lock: Lock) => Promise<T> | T, progress?: CallProgress): Promise<T | undefined> {
     let handle: Lock;
     let result: T;
-    this.#openParts++;
+    this.#work.beginPart();
     try {
       handle = await this.acquire();
     } catch (error) {
-      this.#endPart();
+      this.#work.endPart();
       if (error instanceof LockDoneError) return undefined;
       throw error;
     }
@@ -137,7 +136,7 @@ export class LockCall implements Work {
     } finally {
       if (hasOnce) lock.awaitsMark = false;
       await handle.release();
-      this.#endPart();
+      this.#work.endPart();
     }
     if (handle.loss && this.settings.onLost === 'throw') throw handle.loss.withResult(result);
     return result;
@@ -146,7 +145,7 @@ export class LockCall implements Work {
   /** Runs `work` with `handle` as its current lock. The call must have its lock. */
   runInScope<T>(handle: Lock, work: () => Promise<T> | T): Promise<T> {
     const { lock, context: manager } = this;
-    return runInLockScope({ handle, lock: lock!, manager, group: this.#group! }, work);
+    return runInLockScope({ handle, lock: lock!, manager, group: this.#work.group! }, work);
   }
 
   refuse(): void {
@@ -154,10 +153,6 @@ export class LockCall implements Work {
     this.#isRefused = true;
     this.#stopWaiting?.(new LockShutdownError(this.keys[0]));
   }
-
-  readonly #endPart = (): void => {
-    if (--this.#openParts === 0) this.#group?.remove(this);
-  };
 
   #throwIfStopped(): void {
     this.settings.signal?.throwIfAborted();
@@ -182,8 +177,8 @@ export class LockCall implements Work {
 
   /** The outer call stays in its group until the last holder has released the lock. */
   #reenter({ lock, group }: LockScope): Lock {
-    this.lock = lock;
-    this.#group = group;
+    this.#work.lock = lock;
+    this.#work.group = group;
     return new ReentrantLock(lock, lock.addHolder());
   }
 
@@ -237,7 +232,7 @@ export class LockCall implements Work {
     if (slots === undefined) return this.#waitForKeys(keys, settings, onWait);
     checkSlotKey(keys[0], slots);
     if (waitMs === 0) return this.#attemptOnce(() => semaphores.search(keys[0], settings));
-    const waitFor = (attempts: Promise<unknown>): void => this.context.shutdown.waitFor(attempts, this.#group);
+    const waitFor = (attempts: Promise<unknown>): void => this.context.shutdown.waitFor(attempts, this.#work.group);
     return this.#wait(semaphores.wait(keys[0], { settings, onWait, waitFor }));
   }
 
@@ -253,7 +248,7 @@ export class LockCall implements Work {
       return await lock;
     } catch (error) {
       // An attempt may still get the lock, which then has to be released before the store is closed.
-      if (collector) this.context.shutdown.waitFor(collector.cancel(), this.#group);
+      if (collector) this.context.shutdown.waitFor(collector.cancel(), this.#work.group);
       throw error;
     } finally {
       this.#stopWaiting = undefined;

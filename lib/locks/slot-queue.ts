@@ -71,10 +71,7 @@ export class SlotQueue {
   join(caller: SlotCaller): Wait {
     const { settings } = caller;
     const { size } = this.#calls;
-    if (size >= settings.maxWaiting) {
-      if (size === 0) this.context.onEmpty();
-      throw new LockBusyError(this.key, undefined, 0, { waiting: size });
-    }
+    if (size >= settings.maxWaiting) throw new LockBusyError(this.key, undefined, 0, { waiting: size });
     let call!: SlotCall;
     const lock = new Promise<HeldLock>((resolve, reject) => {
       const stop = (reason: unknown): void => {

@@ -6,7 +6,7 @@ import { IndexedSet, type Indexed } from './indexed-set.js';
 export interface Work extends Indexed {
   /** Undefined until the call has its lock. */
   readonly lock?: HeldLock | undefined;
-  /** Whether running work has started it. */
+  /** Whether running work has started it. Only needed until it has its lock. */
   readonly isNested?: boolean;
   /** Makes the call fail with `LockShutdownError`, unless it has its lock already. */
   refuse?(): void;
