@@ -60,6 +60,18 @@ interface Reentry {
   leftAtRenewal?: number;
 }
 
+/** The release or the loss of a lock, or both. Times are on the monotonic clock. */
+class Ending {
+  loss: LockLostError | undefined = undefined;
+  release: Promise<boolean> | undefined = undefined;
+  releaseTimeoutAt = Number.POSITIVE_INFINITY;
+  /** Set when the release has been sent. */
+  failRelease: ((error: Error) => void) | undefined = undefined;
+
+  /** @param noticedAt when the release began or the loss was noticed */
+  constructor(readonly noticedAt: number) {}
+}
+
 interface HoldingCall {
   endPart(): void;
 }
@@ -87,12 +99,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   #renewalSentAt: Timestamp | undefined = undefined;
   /** Callers of `renew()` that wait for the renewal in flight. They get its error, if it failed. */
   #renewalCallers: ((error: unknown) => void)[] | undefined = undefined;
-  #release: Promise<boolean> | undefined = undefined;
-  /** Set when the release has been sent. `endsAt` is on the monotonic clock. */
-  #releaseTimeout: { readonly endsAt: number; readonly fail: (error: Error) => void } | undefined = undefined;
-  #loss: LockLostError | undefined = undefined;
-  /** When the release began or the loss was noticed, on the monotonic clock. */
-  #endNoticedAt: number | undefined = undefined;
+  #ending: Ending | undefined = undefined;
   #abortController: AbortController | undefined = undefined;
   /** Whether the work has looked at the state of its lock. Otherwise an abort can't make it stop. */
   #isWatched = false;
@@ -148,7 +155,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Also returns an error if the lease has expired, but no timer has noticed that yet. */
   get loss(): LockLostError | undefined {
     const reason = this.hasEnded ? undefined : this.#endReason(now(this.context.clock));
-    return reason ? this.toLostError(reason) : this.#loss;
+    return reason ? this.toLostError(reason) : this.#ending?.loss;
   }
 
   get signal(): AbortSignal {
@@ -174,13 +181,13 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
 
   /** How long the lock has been held, or was held until its release began or its loss was noticed, in ms. */
   get heldMs(): number {
-    return (this.#endNoticedAt ?? this.context.clock.monotonic()) - this.#lease.heldSince.monotonic;
+    return (this.#ending?.noticedAt ?? this.context.clock.monotonic()) - this.#lease.heldSince.monotonic;
   }
 
   /** When the key is free if its release fails, in ms since 1970. */
   get freeAt(): number {
     const at = now(this.context.clock);
-    const expiresAt = this.#releaseTimeout?.endsAt ?? Number.POSITIVE_INFINITY;
+    const expiresAt = this.#ending?.releaseTimeoutAt ?? Number.POSITIVE_INFINITY;
     return at.wall + Math.max(expiresAt - at.monotonic, this.#lease.keepForMs(at));
   }
 
@@ -190,12 +197,12 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   get hasEnded(): boolean {
-    return this.#loss !== undefined || this.#release !== undefined;
+    return this.#ending?.loss !== undefined || this.#ending?.release !== undefined;
   }
 
   /** Whether the release has begun, also after a loss. */
   get isReleased(): boolean {
-    return this.#release !== undefined;
+    return this.#ending?.release !== undefined;
   }
 
   get isElection(): boolean {
@@ -222,7 +229,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   assertHeld(): void {
     this.#isWatched = true;
     if (!this.#endIfExpired(now(this.context.clock))) return;
-    throw this.#loss ?? this.toLostError('released');
+    throw this.#ending?.loss ?? this.toLostError('released');
   }
 
   async renew(): Promise<void> {
@@ -267,13 +274,13 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   release(): Promise<boolean> {
     if (this.awaitsMark && this.held) this.context.listener.onEarlyRelease(this);
     else if (this.isReentered) this.#reentry!.leftAtRenewal ??= this.renewals;
-    else return (this.#release ??= new Promise((resolve) => this.#sendRelease(resolve)));
+    else return this.#ending?.release ?? this.#sendRelease();
     return Promise.resolve(this.held);
   }
 
   /** Like `release`, but `send` sends the request that ends the lock. */
   releaseWith(send: (keepForMs: number) => Promise<boolean>): Promise<boolean> {
-    return (this.#release ??= new Promise((resolve) => this.#sendRelease(resolve, send)));
+    return this.#ending?.release ?? this.#sendRelease(send);
   }
 
   /** Returns the error for a caller that relies on this lock after it has ended. */
@@ -295,19 +302,19 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   dueAt(at: Timestamp): number {
-    if (this.#releaseTimeout) return this.#releaseTimeout.endsAt;
+    if (this.#ending?.failRelease) return this.#ending.releaseTimeoutAt;
     const expiresAt = this.#lease.expiresAt(at);
     return this.#lease.needsRenewals ? Math.min(expiresAt, this.#lease.renewalDueAt(at)) : expiresAt;
   }
 
   toleranceMs(at: Timestamp): number {
-    if (!this.#lease.needsRenewals || this.#renewalSentAt || this.#releaseTimeout) return 0;
+    if (!this.#lease.needsRenewals || this.#renewalSentAt || this.#ending?.failRelease) return 0;
     // Only a renewal may be early. A lease never ends before its time.
     return this.#lease.renewalDueAt(at) < this.#lease.expiresAt(at) ? this.#lease.renewalToleranceMs : 0;
   }
 
   onDue(at: Timestamp): void {
-    if (this.#releaseTimeout) return this.#releaseTimeout.fail(new Error('no answer in time'));
+    if (this.#ending?.failRelease) return this.#ending.failRelease(new Error('no answer in time'));
     if (this.#endIfExpired(at) || !this.#lease.needsRenewals) return;
     if (this.#lease.renewalDueAt(at) - at.monotonic > this.#lease.renewalToleranceMs) return;
     if (this.#renewalSentAt) this.#lease.scheduleRenewal(at);
@@ -377,41 +384,45 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   #lose(reason: LossReason): void {
-    this.#endNoticedAt = this.context.clock.monotonic();
-    this.#loss = this.toLostError(reason);
+    this.#ending ??= new Ending(this.context.clock.monotonic());
+    const loss = (this.#ending.loss = this.toLostError(reason));
     this.context.watchdog.unwatch(this);
     this.#stopWatchingLoss?.();
-    this.context.listener.onEnded(this, this.#loss);
-    this.#abortController?.abort(this.#loss);
+    this.context.listener.onEnded(this, loss);
+    this.#abortController?.abort(loss);
     if (reason !== 'shutdown') this.#settle();
   }
 
   /** No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release. */
-  #sendRelease(resolve: (released: boolean) => void, send?: (keepForMs: number) => Promise<boolean>): void {
+  #sendRelease(send?: (keepForMs: number) => Promise<boolean>): Promise<boolean> {
     const { client, clock, listener, watchdog } = this.context;
     const at = now(clock);
     const wasHeld = !this.#endIfExpired(at);
-    this.#endNoticedAt ??= at.monotonic;
-    let isPending = true;
-    const finish = (isOwner: boolean, error?: unknown): void => {
-      if (!isPending) return;
-      isPending = false;
-      watchdog.unwatch(this);
-      if (error === undefined && !isOwner) this.#loss ??= this.toLostError('taken');
-      // The loss of a lost lock has already been reported.
-      if (error !== undefined && wasHeld) listener.onRequestFailed(this, 'release', error);
-      if (wasHeld) listener.onEnded(this, this.#loss);
-      this.#settle();
-      resolve(wasHeld && isOwner);
-    };
-    // A lost lock is released as well, because a minority of nodes may still have it.
-    const keepForMs = wasHeld && this.isReported ? this.#lease.keepForMs(at) : 0;
-    const request = send ? send(keepForMs) : client.release(this, keepForMs);
-    const fail = (error: unknown): void => finish(false, error ?? 'unknown');
-    request.then(finish, fail);
-    this.#releaseTimeout = { endsAt: at.monotonic + this.settings.ttlMs, fail };
-    if (!wasHeld) watchdog.watch(this, at);
-    this.#stopWatchingLoss?.();
+    const ending = (this.#ending ??= new Ending(at.monotonic));
+    // A listener of that loss may have released the lock.
+    return (ending.release ??= new Promise((resolve) => {
+      let isPending = true;
+      const finish = (isOwner: boolean, error?: unknown): void => {
+        if (!isPending) return;
+        isPending = false;
+        watchdog.unwatch(this);
+        if (error === undefined && !isOwner) ending.loss ??= this.toLostError('taken');
+        // The loss of a lost lock has already been reported.
+        if (error !== undefined && wasHeld) listener.onRequestFailed(this, 'release', error);
+        if (wasHeld) listener.onEnded(this, ending.loss);
+        this.#settle();
+        resolve(wasHeld && isOwner);
+      };
+      // A lost lock is released as well, because a minority of nodes may still have it.
+      const keepForMs = wasHeld && this.isReported ? this.#lease.keepForMs(at) : 0;
+      const request = send ? send(keepForMs) : client.release(this, keepForMs);
+      const fail = (error: unknown): void => finish(false, error ?? 'unknown');
+      request.then(finish, fail);
+      ending.releaseTimeoutAt = at.monotonic + this.settings.ttlMs;
+      ending.failRelease = fail;
+      if (!wasHeld) watchdog.watch(this, at);
+      this.#stopWatchingLoss?.();
+    }));
   }
 }
 

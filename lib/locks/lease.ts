@@ -37,12 +37,12 @@ export class Lease {
     this.#startsAt = sentAt;
     this.#durationMs = initialMs ?? settings.ttlMs;
     this.#nextRenewalFrom = sentAt;
-    this.#nextRenewalAfterMs = this.#intervalMs;
+    this.#nextRenewalAfterMs = this.intervalMs;
   }
 
   /** Whether the lock is renewed, and a renewal is missing. */
   isLate(at: Timestamp): boolean {
-    const lateAt = monotonicEnd(this.#startsAt, this.#intervalMs * LATE_INTERVALS, at);
+    const lateAt = monotonicEnd(this.#startsAt, this.intervalMs * LATE_INTERVALS, at);
     return this.needsRenewals && lateAt <= at.monotonic;
   }
 
@@ -53,7 +53,7 @@ export class Lease {
 
   /** How much earlier than due a renewal may be sent. */
   get renewalToleranceMs(): number {
-    return this.#intervalMs * TOLERANCE_FACTOR;
+    return this.intervalMs * TOLERANCE_FACTOR;
   }
 
   /** Why the lock is no longer valid, or undefined while it is. */
@@ -81,7 +81,7 @@ export class Lease {
 
   scheduleRenewal(from: Timestamp): void {
     this.#nextRenewalFrom = from;
-    this.#nextRenewalAfterMs = this.#intervalMs;
+    this.#nextRenewalAfterMs = this.intervalMs;
   }
 
   scheduleRetry(from: Timestamp): void {
@@ -104,7 +104,8 @@ export class Lease {
     return wasRescheduled;
   }
 
-  get #intervalMs(): number {
+  // A method with `#` would add a hidden field to each lease.
+  private get intervalMs(): number {
     return this.#durationMs / RENEWALS_PER_TTL;
   }
 }

@@ -55,7 +55,8 @@ export class Waiters {
 
   /** Must be called when this process has released the key or lost it. */
   onLocalRelease(key: string): void {
-    for (const queues of [this.#priorityQueues, this.#queues]) queues.get(key)?.first?.onLocalRelease();
+    this.#priorityQueues.get(key)?.first?.onLocalRelease();
+    this.#queues.get(key)?.first?.onLocalRelease();
   }
 
   queueOf(key: string, hasPriority = false): WaitQueue {

@@ -19,6 +19,15 @@ describe('Lock.release', () => {
     expect((await memory.inspect('a')).owner).toBe('next');
   });
 
+  it('sends one request if it notices a loss, and a listener of the signal releases the lock too', async () => {
+    const { runtime, store, locks } = manualLocks();
+    const lock = await locks.acquire('a');
+    lock.signal.addEventListener('abort', () => void lock.release());
+    runtime.pause(LEASE_MS);
+    expect(await lock.release()).toBe(false);
+    expect(store.calls.release).toBe(1);
+  });
+
   it('ends the lock immediately, before the store answers', async () => {
     const { store, locks } = manualLocks();
     const lock = await locks.acquire('a');
