@@ -160,7 +160,8 @@ export class RedlockStore implements PrimaryStore {
 
   /** Ends the lock of the owner that sends the request. */
   #release(request: NodeRequest): Promise<boolean> {
-    const renewal = this.#renewals.get(request.owner);
+    // A look-up would hash the owner, even in an empty map.
+    const renewal = this.#renewals.size > 0 ? this.#renewals.get(request.owner) : undefined;
     if (renewal) renewal.mayRepair = false;
     return new MajorityVote(this.#group, request).send();
   }

@@ -87,7 +87,7 @@ export class LockScripts {
     args.push(request.owner);
     // A release needs no more, and it is one of the two most frequent requests.
     if (verb === 'release') args.push(String(ttlMs));
-    else args.push(String(ttlMs), String(request.minToken), this.#fenceMs(verb, ttlMs));
+    else args.push(String(ttlMs), String(request.minToken), String(this.#fenceMs(request)));
     pushSpecialArguments(args, request);
     return { sha, text, keyCount, args };
   }
@@ -99,10 +99,14 @@ export class LockScripts {
     if (this.#marker !== undefined) args.push(this.#marker);
     const keyCount = args.length;
     for (let first = 0, next = 0; first < requests.length; first = next) {
-      // Successive requests with the same verb and time, which most are, share these arguments.
+      // Successive requests with the same verb and times, which most are, share these arguments.
       const { verb, ttlMs } = requests[first]!;
-      while (next < requests.length && requests[next]!.verb === verb && requests[next]!.ttlMs === ttlMs) next++;
-      args.push(verb, String(ttlMs), this.#fenceMs(verb, ttlMs), String(next - first));
+      const fenceMs = this.#fenceMs(requests[first]!);
+      for (next = first + 1; next < requests.length; next++) {
+        const request = requests[next]!;
+        if (request.verb !== verb || request.ttlMs !== ttlMs || this.#fenceMs(request) !== fenceMs) break;
+      }
+      args.push(verb, String(ttlMs), String(fenceMs), String(next - first));
       const argumentCount = ARGUMENT_COUNTS[verb];
       for (let index = first; index < next; index++) {
         const { owner, minToken } = requests[index]!;
@@ -120,13 +124,14 @@ export class LockScripts {
       sha,
       text,
       keyCount: names.length,
-      args: [...names, String(ttlMs), this.#fenceMs('renew', ttlMs), owners],
+      args: [...names, String(ttlMs), String(this.retentionMs + ttlMs), owners],
     };
   }
 
-  /** Returns how long the fence is kept. The script of `raiseFence` adds the time that the lock has left. */
-  #fenceMs(verb: NodeVerb, ttlMs: number): string {
-    return String(verb === 'raiseFence' ? this.retentionMs : this.retentionMs + ttlMs);
+  /** Returns `fenceMs` of lua.ts. The script of `raiseFence` adds the time that the lock has left. */
+  #fenceMs({ verb, ttlMs, minToken }: NodeRequest): number {
+    if (verb === 'acquire' || verb === 'queue') return Math.floor(minToken / 1000) + this.retentionMs + ttlMs;
+    return verb === 'raiseFence' ? this.retentionMs : this.retentionMs + ttlMs;
   }
 }
 
@@ -148,18 +153,20 @@ function otherNames(verb: NodeVerb, first: string): string {
 
 /** Returns the script for a batch. It reads the arguments in the order in which `buildBatchCall` writes them. */
 function batchScript(bodies: Record<NodeVerb, string>, prelude: string): string {
-  const functions = Object.entries(bodies).map(
-    ([verb, body]) =>
-      `\nfunction serve.${verb}(lock, fence, queue, owner, lockMs, token, fenceMs, position, secret)${otherNames(verb as NodeVerb, 'key')}${body}\nend`,
+  // Each call creates its functions anew, so it creates only those that it needs.
+  const branches = (Object.keys(bodies) as NodeVerb[]).map(
+    (verb) => `
+if verb == '${verb}' then return ${ARGUMENT_COUNTS[verb]}, ${NAME_COUNTS[verb]},
+function(lock, fence, queue, owner, lockMs, token, fenceMs, position, secret)${otherNames(verb, 'key')}${bodies[verb]}
+end end`,
   );
-  const argumentCounts = Object.entries(ARGUMENT_COUNTS).map(([verb, count]) => `${verb} = ${count}`);
-  const nameCounts = Object.entries(NAME_COUNTS).map(([verb, count]) => `${verb} = ${count}`);
   return `${prelude}
-local serve, argumentCounts, nameCounts = {}, { ${argumentCounts.join(', ')} }, { ${nameCounts.join(', ')} }
-local replies, key, arg, KEYS, ARGV = {}, 1, 1, KEYS, ARGV${functions.join('')}
+local replies, key, arg, KEYS, ARGV = {}, 1, 1, KEYS, ARGV
+local function lookUp(verb)${branches.join('')}
+end
 while arg < #ARGV do
   local verb, lockMs, fenceMs, last = ARGV[arg], ARGV[arg + 1], ARGV[arg + 2], #replies + ARGV[arg + 3]
-  local run, argumentCount, keyCount = serve[verb], argumentCounts[verb], nameCounts[verb]
+  local argumentCount, keyCount, run = lookUp(verb)
   arg = arg + 4
   for request = #replies + 1, last do
     -- A request that fails, for example on a key of the wrong type, must not fail the others.

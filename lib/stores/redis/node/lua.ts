@@ -28,7 +28,8 @@ const QUEUE_MS = 60_000;
  * - `readers`, `group`, `subgroup`, `writer` and `writers` are names as well, only for requests about readers, who hold
  *   a key together. reader-lua.ts describes them.
  * - `owner` is the attempt that sent the request, `token` its `minToken`.
- * - `lockMs` and `fenceMs` are the times after which the lock and the fence expire.
+ * - `lockMs` and `fenceMs` are the times after which the lock and the fence expire. For `acquire` and `queue`,
+ *   `fenceMs` counts from 1970, because Redis is slow to format a number that a script has calculated.
  * - `position` and `secret` belong to the request `queue`. `position` is `+` to join the queue at the end and `^` to
  *   join at the front, followed by the owner whose place the attempt takes over, if any. It is empty to join no queue.
  * - `retentionMs`, `quarantineMs` and `noReceivers` are constants of the node.
@@ -54,14 +55,14 @@ const fenceLifetime = (token: string, ms: string): string => `${ms} + math.max(0
  */
 const WRITE_TOKEN = `
   local newToken = tonumber(token)
-  local lastToken = tonumber(redis.call('SET', fence, token, 'PXAT', math.floor(newToken / 1000) + fenceMs, 'GET'))
+  local lastToken = tonumber(redis.call('SET', fence, token, 'PXAT', fenceMs, 'GET'))
   if lastToken and lastToken < newToken then return newToken end${CLOCK}
   -- A node that has forgotten the fence accepts a proposal that is at most half as old as a fence gets.
   local lowest = lastToken and lastToken + 1 or now - retentionMs * 500
   if newToken < lowest then
     newToken = lowest
     -- not tostring(): it loses digits above 1e14
-    redis.call('SET', fence, string.format('%.0f', newToken), 'PX', ${fenceLifetime('newToken', 'fenceMs')})
+    redis.call('SET', fence, string.format('%.0f', newToken), 'PX', ${fenceLifetime('newToken', 'retentionMs + lockMs')})
   end
   return newToken`;
 

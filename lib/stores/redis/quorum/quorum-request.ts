@@ -56,7 +56,7 @@ export interface Vote<R extends NodeReply> {
 
 /** One request to several nodes at once. Its outcome is often known before all nodes have replied. */
 export abstract class QuorumRequest<R> implements ReplyHandler {
-  protected readonly yes: Vote<SuccessReply>[] = [];
+  protected yes: Vote<SuccessReply>[] = [];
   protected readonly no: Vote<RefusalReply>[] = [];
   protected readonly failures: NodeFailure[] = [];
   /** The number of nodes that have neither replied nor failed yet. */
@@ -83,7 +83,9 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
   }
 
   onReply(node: LockNode, reply: NodeReply): void {
-    if (reply.status === 'yes') this.yes.push({ node, reply });
+    // The first `push` to an empty array would reserve room for 17 votes.
+    if (reply.status === 'yes' && this.yes.length === 0) this.yes = [{ node, reply }];
+    else if (reply.status === 'yes') this.yes.push({ node, reply });
     else if (reply.status === 'no') this.no.push({ node, reply });
     else this.failures.push(toQuarantineFailure(node.name, this.group.clock.wall() + reply.remainingMs));
     this.#update();

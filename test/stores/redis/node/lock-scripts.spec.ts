@@ -294,6 +294,19 @@ describe('The lock scripts on a real server', () => {
     },
   );
 
+  it('let each fence of a batch expire after its own token', async () => {
+    const node = await connect();
+    node.cork();
+    const replies = Promise.all([
+      ask(node, 'acquire', 'a', 'x', { minToken: LOW }),
+      ask(node, 'acquire', 'b', 'y', { minToken: HIGH }),
+    ]);
+    node.uncork();
+    expect(await replies).toMatchObject([{ token: LOW }, { token: HIGH }]);
+    expect(await client.pttl('lock:{a}:fence')).toBeLessThan(RETENTION_MS);
+    expect(await client.pttl('lock:{b}:fence')).toBeGreaterThan(2 * RETENTION_MS);
+  });
+
   it('are tested with the same slots as in Redis', () => {
     expect(crc16('123456789')).toBe(0x31c3); // the check value of the specification
   });
