@@ -53,7 +53,8 @@ export class Owners {
       this.#time = time;
       this.#prefix = `${this.#manager}/${Math.max(0, Math.floor(time)).toString(RADIX)}-`;
     }
-    const owner = this.#prefix + (this.#count++).toString(RADIX);
+    // Unlike `+`, `join` returns one flat string, which takes less memory.
+    const owner = [this.#prefix, (this.#count++).toString(RADIX)].join('');
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
   }
