@@ -17,7 +17,10 @@ const common = {
     '/path-to-regexp/.*\\.js$': ['@swc/jest', { swcrc: false }],
   },
   transformIgnorePatterns: ['^(?!.*/node_modules/path-to-regexp/).*/node_modules/'],
-  moduleNameMapper: { '\\.css$': '<rootDir>/test/support/jest/no-style.cjs' },
+  moduleNameMapper: {
+    '\\.css$': '<rootDir>/test/support/jest/no-style.cjs',
+    '^typescript$': '<rootDir>/test/support/jest/typescript.cjs',
+  },
   fakeTimers: { doNotFake: ['nextTick', 'queueMicrotask'] },
   slowTestThreshold: 30,
 };
@@ -51,7 +54,7 @@ export default {
   projects: [
     // `npm test` runs these. They need only Redis and PostgreSQL.
     project('unit', ['unit/**/*']),
-    project('stores', ['stores/**/*', `!${CONSENSUS}`]),
+    project('stores', ['stores/**/*', `!${CONSENSUS}`], { globalSetup: './test/support/jest/postgres-template.mjs' }),
     project('nest', [NEST]),
     project('docs', [DOCS]),
 

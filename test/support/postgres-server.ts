@@ -1,8 +1,9 @@
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { createCluster, POSTGRES_READY, postgresUrl } from '../../scripts/postgres-process.mjs';
 import { freePort } from './free-port.js';
 import { ManagedProcess, removeFolder, waitUntilStopped } from './managed-process.js';
@@ -32,7 +33,8 @@ export class PostgresServer {
   static async start(options: PostgresServerOptions = {}): Promise<PostgresServer> {
     const folder = await mkdtemp(join(tmpdir(), 'postgres-'));
     try {
-      const cluster = await createCluster(folder, options.programs);
+      const template = options.programs ? undefined : process.env['POSTGRES_TEMPLATE'];
+      const cluster = await (template ? copyCluster(template, folder) : createCluster(folder, options.programs));
       for (let attemptsLeft = 5; ; attemptsLeft--) {
         const port = options.port ?? (await freePort());
         try {
@@ -108,6 +110,14 @@ export class PostgresServer {
     await this.kill();
     this.process = await launch(this.cluster, this.port, this.folder, this.options.args);
   }
+}
+
+/** Copies the cluster of jest/postgres-template.mjs, with its owner. */
+async function copyCluster(template: string, folder: string): Promise<Cluster> {
+  const { folder: source, command, args, options } = JSON.parse(template);
+  await promisify(execFile)('cp', ['-Rp', `${source}/.`, folder]);
+  // If an argument is repeated, the last one counts.
+  return { command, options, argsFor: (port) => [...args, '-D', join(folder, 'data'), '-p', String(port)] };
 }
 
 async function launch(cluster: Cluster, port: number, folder: string, args: string[] = []): Promise<ManagedProcess> {

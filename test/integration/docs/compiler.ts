@@ -46,7 +46,7 @@ function programOf(path: string): ts.Program {
   if (!programs.has(path)) {
     const host = ts.createCompilerHost(options);
     host.fileExists = (file) => !file.startsWith(join(root, 'node_modules')) && ts.sys.fileExists(file);
-    programs.set(path, ts.createProgram([path], { ...options, types: [] }, host));
+    programs.set(path, ts.createProgram([path], { ...options, types: [], lib: ['lib.es5.d.ts'] }, host));
   }
   return programs.get(path)!;
 }

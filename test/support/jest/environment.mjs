@@ -1,6 +1,7 @@
 import { TestEnvironment } from 'jest-environment-node';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRequire } from 'node:module';
+import { setFlagsFromString } from 'node:v8';
 import { runInContext } from 'node:vm';
 
 const EVENT_METHODS = [
@@ -14,8 +15,13 @@ const BUILT_INS = [
   ...['RegExp', 'Set', 'String', 'Symbol', 'Uint8Array', 'WeakMap', 'isNaN', 'parseInt'],
 ];
 
+const requireInWorker = createRequire(import.meta.url);
+
+// Each file loads all modules anew, and mostly ends before their optimization pays off. Later versions lack this flag.
+if (process.version.startsWith('v20.')) setFlagsFromString('--interrupt-budget=1000000');
+
 // When a test ends, Jest refuses imports until the next one starts, also those of concurrent tests that still run.
-createRequire(import.meta.url)('jest-runtime').default.prototype.leaveTestCode = () => undefined;
+requireInWorker('jest-runtime').default.prototype.leaveTestCode = () => undefined;
 
 /** Node 20 visits each storage that was ever used for each new promise, also those of earlier test files. */
 const storages = new Set();
@@ -37,6 +43,7 @@ export default class Environment extends TestEnvironment {
     super(config, context);
     const { env, timeoutMs } = config.projectConfig.testEnvironmentOptions;
     this.#timeoutMs = timeoutMs;
+    this.global['requireInWorker'] = (name) => requireInWorker(name);
     // Jest's copy of `process` gets no warnings or unhandled rejections, and its variables don't reach Node.
     for (const name of EVENT_METHODS) this.global.process[name] = process[name].bind(process);
     this.global.process.env = Object.assign(process.env, env);

@@ -453,11 +453,11 @@ const MUTANTS: [description: string, failing: string, StoreClass][] = [
   ],
 ];
 
-async function failures(Store: StoreClass): Promise<string[]> {
+async function failures(Store: StoreClass, only?: string): Promise<string[]> {
   const runtime = new ManualRuntime();
   const cases: { name: string; run: () => Promise<void> }[] = [];
   defineStoreContract({
-    test: (name, run) => cases.push({ name, run }),
+    test: (name, run) => name === (only ?? name) && cases.push({ name, run }),
     createStore: () => new Store(runtime),
     elapse: (ms) => runtime.advance(ms),
   });
@@ -472,6 +472,6 @@ describe('defineStoreContract', () => {
   });
 
   it.each(MUTANTS)('fails for a store that %s', async (_description, failing, Store) => {
-    expect(await failures(Store)).toContain(failing);
+    expect(await failures(Store, failing)).toEqual([failing]);
   });
 });
