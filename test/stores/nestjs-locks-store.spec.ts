@@ -6,7 +6,8 @@ import { NestjsLocksStore, NestjsLocksStoreModule } from 'nestjs-fenced-lock/nes
 import { systemRuntime } from '../../lib/common/runtime.js';
 import { withMethods } from '../support/manual-locks.js';
 import { eventually } from '../support/eventually.js';
-import { on, RedisFixture, urls } from '../support/redis-fixture.js';
+import { on } from '../support/on-redis.js';
+import { RedisFixture, urls } from '../support/redis-fixture.js';
 import type { RedisServer } from '../support/redis-server.js';
 
 const TTL_MS = 60_000;

@@ -12,8 +12,6 @@ import { TcpProxy } from './tcp-proxy.js';
 import { releaseAndShutDown } from './shut-down.js';
 import { on } from './on-redis.js';
 
-export { on };
-
 export interface PodOptions {
   nodes: readonly RedisNodeEntry[];
   nodeTimeout?: string;

@@ -8,7 +8,7 @@ import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
 import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
 import { freePort } from '../../support/free-port.js';
 import { steal } from '../../support/manual-locks.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';

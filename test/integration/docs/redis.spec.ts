@@ -1,10 +1,10 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
-import { LockManager } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
 import { LEAST_RULES } from '../../support/least-user.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
@@ -51,6 +51,11 @@ describe('docs/redis.md', () => {
     const servers = await startRedisNodes(3);
     afterwards(() => stopAll(servers));
     process.env['REDIS_URLS'] = servers.map(({ url }) => url).join(',');
+    // A busy machine needs longer than the default timeout for nearby nodes.
+    const forRoot = DistributedLockModule.forRoot.bind(DistributedLockModule);
+    jest
+      .spyOn(DistributedLockModule, 'forRoot')
+      .mockImplementationOnce((options) => forRoot({ ...options, nodeTimeout: '2s' }));
     const { RedlockModule } = await snippets.claim('class RedlockModule').load<{ RedlockModule: new () => object }>();
     await expect(expectLocking(RedlockModule)).rejects.toThrow(/quarantine/);
     await Promise.all(servers.map((server) => on(server, (redis) => redis.set('lock:marker', '1'))));

@@ -26,7 +26,7 @@ describe('The TypeScript code of each page', () => {
       paths.filter((_, index) => !blocks[index]!.code.includes("from 'typeorm'")),
     );
     errors = typeErrors([...files, faulty]);
-  }, 120_000);
+  });
   afterAll(async () => {
     await Promise.all([rm(faulty, { force: true }), ...withCode.map((snippets) => snippets.remove())]);
   });

@@ -10,7 +10,7 @@ import { eventually } from '../../support/eventually.js';
 import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';

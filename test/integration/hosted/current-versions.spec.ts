@@ -6,7 +6,7 @@ import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { checkContract } from '../../support/contract-at-once.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';

@@ -12,7 +12,7 @@ import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 import { checkContract } from '../../support/contract-at-once.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';

@@ -85,7 +85,7 @@ class Shop {
   }
 
   @Get('lost')
-  @WithLock('lost', { ttl: '300ms' })
+  @WithLock('lost', { ttl: '3s' })
   async lost(): Promise<StreamableFile> {
     return endlessFile();
   }

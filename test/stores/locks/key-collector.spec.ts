@@ -244,8 +244,7 @@ describe.each(['one Redis', 'three Redis nodes', 'Postgres'])('A call that waits
     await eventually(async () => expect(Math.min(...(await grants()))).toBeGreaterThan(0), { timeoutMs: 50_000 });
     const before = await grants();
     const meanwhile = async (): Promise<number[]> => (await grants()).map((count, index) => count - before[index]!);
-    await eventually(async () => expect(Math.max(...(await meanwhile()))).toBeGreaterThan(40), { timeoutMs: 50_000 });
-    expect(Math.min(...(await meanwhile()))).toBeGreaterThan(4);
+    await eventually(async () => expect(Math.min(...(await meanwhile()))).toBeGreaterThan(20), { timeoutMs: 50_000 });
   });
 
   it('leaves a free key to others while it waits for a busy one', async () => {

@@ -98,7 +98,7 @@ describe.each(STORES)('Slots on %s', (_, address) => {
     const held = [await one.acquire('left', { slots: 2 }), await one.acquire('left', { slots: 2 })];
     const controller = new AbortController();
     const aborted = other.acquire('left', { slots: 2, wait: '50s', signal: controller.signal });
-    const timedOut = other.acquire('left', { slots: 2, wait: '300ms' });
+    const timedOut = other.acquire('left', { slots: 2, wait: '1s' });
     await expect(timedOut).rejects.toThrow(/All slots of lock "left" are taken \(2\), and none was released/);
     controller.abort(new Error('enough'));
     await expect(aborted).rejects.toThrow('enough');

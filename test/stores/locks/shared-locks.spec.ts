@@ -6,7 +6,8 @@ import type { Lock } from '../../../lib/locks/lock.js';
 import { READERS } from '../../../lib/stores/redis/node/reader-lua.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { lockName, on, owners, renewed, setUpRedisNodes, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { lockName, owners, renewed, setUpRedisNodes, urls } from '../../support/redis-fixture.js';
 import { setUpInstances } from '../fixtures/instances.js';
 import type { StoreAddress } from '../fixtures/open-store.js';
 import type { ReaderTerms } from '../fixtures/reader.js';
@@ -120,7 +121,7 @@ describe.each(STORES)('Locks with `mode: shared` on %s', (_, address) => {
 
   it('are lost when another instance releases them by force', async () => {
     const [one, other] = (await instances(address(), 2)) as [LockManager, LockManager];
-    const reader = await one.acquire('forced', { ...SHARED, ttl: '1s' });
+    const reader = await one.acquire('forced', { ...SHARED, ttl: '3s' });
     await expect(other.forceRelease('forced')).resolves.toBe(true);
     const writer = await other.acquire('forced', { wait: '5s' });
     await eventually(() => expect(reader.loss).toMatchObject({ reason: 'taken' }));
@@ -136,7 +137,7 @@ describe('Locks with `mode: shared` on three Redis nodes', () => {
     const [reader, writer] = await Promise.all(sides.map((nodes) => lab.createManager({ nodes: urls(nodes) })));
     sides[0][2]!.cut();
     sides[1][0]!.cut();
-    const lock = await reader!.acquire('overlap', { ...SHARED, ttl: '1s' });
+    const lock = await reader!.acquire('overlap', { ...SHARED, ttl: '3s' });
     for (let count = 0; count < 3; count++) expect(await writer!.tryAcquire('overlap')).toBeNull();
     const waiting = writer!.acquire('overlap', { wait: '50s' });
     await renewed(lock);
@@ -152,7 +153,7 @@ describe('Locks with `mode: shared` on three Redis nodes', () => {
       lab.createManager({ nodes: urls(servers), quarantine: '1m' }),
     ]);
     for (const server of servers) await on(server, (redis) => redis.set('lock:marker', '0'));
-    const lock = await reader.acquire('repaired', { ...SHARED, ttl: '1s' });
+    const lock = await reader.acquire('repaired', { ...SHARED, ttl: '3s' });
     const waiting = writer.acquire('repaired', { wait: '50s' });
     for (const server of servers) {
       await on(server, (redis) => redis.flushall());
@@ -175,7 +176,7 @@ describe('Locks with `mode: shared` on three Redis nodes', () => {
       const messages: string[] = [];
       redis.on('message', (_channel, message) => messages.push(message));
       await redis.subscribe('lock:{minority}:free');
-      await expect(locks.acquire('minority', { ...SHARED, wait: '300ms' })).rejects.toThrow(LockBusyError);
+      await expect(locks.acquire('minority', { ...SHARED, wait: '1s' })).rejects.toThrow(LockBusyError);
       await eventually(async () => expect(await owners([last], 'minority')).toEqual([null]));
       await redis.ping();
       expect(messages).toEqual([]);

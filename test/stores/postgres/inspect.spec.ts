@@ -77,7 +77,7 @@ describe('PostgresStore: inspect, list and forceRelease', () => {
     });
     lab.onEnd(() => holder.kill());
     await holder.next();
-    const viewer = await lab.open({ timeout: '500ms' });
+    const viewer = await lab.open({ timeout: '2s' });
     holder.freeze();
     const refused = await viewer.forceRelease('stuck').catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);

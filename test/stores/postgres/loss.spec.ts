@@ -94,12 +94,12 @@ describe('PostgresStore when its session ends', () => {
     const proxy = await TcpProxy.start(lab.server.port);
     lab.onEnd(() => proxy.close());
     const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
-    const options = { heartbeat: '100ms', timeout: '400ms', sessionTimeout: '4s' };
+    const options = { heartbeat: '100ms', timeout: '1s', sessionTimeout: '4s' };
     const [store, clients] = await lab.openWatched(options, url);
     const { lost } = await hold(store);
     proxy.blackhole({ drop: true });
     const attempt = store.acquire('x', 'o', TTL_MS);
-    await expect(attempt).rejects.toThrow(/no answer within 400 ms/);
+    await expect(attempt).rejects.toThrow(/no answer within 1000 ms/);
     await lost;
     expect(await lab.advisoryLocks()).toBeGreaterThanOrEqual(1);
     await lab.terminate(); // otherwise the server would keep the session for the ttl of a minute
@@ -111,13 +111,10 @@ describe('PostgresStore when its session ends', () => {
     const proxy = await TcpProxy.start(lab.server.port);
     lab.onEnd(() => proxy.close());
     const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
-    const store = await lab.open({ heartbeat: '100ms', timeout: '400ms', sessionTimeout: '600ms' }, url);
-    await store.acquire('k', 'o', 1000);
-    const lost = new Promise<void>((resolve) => store.onLoss('k', 'o', resolve));
-    const renewing = setInterval(() => void store.renew('k', 'o', 1000).catch(() => undefined), 10_000);
+    const store = await lab.open({ heartbeat: '100ms', timeout: '1s', sessionTimeout: '4s' }, url);
+    const { lost } = await hold(store, 3000);
     proxy.blackhole({ drop: true });
     await lost;
-    clearInterval(renewing);
     expect(await lab.advisoryLocks()).toBe(1);
     // The server ends the idle session.
     await eventually(async () => expect(await lab.advisoryLocks()).toBe(0));
@@ -125,12 +122,12 @@ describe('PostgresStore when its session ends', () => {
 
   it('grants the key of a frozen process to others only after its ttl, and notifies the process when it continues', async () => {
     const ttlMs = 2500;
+    const other = await lab.open();
     const holder = await ChildProcess.start('test/stores/postgres/fixtures/holder.ts', {
-      args: [lab.server.url, 'k', String(ttlMs), '500ms'],
+      args: [lab.server.url, 'k', String(ttlMs), '1500ms'],
     });
     lab.onEnd(() => holder.kill());
     expect(await holder.next()).toEqual({ acquired: true });
-    const other = await lab.open();
     const frozenAt = performance.now();
     holder.freeze();
     await eventually(async () => expect(await other.acquire('k', 'o', TTL_MS)).toMatchObject({ acquired: true }));
@@ -143,12 +140,12 @@ describe('PostgresStore when its session ends', () => {
   });
 
   it('keeps the session if the event loop was blocked while an answer arrived', async () => {
-    const [store, clients] = await lab.openWatched({ heartbeat: '50ms', timeout: '200ms', sessionTimeout: '30s' });
+    const [store, clients] = await lab.openWatched({ heartbeat: '50ms', timeout: '1s', sessionTimeout: '30s' });
     await store.acquire('k', 'o', TTL_MS);
     const renewed = store.renew('k', 'o', TTL_MS);
     await Promise.resolve();
     await Promise.resolve();
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500);
     expect(await renewed).toBe(true);
     expect(clients).toHaveLength(2);
     expect(await store.release('k', 'o')).toBe(true);

@@ -119,7 +119,8 @@ describe('The default minHold, with a store that does not remember completed wor
   });
 
   it('is almost the whole interval for @Interval, and 0 for other calls of the method', async () => {
-    jest.useRealTimers(); // Node has no id for a fake timer
+    // Node has no id for a fake timer, so the interval is real, while the clocks stand still.
+    jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'setInterval', 'clearInterval'] });
     await start();
     const locks = app.get(LockManager);
     await app.get(Jobs).interval();
@@ -128,8 +129,7 @@ describe('The default minHold, with a store that does not remember completed wor
     // 400 ms less 5 % less 50 ms.
     const { released, remainingMs } = await locks.inspect('interval');
     expect(released).toBe(true);
-    expect(remainingMs).toBeGreaterThan(200);
-    expect(remainingMs).toBeLessThanOrEqual(330);
+    expect(remainingMs).toBe(330);
   });
 
   it('is a minute for a job that was moved to a date', async () => {

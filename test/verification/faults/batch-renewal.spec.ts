@@ -3,7 +3,8 @@ import type { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
-import { fences, setUpRedisNodes, lockName, on, owners, renewed, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { fences, setUpRedisNodes, lockName, owners, renewed, urls } from '../../support/redis-fixture.js';
 
 const TTL_MS = 3000;
 

@@ -10,7 +10,8 @@ import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { OWN_CONNECTIONS } from '../../support/node-redis.js';
 import type { RedisServer } from '../../support/redis-server.js';
-import { address, fences, setUpRedisNodes, on, owners, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { address, fences, setUpRedisNodes, owners, urls } from '../../support/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 const NONE = [null, null, null];

@@ -5,7 +5,8 @@ import type { LockOptions } from '../../../lib/locks/lock.options.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
-import { abortedAt, address, fences, setUpRedisNodes, on, owners, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { abortedAt, address, fences, setUpRedisNodes, owners, urls } from '../../support/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 const NONE = [null, null, null];

@@ -2,7 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { podName } from '../../../lib/stores/owner.js';
-import { setUpRedisNodes, lockName, on, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { setUpRedisNodes, lockName, urls } from '../../support/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 

@@ -13,7 +13,7 @@ import { ZooKeeperLab } from '../../stores/zookeeper/zookeeper-lab.js';
 import { addLocksUser, sendToEtcd, setLocksRights, startEtcd } from '../../support/etcd-server.js';
 import { KubernetesServer, VERBS } from '../../support/kubernetes-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { on } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
 import { RedisServer } from '../../support/redis-server.js';
 
 export const TTL_MS = 3000;

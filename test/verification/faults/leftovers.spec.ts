@@ -5,12 +5,12 @@ import { FENCE_RETENTION_MS } from '../../../lib/stores/redis/node/lua.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
+import { on } from '../../support/on-redis.js';
 import {
   fenceName,
   fences,
   setUpRedisNodes,
   lockName,
-  on,
   owners,
   pttls,
   renewed,

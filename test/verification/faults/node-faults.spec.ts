@@ -5,7 +5,8 @@ import { eventually } from '../../support/eventually.js';
 import { OWN_CONNECTIONS } from '../../support/node-redis.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { address, fences, setUpRedisNodes, on, owners, renewed, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { address, fences, setUpRedisNodes, owners, renewed, urls } from '../../support/redis-fixture.js';
 
 interface Node {
   readonly server: RedisServer;

@@ -5,7 +5,8 @@ import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { setUpRedisNodes, lockName, on, owners, urls, RequestRecorder } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { setUpRedisNodes, lockName, owners, urls, RequestRecorder } from '../../support/redis-fixture.js';
 
 /** Long enough for the healthy nodes on a busy machine. */
 const NODE_TIMEOUT_MS = 500;

@@ -11,7 +11,8 @@ import { RedisCluster } from '../../support/redis-cluster.js';
 import { eventually } from '../../support/eventually.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { address, fences, RedisFixture, lockName, on, owners, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { address, fences, RedisFixture, lockName, owners, urls } from '../../support/redis-fixture.js';
 
 const lab = new RedisFixture();
 afterEach(() => lab.reset());

@@ -6,7 +6,8 @@ import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../support/leaks.js';
-import { setUpRedisNodes, on, RequestRecorder } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { setUpRedisNodes, RequestRecorder } from '../../support/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 let watch: TimerWatch;

@@ -8,7 +8,8 @@ import { eventually } from '../../support/eventually.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { NODE_REDIS } from '../../support/node-redis.js';
 import type { RedisServer } from '../../support/redis-server.js';
-import { address, RedisFixture, lockName, on, owners, pttls, renewed, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { address, RedisFixture, lockName, owners, pttls, renewed, urls } from '../../support/redis-fixture.js';
 
 interface State {
   readonly name: string;

@@ -11,7 +11,8 @@ import {
   markerName,
   rootOf,
 } from '../../../lib/stores/redis/node/key-names.js';
-import { RedisFixture, on, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { RedisFixture, urls } from '../../support/redis-fixture.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import { anything, attempt, prototypes, unicode, utf16 } from './attempt.js';
 

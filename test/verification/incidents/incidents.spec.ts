@@ -7,7 +7,8 @@ import { podName } from '../../../lib/stores/owner.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';
-import { address, on, urls } from '../../support/redis-fixture.js';
+import { on } from '../../support/on-redis.js';
+import { address, urls } from '../../support/redis-fixture.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));

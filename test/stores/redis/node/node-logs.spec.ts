@@ -3,7 +3,8 @@ import { hash } from 'node:crypto';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { eventually } from '../../../support/eventually.js';
-import { on, setUpRedisNodes, urls } from '../../../support/redis-fixture.js';
+import { on } from '../../../support/on-redis.js';
+import { setUpRedisNodes, urls } from '../../../support/redis-fixture.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -11,7 +12,13 @@ describe('Logs on Redis', () => {
   const { lab, servers } = setUpRedisNodes();
 
   async function open(count: number, namespace?: string): Promise<RedlockStore> {
-    const store = await connectRedis({ nodes: urls(servers.slice(0, count)), ttlMs: 1000, quarantine: 0, namespace });
+    const store = await connectRedis({
+      nodes: urls(servers.slice(0, count)),
+      ttlMs: 1000,
+      nodeTimeout: '2s',
+      quarantine: 0,
+      namespace,
+    });
     lab.closeAfterTest({ disconnect: () => void store.close() });
     return store;
   }

@@ -5,7 +5,8 @@ import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/e
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
 import { NODE_REDIS } from '../../../support/node-redis.js';
-import { fences, lockName, on, owners, RedisFixture } from '../../../support/redis-fixture.js';
+import { on } from '../../../support/on-redis.js';
+import { fences, lockName, owners, RedisFixture } from '../../../support/redis-fixture.js';
 import { RedisMonitor } from '../../../support/redis-monitor.js';
 import type { RedisServer } from '../../../support/redis-server.js';
 import type { TcpProxy } from '../../../support/tcp-proxy.js';

@@ -205,13 +205,13 @@ describe('A key on a single Redis', () => {
     const notified = new Promise<string>((resolve) => hung.on('message', (_channel, message) => resolve(message)));
     await hung.subscribe('lock:turn:hung');
     const holder = await (await createManager()).acquire(key);
-    await redis.set(releaseChannel(key), 'hung/1/700/secret');
+    await redis.set(releaseChannel(key), 'hung/1/1900/secret');
     const next = await joinQueue(await createManager(), key);
     await holder.release();
     const message = `hung/1 ${holder.fencingToken + 1} `;
     expect(await notified).toBe(message + hash('sha1', `${message}secret`));
     expect(await redis.get(nameOf(key))).toBe('hung/1');
-    expect(await redis.pttl(nameOf(key))).toBeLessThanOrEqual(700);
+    expect(await redis.pttl(nameOf(key))).toBeLessThanOrEqual(1900);
     expect((await next.lock).fencingToken).toBeGreaterThan(holder.fencingToken + 1);
   });
 

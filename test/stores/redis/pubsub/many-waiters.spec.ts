@@ -88,7 +88,7 @@ describe.each([1, 3])('500 waiting calls for a key on %i node(s)', (count) => {
     // At most a release and an attempt, and on a busy machine another attempt.
     expect(ofMany).toBeLessThan(2.5);
     expect(ofMany).toBeLessThanOrEqual(ofTwo + 0.5);
-  }, 60_000);
+  });
 
   it('leave no memory, timer, listener, subscription or key behind when they are aborted', async () => {
     const [holding, waiting] = [await manager(), await manager()];
@@ -133,5 +133,5 @@ describe.each([1, 3])('500 waiting calls for a key on %i node(s)', (count) => {
       const listeners = await ask(async (redis) => redis.pubsub('NUMSUB', releaseChannel(key)));
       expect(listeners.map((answer) => Number((answer as [string, number])[1]))).toEqual(servers.map(() => 0));
     });
-  }, 60_000);
+  });
 });

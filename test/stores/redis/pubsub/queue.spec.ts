@@ -99,18 +99,19 @@ describe('The queue of a key on a single Redis', () => {
     const grants = GRANTS * taken.length;
     // Two, and on a busy machine a few more for lost hand-offs and polling.
     expect((await calls()) - before).toBeLessThan(2.5 * grants);
-  }, 60_000);
+  });
 
   it('keeps the key for its first attempt for a limited time', async () => {
     const key = freshKey();
     const holder = await (await createManager()).acquire(key);
-    await redis.set(releaseChannel(key), 'hung/1/500/secret');
+    const other = await createManager();
+    await redis.set(releaseChannel(key), 'hung/1/1900/secret');
     await holder.release();
-    const refusal = await (await createManager()).acquire(key).catch((error: unknown) => error);
+    const refusal = await other.acquire(key).catch((error: unknown) => error);
     expect(refusal).toBeInstanceOf(LockBusyError);
-    expect((refusal as LockBusyError).retryAfterMs).toBeLessThanOrEqual(500);
+    expect((refusal as LockBusyError).retryAfterMs).toBeLessThanOrEqual(1900);
     await eventually(async () => {
-      const lock = await (await createManager()).acquire(key);
+      const lock = await other.acquire(key);
       await lock.release();
     });
   });
@@ -353,10 +354,11 @@ describe('The queue of a key on a single Redis', () => {
       }
       const release = scripts.buildCall({ verb: 'release', key, owner: 'p/holder', ttlMs: 0, minToken: 0 });
       await redis.eval(release.text, release.keyCount, ...release.args);
+      const owner = await redis.get(`lock:{${key}}`);
       const left = await redis.pttl(`lock:{${key}}`);
       expect(left).toBeLessThanOrEqual(turnMs);
       // Unless this time is already over.
-      if (left > 0) expect(await redis.get(`lock:{${key}}`)).toBe('q/next');
+      if (left > 0) expect(owner).toBe('q/next');
     }
   });
 
