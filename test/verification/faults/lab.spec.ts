@@ -1,57 +1,74 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { adapterOf } from './lab/adapters.js';
+import { machineTime } from '../../support/machine-time.js';
+import { on } from '../../support/on-redis.js';
+import { adapterOf, TTL_MS } from './lab/adapters.js';
+import { runFault, type Fault } from './lab/fault.js';
 import { faultOf } from './lab/faults.js';
-import { violationsOf } from './lab/results.js';
-import { runExperiment, type ExperimentResult } from './lab/run-experiment.js';
+import type { Findings } from './lab/findings.js';
+import { PATIENCE_MS } from './lab/messages.js';
+import { runExperiment } from './lab/run-experiment.js';
 import { LabServers } from './lab-servers.js';
 
-/** Other test files run on the same cores, so delays are allowed here. `npm run faults` checks them, with all faults. */
-const MARGINS = { timesMs: 300, overlapsMs: 100 };
-const LIMIT_MS = 120_000;
+/** These findings hold at any speed. `npm run faults` also checks times, with all faults. */
+const SAFE_AND_RECOVERED = {
+  lostUpdates: { claim: 0 },
+  staleWrites: { claim: 0 },
+  fallingTokens: 0,
+  repeatedTokens: 0,
+  rejections: 0,
+  crashes: 0,
+  stuckKeys: 0,
+  keysWithoutTtl: 0,
+  timersLeft: 0,
+  recoveryMs: expect.any(Number),
+};
+const EXCLUSIVE = { wrongChecks: 0 };
+const NOTIFIED = { ...EXCLUSIVE, notifiedMs: expect.any(Number) };
+
+/** The nodes lose their data, and the holder writes only after another worker has completed its work. */
+const FLUSH_UNTIL_OVERTAKEN: Fault = {
+  ...faultOf('flushall'),
+  run: (experiment) =>
+    runFault(experiment, {
+      begin: async () => {
+        for (const server of experiment.servers) await on(server, (redis) => redis.flushall());
+        for (let grants = 0; grants < 2; grants++) await experiment.others[0]!.grantAfter(machineTime(), PATIENCE_MS);
+      },
+    }),
+};
 
 describe('The fault lab, with four workers on three nodes,', () => {
   let servers: LabServers | undefined;
-  beforeAll(async () => void (servers = await LabServers.start(3)), 60_000);
+  beforeAll(async () => void (servers = await LabServers.start(3)));
   afterAll(() => servers?.stop());
 
-  const run = (fault: string, adapter: string): Promise<ExperimentResult> =>
-    runExperiment(servers!, faultOf(fault), adapterOf(adapter));
+  const run = async (fault: Fault, adapter: string, ttlMs = TTL_MS): Promise<Findings> =>
+    (await runExperiment(servers!, fault, adapterOf(adapter), { isPatient: true, ttlMs })).findings;
 
-  it.each([
-    ['pause', 'ours-3'],
-    ['holder-cut', 'ours-3'],
-    ['majority-hung', 'ours-3'],
-    ['etcd-leader-killed', 'ours-etcd'],
-    ['etcd-restored', 'ours-etcd'],
-    ['zookeeper-holder-cut', 'ours-zookeeper'],
-    ['kubernetes-holder-cut', 'ours-kubernetes'],
-  ])(
-    'finds no violation in the fault: %s, with %s',
-    async (fault, adapter) => {
-      const result = await run(fault, adapter);
-      expect(violationsOf(result, MARGINS)).toEqual([]);
-    },
-    LIMIT_MS,
-  );
+  it.each<[string, string, object]>([
+    ['pause', 'ours-3', NOTIFIED],
+    ['holder-cut', 'ours-3', NOTIFIED],
+    ['majority-hung', 'ours-3', NOTIFIED],
+    ['etcd-leader-killed', 'ours-etcd', EXCLUSIVE],
+    // The backup lacks the lock, so only the tokens protect the data.
+    ['etcd-restored', 'ours-etcd', {}],
+    ['zookeeper-holder-cut', 'ours-zookeeper', NOTIFIED],
+    ['kubernetes-holder-cut', 'ours-kubernetes', NOTIFIED],
+  ])('finds no violation in the fault: %s, with %s', async (fault, adapter, outcome) => {
+    expect(await run(faultOf(fault), adapter)).toMatchObject({ ...SAFE_AND_RECOVERED, ...outcome });
+  });
 
-  it(
-    'detects lost updates and overlapping holders without a lock',
-    async () => {
-      const { findings } = await run('kill', 'no-lock');
-      expect(findings.lostUpdates!.none).toBeGreaterThan(0);
-      expect(findings.staleWrites!.none).toBeGreaterThan(0);
-      expect(findings.wrongChecks).toBeGreaterThan(0);
-      expect(findings.overlapMs).toBeGreaterThan(0);
-    },
-    LIMIT_MS,
-  );
+  it('detects lost updates and overlapping holders without a lock', async () => {
+    const findings = await run(FLUSH_UNTIL_OVERTAKEN, 'no-lock');
+    expect(findings.lostUpdates!.none).toBeGreaterThan(0);
+    expect(findings.staleWrites!.none).toBeGreaterThan(0);
+    expect(findings.wrongChecks).toBeGreaterThan(0);
+    expect(findings.overlapMs).toBeGreaterThan(0);
+  });
 
-  it(
-    'detects two holders if nodes without data grant locks immediately',
-    async () => {
-      const violations = violationsOf(await run('flushall', 'no-quarantine'), MARGINS);
-      expect(violations).toContainEqual(expect.stringMatching(/^two running holders for/));
-    },
-    LIMIT_MS,
-  );
+  it('detects two holders if nodes without data grant locks immediately', async () => {
+    // With this ttl, no renewal notifies the holder before it writes.
+    const findings = await run(FLUSH_UNTIL_OVERTAKEN, 'no-quarantine', 60_000);
+    expect(findings.wrongChecks).toBeGreaterThan(0);
+  });
 });

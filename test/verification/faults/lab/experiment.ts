@@ -7,7 +7,7 @@ import { TTL_MS, type Adapter } from './adapters.js';
 import { lockedKeys, type Cluster } from './clusters.js';
 import type { LeftKeys } from './findings.js';
 import { Ledger } from './ledger.js';
-import { GUARDS } from './messages.js';
+import { GUARDS, PATIENCE_MS } from './messages.js';
 import { WorkerProcess, type OwnSettings } from './worker-process.js';
 
 const WORKERS = ['a', 'b', 'c', 'd'];
@@ -20,6 +20,8 @@ const AFTER_RECOVERY_MS = 1000;
  */
 const RECOVERY_LIMIT_MS = 12_000;
 const HOLD_CHECK_MS = 40;
+
+export type ExperimentOptions = Partial<Pick<OwnSettings, 'ttlMs' | 'isPatient'>>;
 
 let experiments = 0;
 
@@ -44,6 +46,7 @@ export class Experiment {
     readonly adapter: Adapter,
     /** The servers of etcd, ZooKeeper or Kubernetes, if the library uses them. */
     readonly cluster?: Cluster,
+    private readonly options: ExperimentOptions = {},
   ) {
     this.servers = lab.redis.slice(0, adapter.nodes);
     this.ledger = new Ledger(lab.databasePool);
@@ -73,7 +76,7 @@ export class Experiment {
     const { servers = [], serviceAccount } = this.cluster ?? {};
     const settings = (name: string, index: number): OwnSettings => ({
       ...{ name, adapter: this.adapter.id, database: this.lab.database.url, key: this.key },
-      ...{ ttlMs: TTL_MS, clockMs: clocks[index] ?? 0 },
+      ...{ ttlMs: TTL_MS, clockMs: clocks[index] ?? 0, ...this.options },
       ...(serviceAccount === undefined ? {} : { serviceAccount }),
     });
     const proxies = await Promise.all(WORKERS.map(() => this.lab.openProxies(this.servers, servers)));
@@ -146,6 +149,8 @@ export class Experiment {
     const withoutTtl = await lab.keysWithoutTtl(servers);
     if (keys.length === 0) return { keys, stuck: [], withoutTtl };
     await sleep(TTL_MS + 100);
+    const giveUpAt = machineTime() + PATIENCE_MS;
+    while (this.options.isPatient && machineTime() < giveUpAt && (await findKeys()).length > 0) await sleep(100);
     return { keys, stuck: await findKeys(), withoutTtl };
   }
 }

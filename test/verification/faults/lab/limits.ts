@@ -27,17 +27,11 @@ const KILL_MS = 100;
 /** A lease ends earlier than the ttl by this time: 1 % and 2 ms. */
 const DRIFT_MS = TTL_MS * 0.01 + 2;
 const RENEWAL_MS = TTL_MS / 3;
-/** These times are added to the limits. */
-export interface Margins {
-  /** For limits that depend on timers and replies. */
-  readonly timesMs: number;
-  readonly overlapsMs: number;
-}
 
 /**
  * The delay of timers on two cores that run four workers, the servers and the proxies.
  */
-export const MARGINS: Margins = { timesMs: 30, overlapsMs: 0 };
+export const MARGIN_MS = 30;
 
 /** Returns the time within which a holder must be notified. Undefined if this limit does not include one. */
 export function notificationLimitMs(name: LimitName): number | undefined {
@@ -55,13 +49,8 @@ export function grantLimitMs(name: LimitName, { quarantineMs }: Adapter): number
 type Violation = string | false;
 
 /** Describes each violated limit. */
-export function violations(
-  findings: Findings,
-  limits: readonly LimitName[],
-  adapter: Adapter,
-  margins = MARGINS,
-): string[] {
-  const checker = new LimitChecker(findings, adapter, margins);
+export function violations(findings: Findings, limits: readonly LimitName[], adapter: Adapter): string[] {
+  const checker = new LimitChecker(findings, adapter);
   const violated = [...checkAlways(findings), ...limits.flatMap((name) => LIMITS[name](checker))];
   return violated.filter((words): words is string => words !== false);
 }
@@ -88,14 +77,12 @@ class LimitChecker {
   constructor(
     readonly f: Findings,
     readonly adapter: Adapter,
-    private readonly margins: Margins,
   ) {}
 
   overlapAtMost(limitMs: number): Violation[] {
     const { overlapMs, wrongChecks } = this.f;
     return [
-      overlapMs > limitMs + this.margins.overlapsMs &&
-        `two running holders for ${ms(overlapMs)} (limit: ${ms(limitMs)})`,
+      overlapMs > limitMs && `two running holders for ${ms(overlapMs)} (limit: ${ms(limitMs)})`,
       wrongChecks > 0 && `${wrongChecks} checks returned "held" although another worker had the lock`,
     ];
   }
@@ -104,14 +91,12 @@ class LimitChecker {
     const { notifiedMs } = this.f;
     if (notifiedMs === null) return `the holder was not notified ${what}`;
     return (
-      notifiedMs > limitMs + this.margins.timesMs &&
-      `the holder was notified ${ms(notifiedMs)} ${what} (limit: ${ms(limitMs)})`
+      notifiedMs > limitMs + MARGIN_MS && `the holder was notified ${ms(notifiedMs)} ${what} (limit: ${ms(limitMs)})`
     );
   }
 
   notifiedFirst(): Violation {
-    const { notifiedBeforeNextGrant, overlapMs } = this.f;
-    const late = notifiedBeforeNextGrant === false && overlapMs >= this.margins.overlapsMs;
+    const late = this.f.notifiedBeforeNextGrant === false;
     return late && 'another worker got the lock before the holder was notified';
   }
 
@@ -121,7 +106,7 @@ class LimitChecker {
 
   grantWithin(at: number | null, limitMs: number, what: string): Violation {
     if (at === null) return `no lock was granted ${what}`;
-    return at > limitMs + this.margins.timesMs && `the next lock was granted ${ms(at)} ${what} (limit: ${ms(limitMs)})`;
+    return at > limitMs + MARGIN_MS && `the next lock was granted ${ms(at)} ${what} (limit: ${ms(limitMs)})`;
   }
 }
 

@@ -9,6 +9,8 @@ export interface LibraryOptions {
   /** The folder with the token for Kubernetes. */
   readonly serviceAccount?: string;
   readonly ttlMs: number;
+  /** Whether the experiment has long timeouts, for a busy machine. Then its times mean nothing. */
+  readonly isPatient?: boolean;
 }
 
 /** A lock as its holder sees it, in any library. */

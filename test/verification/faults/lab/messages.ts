@@ -4,6 +4,9 @@ import type { LibraryOptions } from './lock-library.js';
 export const GUARDS = ['none', 'write', 'claim'] as const;
 export type Guard = (typeof GUARDS)[number];
 
+/** How long a patient experiment waits for anything that must happen. */
+export const PATIENCE_MS = 120_000;
+
 export interface WorkerSettings extends LibraryOptions {
   readonly name: string;
   readonly adapter: string;

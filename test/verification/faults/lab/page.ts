@@ -7,7 +7,7 @@ import { FAULTS, faultOf } from './faults.js';
 import type { Findings } from './findings.js';
 import {
   grantLimitMs,
-  MARGINS,
+  MARGIN_MS,
   MIN_THROUGHPUT,
   MAX_RELEASE_MS,
   notificationLimitMs,
@@ -57,7 +57,7 @@ function describeDelays(f: Findings, limits: readonly LimitName[], adapter: Adap
       'not notified, but its check returned "lost"',
     limitMs !== undefined &&
       f.notifiedMs !== null &&
-      f.notifiedMs > limitMs + MARGINS.timesMs &&
+      f.notifiedMs > limitMs + MARGIN_MS &&
       `notified after ${duration(f.notifiedMs)}`,
     limits.includes('after pause') && f.lastCheck === 'held' && 'its check returned "held"',
     minority && served < MIN_THROUGHPUT && `${percent(served)} throughput`,
@@ -72,7 +72,7 @@ function describeDelays(f: Findings, limits: readonly LimitName[], adapter: Adap
 
 function isGrantLate({ grantAfterFaultMs }: Findings, limits: readonly LimitName[], adapter: Adapter): boolean {
   const limit = limits.map((name) => grantLimitMs(name, adapter)).find((ms) => ms !== undefined);
-  return limit !== undefined && grantAfterFaultMs !== null && grantAfterFaultMs > limit + MARGINS.timesMs;
+  return limit !== undefined && grantAfterFaultMs !== null && grantAfterFaultMs > limit + MARGIN_MS;
 }
 
 function describeLeftovers(f: Findings): string[] {

@@ -3,7 +3,7 @@ import { adapterOf, type Adapter } from './adapters.js';
 import type { Fault } from './fault.js';
 import { faultOf } from './faults.js';
 import type { Findings } from './findings.js';
-import { violations, type Margins } from './limits.js';
+import { violations } from './limits.js';
 
 /** The result of one experiment. */
 export interface Result {
@@ -33,8 +33,8 @@ export function writeResults({ run, results }: Results): void {
 }
 
 /** Describes each violated limit. Other libraries are compared with the limits of this package. */
-export function violationsOf({ fault, adapter, findings }: Result, margins?: Margins): string[] {
-  return violations(findings, faultOf(fault).limits(adapterOf(adapter)), adapterOf(adapter), margins);
+export function violationsOf({ fault, adapter, findings }: Result): string[] {
+  return violations(findings, faultOf(fault).limits(adapterOf(adapter)), adapterOf(adapter));
 }
 
 /** Returns the experiments of a full run: libraries with all faults that apply to them, mutations only with the fault that detects them. */

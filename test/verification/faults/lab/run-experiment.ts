@@ -1,7 +1,7 @@
 import type { LabServers } from '../lab-servers.js';
 import type { Adapter } from './adapters.js';
 import { isCluster } from './clusters.js';
-import { Experiment } from './experiment.js';
+import { Experiment, type ExperimentOptions } from './experiment.js';
 import type { Fault } from './fault.js';
 import { findingsOf, type Evidence } from './findings.js';
 import { GUARDS, type Guard } from './messages.js';
@@ -12,10 +12,15 @@ export interface ExperimentResult extends Result {
   readonly evidence: Evidence;
 }
 
-export async function runExperiment(lab: LabServers, fault: Fault, adapter: Adapter): Promise<ExperimentResult> {
+export async function runExperiment(
+  lab: LabServers,
+  fault: Fault,
+  adapter: Adapter,
+  options?: ExperimentOptions,
+): Promise<ExperimentResult> {
   const { backend } = adapter;
   const cluster = isCluster(backend) ? await lab.cluster(backend) : undefined;
-  const experiment = new Experiment(lab, adapter, cluster);
+  const experiment = new Experiment(lab, adapter, cluster, options);
   try {
     await fault.run(experiment);
     const evidence = await evidenceOf(experiment);

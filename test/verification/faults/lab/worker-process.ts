@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildProcess } from '../../../support/child-process.js';
 import { machineTime } from '../../../support/machine-time.js';
 import type { ServerProxies } from '../lab-servers.js';
+import { PATIENCE_MS } from './messages.js';
 import type { Grant, HoldRecord, Leftovers, Instruction, Report, WorkerSettings } from './messages.js';
 
 const MAX_SILENCE_MS = 300_000;
@@ -29,6 +30,7 @@ export class WorkerProcess {
     readonly name: string,
     readonly proxies: ServerProxies,
     private readonly child: ChildProcess,
+    private readonly isPatient = false,
   ) {}
 
   static async start(lines: ServerProxies, settings: OwnSettings): Promise<WorkerProcess> {
@@ -39,8 +41,8 @@ export class WorkerProcess {
     };
     const env = { SETTINGS: JSON.stringify({ ...settings, ...urls }) };
     const child = await ChildProcess.start(new URL('./worker.ts', import.meta.url), { env });
-    const worker = new WorkerProcess(settings.name, lines, child);
-    await child.next<Report>(({ type }) => type === 'ready', 60_000);
+    const worker = new WorkerProcess(settings.name, lines, child, settings.isPatient);
+    await child.next<Report>(({ type }) => type === 'ready', PATIENCE_MS);
     void worker.#listen();
     return worker;
   }
@@ -55,13 +57,13 @@ export class WorkerProcess {
 
   /** Waits for a report of this type. */
   async reported<T extends 'holding' | 'awaiting' | 'unblocked'>(type: T): Promise<Extract<Report, { type: T }>> {
-    return this.child.next<any>((report: Report) => report.type === type, REPORT_TIMEOUT_MS);
+    return this.child.next<any>((report: Report) => report.type === type, this.#limit(REPORT_TIMEOUT_MS));
   }
 
   /** Returns when the worker was first granted the lock after this time. Returns undefined after the timeout. */
   async grantAfter(since: number, timeoutMs: number): Promise<number | undefined> {
     const find = (): number | undefined => this.grants.find(({ at }) => at > since)?.at;
-    const limit = sleep(timeoutMs, undefined, { ref: false });
+    const limit = sleep(this.#limit(timeoutMs), undefined, { ref: false });
     for (let expired = false; !expired && find() === undefined;) {
       const change = new Promise<void>((resolve) => this.#waiting.add(resolve));
       expired = await Promise.race([change.then(() => false), limit.then(() => true)]);
@@ -95,15 +97,19 @@ export class WorkerProcess {
     this.send({ do: 'exit' });
     const left = await this.#answer('exit', EXIT_TIMEOUT_MS);
     this.#mayExit = true;
-    const limit = sleep(EXIT_TIMEOUT_MS, undefined, { ref: false });
+    const limit = sleep(this.#limit(EXIT_TIMEOUT_MS), undefined, { ref: false });
     const exit = left === undefined ? undefined : await Promise.race([this.child.exited, limit]);
     if (!exit) this.endProblems.push(`${this.name} does not exit`);
     else if (exit.code !== 0) this.endProblems.push(`${this.name} exited with ${exit.signal ?? exit.code}`);
   }
 
+  #limit(ms: number): number {
+    return this.isPatient ? PATIENCE_MS : ms;
+  }
+
   async #answer<T>(instruction: Instruction['do'], limitMs: number): Promise<T | undefined> {
     const fits = (report: Report): boolean => report.type === 'done' && report.instruction === instruction;
-    const done = await this.child.next<Report>(fits, limitMs).catch(() => undefined);
+    const done = await this.child.next<Report>(fits, this.#limit(limitMs)).catch(() => undefined);
     return done?.type === 'done' ? ((done.answer ?? true) as T) : undefined;
   }
 

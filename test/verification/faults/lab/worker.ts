@@ -6,7 +6,7 @@ import { machineTime } from '../../../support/machine-time.js';
 import { adapterOf } from './adapters.js';
 import { Hold, SHORT_HOLD, type HoldInstructions } from './hold.js';
 import { Ledger } from './ledger.js';
-import type { Leftovers, Instruction, Report, WorkerSettings } from './messages.js';
+import { PATIENCE_MS, type Leftovers, type Instruction, type Report, type WorkerSettings } from './messages.js';
 
 const MAX_PAUSE_MS = 10;
 const RETRY_MS = 20;
@@ -100,9 +100,10 @@ async function libraryTimers(): Promise<string[]> {
 
 /** Omits timers that were running before the first lock, such as heartbeats. */
 async function leftovers(): Promise<Leftovers> {
+  const limitMs = settings.isPatient ? PATIENCE_MS / 2 : MAX_REQUEST_MS;
   for (const start = machineTime(); ; await sleep(20)) {
     const left = await libraryTimers();
-    if (left.length <= idleTimers.length || machineTime() - start > MAX_REQUEST_MS) {
+    if (left.length <= idleTimers.length || machineTime() - start > limitMs) {
       return { timers: left.length <= idleTimers.length ? [] : left };
     }
   }

@@ -15,9 +15,9 @@ const WAIT = '250ms';
 /** Short timeouts, so that an experiment includes the detection of a hanging server. */
 const POSTGRES_OPTIONS = { heartbeat: '300ms', timeout: '300ms', sessionTimeout: '1s' } as const;
 const ZOOKEEPER_OPTIONS = { sessionTimeout: '2s' } as const;
-const SERVER_TIMEOUT = '300ms';
 const FAILOVER_OPTIONS = { lease: '1s', failoverAfter: '300ms', returnAfter: '500ms' } as const;
 
+const serverTimeout = ({ isPatient }: LibraryOptions): string => (isPatient ? '5s' : '300ms');
 const context = ({ ttlMs }: LibraryOptions): { ttlMs: number; log: () => void } => ({ ttlMs, log: () => undefined });
 
 /** Uses the default options of the module. */
@@ -32,7 +32,7 @@ export const onPostgres: OpenLibrary = async (options) =>
 
 export const onEtcd: OpenLibrary = async (options) => {
   const endpoints = options.cluster.map((address) => `http://${address}`);
-  return libraryFor(await connectEtcd({ endpoints, timeout: SERVER_TIMEOUT }, context(options)), options);
+  return libraryFor(await connectEtcd({ endpoints, timeout: serverTimeout(options) }, context(options)), options);
 };
 
 export const onZooKeeper: OpenLibrary = async (options) =>
@@ -40,7 +40,11 @@ export const onZooKeeper: OpenLibrary = async (options) =>
 
 export const onKubernetes: OpenLibrary = async (options) => {
   const { cluster, serviceAccount } = options;
-  const settings = { server: `https://${cluster[0]}`, serviceAccount: serviceAccount!, timeout: SERVER_TIMEOUT };
+  const settings = {
+    server: `https://${cluster[0]}`,
+    serviceAccount: serviceAccount!,
+    timeout: serverTimeout(options),
+  };
   return libraryFor(await connectKubernetes(settings, context(options)), options);
 };
 
