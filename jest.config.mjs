@@ -48,6 +48,8 @@ export default {
   maxWorkers: Math.max(4, availableParallelism()),
   // Node keeps the ES modules of each sandbox until the worker ends.
   workerIdleMemoryLimit: '900MB',
+  // A worker without open handles can need more than the default of 0.5 s to exit, because its heap is large.
+  workerGracefulExitTimeout: 10_000,
   // Long enough for a busy machine. Tests wait for events, so they usually end much earlier.
   testTimeout: 180_000,
   testSequencer: './test/support/jest/sequencer.cjs',
