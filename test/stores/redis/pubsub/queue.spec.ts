@@ -52,6 +52,20 @@ describe('The queue of a key on a single Redis', () => {
       .filter(Boolean)
       .map((entry) => entry.replace(/^(\S+)\/\d+\/\S*$/, '$1'));
 
+  const queueRequests =
+    (scripts: LockScripts, key: string) =>
+    (owner: string, ttlMs: number, previousOwner?: string): Promise<unknown> => {
+      const { text, keyCount, args } = scripts.buildCall({
+        verb: 'queue',
+        key,
+        owner,
+        queuePlace: { previousOwner, secret: '' },
+        ttlMs,
+        minToken: TOKEN,
+      });
+      return redis.eval(text, keyCount, ...args);
+    };
+
   /** Waits for the key, and resolves when the call is in the queue. */
   async function joinQueue(of: LockManager, key: string, wait = '60s'): Promise<{ readonly lock: Promise<Lock> }> {
     const before = (await queueOf(key)).length;
@@ -314,17 +328,7 @@ describe('The queue of a key on a single Redis', () => {
   it('stores the ttl of the present attempt, not of the previous one', async () => {
     const scripts = new LockScripts(0, 60_000);
     const key = freshKey();
-    const ask = (owner: string, ttlMs: number, previousOwner?: string): Promise<unknown> => {
-      const { text, keyCount, args } = scripts.buildCall({
-        verb: 'queue',
-        key,
-        owner,
-        queuePlace: { previousOwner, secret: '' },
-        ttlMs,
-        minToken: TOKEN,
-      });
-      return redis.eval(text, keyCount, ...args);
-    };
+    const ask = queueRequests(scripts, key);
     await ask('p/holder', 60_000);
     await ask('p/a', 300);
     await ask('q/b', 400);
@@ -369,17 +373,7 @@ describe('The queue of a key on a single Redis', () => {
       [60_000, 300],
     ] as const) {
       const key = freshKey();
-      const ask = (owner: string, ttlMs: number, previousOwner?: string): Promise<unknown> => {
-        const { text, keyCount, args } = scripts.buildCall({
-          verb: 'queue',
-          key,
-          owner,
-          queuePlace: { previousOwner, secret: '' },
-          ttlMs,
-          minToken: TOKEN,
-        });
-        return redis.eval(text, keyCount, ...args);
-      };
+      const ask = queueRequests(scripts, key);
       await ask('p/holder', 60_000);
       await ask('q/before', before);
       await ask('r/behind', 100);
