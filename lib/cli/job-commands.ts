@@ -71,7 +71,9 @@ export async function jobs(
   const found = name === '' ? all : all.filter((job) => job.name === name);
   if ((retry || resolve) && found.length > 0) {
     const isRecorded = await (retry ? locks.retryJob(name) : locks.resolveJob(name));
-    const outcome = retry ? 'Requested. An instance that has the job starts it when its key is free.' : 'Resolved.';
+    const outcome = retry
+      ? 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.'
+      : 'Resolved.';
     print(`${isRecorded ? outcome : 'This job has no failed, lost or missed run for its latest scheduled time.'}\n`);
     return isRecorded ? EXIT.ok : EXIT.notFound;
   }

@@ -1,7 +1,16 @@
-import { keyOf, type JobEvents, type StoredEvent } from './job-events.js';
+import { keyOf, type JobEvents, type JobNote, type StoredEvent } from './job-events.js';
 
 /** A caller that was slow once must not delay the next report for long. */
 const LONGEST_CALL_DELAY_MS = 900_000;
+/** How often a job that calls the method records that it still runs. It holds no lock that would show its crash. */
+export const HEARTBEAT_MS = 10_000;
+
+/** Returns when the calling job counts as crashed, unless it sends another heartbeat. Infinity if it has finished. */
+export function findCallerDeadline(events: JobEvents, time: number): number {
+  const last = (kind: JobNote['kind']): StoredEvent | undefined =>
+    events.findLast(({ note }) => note?.kind === kind && note.scheduledAt === time);
+  return last('finished') ? Infinity : (last('heartbeat')?.at ?? Infinity) + 3 * HEARTBEAT_MS;
+}
 
 /**
  * Returns the notes that say that calls of a method with `oncePerTick` are missing for this time. Its runs can't show

@@ -1,6 +1,7 @@
 import { formatTime } from '../common/errors.js';
 import { pause } from '../common/promises.js';
 import { quote } from '../common/redact.js';
+import { HEARTBEAT_MS } from './call-gaps.js';
 import type { JobNote } from './job-events.js';
 import { WATCH_MS, type JobMonitor } from './job-monitor.js';
 import type { JobRecorder } from './job-recorder.js';
@@ -45,12 +46,14 @@ export class CallingJobs {
     const { ended } = scope;
     if (!method || method.hasWorked || !ended) return;
     method.hasWorked = true;
+    const stopHeartbeat = this.#startHeartbeat(job, tick);
     let end: (kind: 'finished' | 'interrupted') => void;
     const recorded = new Promise<JobNote['kind']>((resolve) => (end = resolve)).then(async (kind) => {
+      stopHeartbeat();
       if (kind === 'interrupted') {
         this.context.log.warn(
           `The shutdown interrupts the job that calls ${job.name} for ${formatTime(new Date(tick.time))}. ` +
-            'If no other instance makes its remaining calls, the run is reported. To complete such runs, put @WithLock with `catchUp` on the @Cron method.',
+            'If no other instance makes its remaining calls, the run is reported. A longer `shutdownTimeout` lets it finish.',
         );
       }
       await this.recorder.note(job, tick.schedule, { kind, scheduledAt: tick.time, delayMs: method.delayMs });
@@ -64,6 +67,18 @@ export class CallingJobs {
   skipped(call: SkippedCall): void {
     if (!this.monitor.isRunning || !this.context.capabilities.find('inspect')) return;
     if (this.#skipped.add(call).size === 1) this.context.shutdown.waitFor(this.#followSkipped());
+  }
+
+  #startHeartbeat(job: Job, { time, nextTime, schedule }: TimedTick): () => void {
+    const { clock, timers } = this.context.runtime;
+    let cancel: (() => void) | undefined;
+    const beat = (): void => {
+      if (clock.wall() >= nextTime) return;
+      void this.recorder.note(job, schedule, { kind: 'heartbeat', scheduledAt: time });
+      cancel = timers.start(beat, HEARTBEAT_MS);
+    };
+    beat();
+    return () => cancel?.();
   }
 
   async #followSkipped(): Promise<void> {
@@ -101,7 +116,7 @@ export class CallingJobs {
     this.#logged.set(job.id, time);
     this.context.log.warn(
       `The call of ${job.name} with the key ${quote(keys[0])} for ${formatTime(new Date(time))} was skipped, and no other instance has completed it so far. ` +
-        'If other work uses this key, add `wait` to its @WithLock: with `oncePerTick`, the call still runs only once.',
+        'To outlast other work with this key, or a crashed holder, give its @WithLock a `wait` longer than that work and the `ttl`. A call that has crashed then starts again.',
     );
   }
 }

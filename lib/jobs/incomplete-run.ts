@@ -1,4 +1,5 @@
-import { allowedCallDelayMs, findGaps } from './call-gaps.js';
+import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
+import { allowedCallDelayMs, findCallerDeadline, findGaps } from './call-gaps.js';
 import {
   announcesNextTime,
   hasSameSchedule,
@@ -97,8 +98,8 @@ export function findIncompleteRun(events: JobEvents, time: number, now: number):
   if (last?.type === 'running' || isResolved(events, time)) return undefined;
   const base = { scheduledAt: new Date(time), ...(events.at(-1)?.mode && { resolveOnly: true as const }) };
   if (last ? last.type === 'done' : hasNote('marked') || hasNote('unneeded')) {
-    const lacksCalls = findGaps(events, time).length > 0 && !isBeingCalled(events, time, now);
-    return lacksCalls ? { ...base, result: 'missed', attempts: 1 } : undefined;
+    const lacksCalls = findGaps(events, time).length > 0 || now >= findCallerDeadline(events, time);
+    return lacksCalls && !isBeingCalled(events, time, now) ? { ...base, result: 'missed', attempts: 1 } : undefined;
   }
   const overlaps = ({ type, at, run }: RunEvent): boolean => run.startedAt < time && (type === 'running' || at > time);
   const result =
@@ -116,6 +117,17 @@ export function isBeingCalled(events: JobEvents, time: number | undefined, now: 
   return runsOf(events).some(
     ({ type, at, run }) => run.scheduledAt === time && (type === 'running' || now < at + START_GRACE_MS),
   );
+}
+
+/** Returns the last request for a retry if a later scheduled time has come before it could start. */
+export function findDroppedRetry(events: JobEvents, now: number): StoredEvent | undefined {
+  const request = events.findLast(({ note }) => note?.kind === 'retry');
+  const time = request?.note?.scheduledAt;
+  if (time === undefined || time === findDueTime(events, now) || isResolved(events, time)) return undefined;
+  // Otherwise the store may have deleted the run that has followed the request.
+  const isKnown = events.filter(({ type, at }) => type === 'running' && at >= request!.at).length < MAX_LOG_ENTRIES;
+  const hasStarted = events.some(({ run }) => run?.scheduledAt === time && run.token > request!.note!.afterToken!);
+  return isKnown && !hasStarted ? request : undefined;
 }
 
 /** The last decision of an operator counts. */

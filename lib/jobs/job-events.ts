@@ -48,6 +48,7 @@ export interface JobNote {
   /**
    * - `due`: it has passed. Events only name the next time, and a downtime can last longer.
    * - `called`: a job has called the method for it. Only such a call reveals the schedule of a method with `oncePerTick`.
+   * - `heartbeat`: that job still runs.
    * - `finished`, `interrupted`: that job has ended on an instance that ran some of its calls, or a shutdown has cut it off.
    * - `omitted`: that job has skipped its call with the key of the event, and has found no mark for it.
    * - `unneeded`: the work that the job names with `once` was done already.
@@ -59,6 +60,7 @@ export interface JobNote {
   readonly kind:
     | 'due'
     | 'called'
+    | 'heartbeat'
     | 'finished'
     | 'interrupted'
     | 'omitted'

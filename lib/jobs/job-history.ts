@@ -30,6 +30,7 @@ const KEEP_OVERDUE_MS = 30 * DAY_MS;
 /** Longer than any event that it hides. */
 const KEEP_FORGOTTEN_MS = 1000 * DAY_MS;
 const LONGEST_ENTRY = 500;
+const NOTES_OF_TICKS: readonly (JobNote['kind'] | undefined)[] = ['unneeded', 'heartbeat', 'finished'];
 const MAX_AGE_MS = 55_000;
 /** How long nothing is recorded after an error that somebody has to fix, such as a missing table. */
 const PAUSE_AFTER_ERROR_MS = 3_600_000;
@@ -77,8 +78,7 @@ export class JobHistory {
       .appendToLog(`${log} ${type}`, entry, keepForMs)
       .catch(throwHistoryError);
     // Without this, the change is only visible in a minute. Ticks are too frequent for it.
-    if (!run && event.note?.kind !== 'unneeded' && event.note?.kind !== 'finished')
-      this.#recentUntil = Number.NEGATIVE_INFINITY;
+    if (!run && !NOTES_OF_TICKS.includes(event.note?.kind)) this.#recentUntil = Number.NEGATIVE_INFINITY;
   }
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */

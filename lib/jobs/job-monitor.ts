@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { pause } from '../common/promises.js';
-import { allowedCallDelayMs, findGaps } from './call-gaps.js';
+import { allowedCallDelayMs, findCallerDeadline, findGaps } from './call-gaps.js';
 import { findDecidingRun, isBeingCalled, runsOf, START_GRACE_MS } from './incomplete-run.js';
 import { announcesNextTime, type JobEvents, type JobNote } from './job-events.js';
 import type { JobHistory } from './job-history.js';
@@ -176,6 +176,7 @@ export class JobMonitor {
       for (const cancel of this.#cancelDueTimers.splice(0)) cancel();
       for (const record of records) {
         this.#warnings.report(record.status);
+        this.#warnings.reportDroppedRetry(record.status.name, record.events, this.history.now);
         this.#follow(record, ownJobs.get(record));
       }
       await Promise.all(this.#jobs!.map((job) => this.#repeat(job)));
@@ -251,9 +252,11 @@ export class JobMonitor {
     const isLoop = last.mode === 'called' && time !== undefined;
     if (last.type === 'running' && key)
       return void this.watch(key, attempt || !time || isLoop ? undefined : workName(last.name, time));
-    if (!isLoop || !isBeingCalled(events, time, this.#checkedAt)) return;
-    const isFinished = events.some(({ note }) => note?.kind === 'finished' && note.scheduledAt === time);
-    if (!isFinished || findGaps(events, time).length > 0) this.checkWithin(URGENT_CHECK_MS);
+    if (!isLoop) return;
+    const leftMs = findCallerDeadline(events, time) - this.#checkedAt;
+    if (leftMs > 0 && leftMs < Infinity) this.checkWithin(leftMs);
+    const mayLackCalls = leftMs < Infinity || findGaps(events, time).length > 0;
+    if (mayLackCalls && isBeingCalled(events, time, this.#checkedAt)) this.checkWithin(URGENT_CHECK_MS);
   }
 
   async #repeat(job: RegisteredJob): Promise<void> {

@@ -1,5 +1,5 @@
 import { formatTime } from '../common/errors.js';
-import { MOST_ATTEMPTS } from './incomplete-run.js';
+import { findDroppedRetry, MOST_ATTEMPTS } from './incomplete-run.js';
 import type { JobEvents } from './job-events.js';
 import type { JobRun, JobStatus } from './job-status.js';
 import type { JobContext, JobSchedule, RegisteredJob } from './job.js';
@@ -11,6 +11,8 @@ export const QUIET_MS = 3_600_000;
 export class JobWarnings {
   readonly #overdue = new Set<string>();
   readonly #incomplete = new Map<string, { time: number; state: string; at: number }>();
+  /** By the name of the job: the time of the last request that was logged as dropped. */
+  readonly #droppedRetries = new Map<string, number>();
   readonly #otherZones = new Set<string>();
   readonly #startedAt: number;
 
@@ -34,6 +36,16 @@ export class JobWarnings {
     if (last && (last.time === next.time ? last.state === next.state : next.at - last.at < QUIET_MS)) return;
     this.#incomplete.set(name, next);
     log.warn(describeIncomplete(job, warnings.commandFlags));
+  }
+
+  reportDroppedRetry(name: string, events: JobEvents, now: number): void {
+    const request = findDroppedRetry(events, now);
+    if (!request || request.at <= (this.#droppedRetries.get(name) ?? this.#startedAt - QUIET_MS)) return;
+    this.#droppedRetries.set(name, request.at);
+    this.context.log.warn(
+      `The retry of ${name} for ${formatTime(new Date(request.note!.scheduledAt))} was dropped, because the next scheduled time came first. ` +
+        'If later runs do not cover its work, call the method yourself with that time.',
+    );
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times. */
@@ -76,7 +88,7 @@ export function describeIncomplete(job: JobStatus, flags: string): string {
 export function explainIncomplete({ incomplete, runs }: JobStatus): string {
   const { result, attempts, retry, resolveOnly } = incomplete!;
   if (result === 'missed' && resolveOnly && attempts > 0)
-    return 'only some of its calls have run. The log of the instances names the skipped keys, or the shutdown that has interrupted the job.';
+    return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
   const { pod, pid, error } = runs.find((run) => run.result === result) ?? {};
   const cause = {
     failed: `it has failed on ${pod} (pid ${pid})${error ? ` with ${error}` : ''}. The log of that process has the error.`,

@@ -49,6 +49,8 @@ export interface TickScope {
   ended?: Promise<unknown>;
   /** Whether only one instance runs this code for the tick. */
   readonly isInRun?: boolean;
+  /** Whether `catchUp` or an operator can start that run again. */
+  readonly isRepeatable?: boolean;
 }
 
 export const currentTick = new AsyncLocalStorage<TickScope | undefined>();

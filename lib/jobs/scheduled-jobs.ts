@@ -18,7 +18,7 @@ export class ScheduledJobs {
   readonly callers: CallingJobs;
   readonly outages: JobOutages;
   readonly unfinishedRuns: UnfinishedRuns;
-  readonly #warnedMethods = new Set<string>();
+  readonly #warnings = new Set<string>();
   readonly #stopping = new AbortController();
   readonly stopped: AbortSignal = this.#stopping.signal;
 
@@ -39,12 +39,23 @@ export class ScheduledJobs {
 
   /** Must be called if a scheduled job without a lock calls a locked method that does not run once for each tick. */
   warnOfEveryInstance(method: string): void {
-    if (this.#warnedMethods.has(method)) return;
-    this.#warnedMethods.add(method);
-    this.context.log.warn(
+    this.#warnOnce(
       `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +
         'To run it on only one, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.',
     );
+  }
+
+  /** Another attempt of a job can make other calls with the same key, so only the application can name their work. */
+  warnOfRepeatedCall(method: string): void {
+    this.#warnOnce(
+      `\`oncePerTick\` has no effect on ${method} in a job that has a lock: \`catchUp\` or a retry makes completed calls again. ` +
+        'Pass the @ScheduledTime() of the job to the method, and name its work with `once` instead, with a `rememberFor` that lasts until the next scheduled time.',
+    );
+  }
+
+  #warnOnce(message: string): void {
+    if (!this.#warnings.has(message)) this.context.log.warn(message);
+    this.#warnings.add(message);
   }
 
   /** Records the decision of an operator about the incomplete run of a job. */

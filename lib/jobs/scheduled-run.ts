@@ -218,7 +218,7 @@ export class ScheduledRun {
     try {
       const result = await (settings.oncePerTick === false
         ? work()
-        : currentTick.run({ tick, calls: new Map(), isInRun: true }, work));
+        : currentTick.run({ tick, calls: new Map(), isInRun: true, isRepeatable: job.mode === undefined }, work));
       await end(lock.loss ? 'lost' : 'done');
       return result;
     } catch (error) {

@@ -40,7 +40,7 @@ export class UnfinishedRuns {
     const isEarlier = run.firstSkipped < time || (run.isOwn && holder.since.getTime() < time);
     if (!isEarlier || run.isReported) return false;
     this.context.log.warn(
-      `Skipped ${job}, because an earlier run has not ended, or another job has the same key. ${situation} ` +
+      `Skipped ${job}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
         'If that run hangs, restart its process, and set `maxHold` to limit such runs. Further runs that it delays are logged at debug level.',
     );
     return (run.isReported = true);

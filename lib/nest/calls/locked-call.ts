@@ -53,6 +53,8 @@ export class LockedCall {
     const tick = jobs && scope && takeTick(scope, this.method, this.handler);
     const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.isTaken && this.#mayBeMeantToRunOnce;
     if (runsOnEachInstance) jobs?.warnOfEveryInstance(this.#instanceName);
+    if (scope?.isRepeatable && this.method.oncePerTick && !this.method.workOf)
+      jobs?.warnOfRepeatedCall(this.#instanceName);
     let isAcquired = false;
     const run = (lock: Lock): Promise<unknown> => {
       isAcquired = true;

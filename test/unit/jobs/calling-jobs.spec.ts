@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { WithLock } from 'nestjs-fenced-lock';
+import { LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -110,6 +110,16 @@ describe('A loop over a method with `oncePerTick`', () => {
     expect([linesWith('shutdown interrupts').length, linesWith('only some').length]).toEqual([1, 1]);
   });
 
+  it('is reported if its only instance crashes between two calls, but not while it is slow', async () => {
+    const { crash } = await startLoop({ gapMs: 100_000 });
+    await pass(150_000);
+    expect([billed.length, linesWith(NAME), await incomplete()]).toEqual([2, [], undefined]);
+    crash();
+    await startLoop();
+    await pass(31_000);
+    expect([linesWith('only some').length, await incomplete()]).toEqual([1, SOME_CALLS]);
+  });
+
   it('is not reported if another instance makes the remaining calls', async () => {
     const { stop } = await startLoop({ gapMs: 500 });
     await startLoop({ gapMs: 500, lateMs: 50 });
@@ -127,5 +137,34 @@ describe('A loop over a method with `oncePerTick`', () => {
     await start([]);
     await pass(255_000);
     expect(linesWith('03:10:00 UTC: it was missed')).toHaveLength(1);
+  });
+});
+
+describe('A loop in a job with `catchUp`', () => {
+  it.each([
+    [{ oncePerTick: true }, TENANTS + 10, 2],
+    [{ oncePerTick: true, once: '{1}', rememberFor: '31d' }, TENANTS, 0],
+  ])('repeats completed calls only after a warning: %j', async (options, calls, warnings) => {
+    const startJob = async () => {
+      const Invoices = jobClass(NAME, [WithLock('tenant:{0}', options)], (tenant) => billed.push(tenant));
+      const loop = async (period: Date, signal: AbortSignal) => {
+        for (let tenant = 0; tenant < TENANTS && !signal.aborted; tenant++) {
+          await instance.app.get(Invoices).bill(tenant, period.toISOString());
+          await sleep(100);
+        }
+      };
+      const decorators = [Cron('0 * * * *', UTC), WithLock('billing', { catchUp: '30m' })];
+      const instance = await start([
+        Invoices,
+        jobClass('Tasks.tick', decorators, loop, [ScheduledTime(), LockSignal()]),
+      ]);
+      return instance;
+    };
+    const { crash } = await startJob();
+    await pass(10_950);
+    crash();
+    await startJob();
+    await pass(20_000);
+    expect([billed.length, linesWith('has no effect').length]).toEqual([calls, warnings]);
   });
 });

@@ -248,6 +248,21 @@ describe('A run that has failed', () => {
   });
 });
 
+describe('A retry', () => {
+  it.each([
+    [30_000, 0],
+    [69_990, 1],
+  ])('causes a warning only if the next scheduled time comes first (%i ms)', async (atMs, warnings) => {
+    error = new RangeError();
+    await start(billing({}, '* * * * *'));
+    await pass(atMs);
+    error = undefined;
+    expect(await world.operator.retryJob(NAME)).toBe(true);
+    await pass(120_000);
+    expect(linesWith('03:00:00 UTC was dropped')).toHaveLength(warnings);
+  });
+});
+
 describe('The history', () => {
   it('is restored after the store has lost it', async () => {
     await start(billing());
