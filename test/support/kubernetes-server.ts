@@ -130,6 +130,10 @@ export class KubernetesServer extends ServerProcess {
     });
   }
 
+  async deleteLease(name: string): Promise<void> {
+    await this.admin('DELETE', `${LEASES}/${name}`);
+  }
+
   /** Changes the role of the service account, and resolves when the server applies it. */
   async setRights(verbs: readonly Verb[]): Promise<void> {
     const rules = verbs.map((verb) => ({ apiGroups: ['coordination.k8s.io'], resources: ['leases'], verbs: [verb] }));

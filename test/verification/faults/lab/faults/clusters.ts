@@ -1,3 +1,4 @@
+import { hashedName } from '../../../../../lib/stores/kubernetes/lease-object.js';
 import type { KubernetesServer } from '../../../../support/kubernetes-server.js';
 import type { Adapter } from '../adapters.js';
 import { CLUSTERS, type ClusterName, type ClusterServer } from '../clusters.js';
@@ -93,7 +94,8 @@ export const CLUSTER_FAULTS: readonly Fault[] = [
     limits: () => ['immediate'],
     run: (experiment) =>
       runFault(experiment, {
-        begin: () => (experiment.cluster!.servers[0] as KubernetesServer).edit(() => undefined),
+        begin: () =>
+          (experiment.cluster!.servers[0] as KubernetesServer).deleteLease(hashedName('lock', experiment.key)),
         lastsMs: WRITE_DELAY_MS,
       }),
   },
