@@ -9,6 +9,7 @@ import { connectFailover } from '../../../lib/stores/failover/connect-failover.j
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
+import { IS_ADVISORY } from '../../support/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
@@ -46,7 +47,7 @@ describe.each<FailoverState>(['REDIS', 'POSTGRES', 'BOTH'])('FailoverStore on re
   }
 
   async function advisoryLocks(): Promise<number> {
-    const { rows } = await admin!.query(`SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory'`);
+    const { rows } = await admin!.query(`SELECT count(*)::int AS n FROM pg_locks WHERE ${IS_ADVISORY}`);
     return rows[0].n;
   }
 

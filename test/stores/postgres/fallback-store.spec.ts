@@ -3,6 +3,7 @@ import pg from 'pg';
 import type { FailoverRecord, InstanceReport } from '../../../lib/stores/fallback-store.js';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { advisoryId } from '../../../lib/stores/postgres/sql/schema.js';
+import { IS_ADVISORY } from '../../support/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 
@@ -66,7 +67,7 @@ describe('PostgresStore as a fallback', () => {
   /** Counts advisory locks, except the one of the process that deletes old rows, which starts at a random time. */
   async function advisoryLocks(): Promise<number> {
     const { rows } = await admin.query(`
-      select count(*)::int as locks from pg_locks where locktype = 'advisory'
+      select count(*)::int as locks from pg_locks where ${IS_ADVISORY}
       and ((classid::bigint << 32) | objid::bigint) <> ${advisoryId('cleaning')}`);
     return rows[0].locks;
   }
@@ -255,7 +256,7 @@ describe('PostgresStore as a fallback', () => {
       await b.sendReport(report({ instance: 'b' }));
       const { epoch } = await to('DRAINING');
       await a.confirmDrained(epoch, 'a', 'done');
-      await admin.query(`select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory'`);
+      await admin.query(`select pg_terminate_backend(pid) from pg_locks where ${IS_ADVISORY}`);
       await eventually(async () => expect(await advisoryLocks()).toBe(0));
       expect((await b.confirmDrained(epoch, 'b', 'done')).state).toBe('DRAINING');
       const again = await eventually(() => a.confirmDrained(epoch, 'a', 'done'));
@@ -424,7 +425,7 @@ describe('PostgresStore as a fallback', () => {
       await a.release('kept', 'o', 1);
       await eventually(async () => expect(await advisoryLocks()).toBe(0));
       await a.acquireInState('POSTGRES', 'lost', 'o', TTL_MS);
-      await admin.query(`select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory'`);
+      await admin.query(`select pg_terminate_backend(pid) from pg_locks where ${IS_ADVISORY}`);
       await eventually(async () => expect(await advisoryLocks()).toBe(0));
     });
   });

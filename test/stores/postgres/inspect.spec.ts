@@ -5,6 +5,7 @@ import type { HeldKey } from '../../../lib/stores/held-keys.js';
 import type { KeyState, LockStore } from '../../../lib/stores/lock-store.js';
 import { ForceReleaseListener } from '../../../lib/stores/postgres/force-release.js';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
+import { IS_ADVISORY } from '../../support/advisory-locks.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresLab } from './postgres-lab.js';
@@ -81,7 +82,7 @@ describe('PostgresStore: inspect, list and forceRelease', () => {
     holder.freeze();
     const refused = await viewer.forceRelease('stuck').catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);
-    const [{ pid }] = await lab.rows(`select pid from pg_locks where locktype = 'advisory' and mode = 'ExclusiveLock'`);
+    const [{ pid }] = await lab.rows(`select pid from pg_locks where ${IS_ADVISORY} and mode = 'ExclusiveLock'`);
     expect((refused as Error).message).toContain(`pg_terminate_backend(${pid})`);
     expect((refused as Error).message).toContain('last known owner: holder');
     expect(await viewer.inspect('stuck')).toMatchObject({ locked: true, owner: 'holder' });

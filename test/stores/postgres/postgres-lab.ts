@@ -5,6 +5,7 @@ import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectPostgres, PostgresStore, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
+import { IS_ADVISORY } from '../../support/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 
@@ -76,7 +77,7 @@ export class PostgresLab {
   }
 
   async advisoryLocks(): Promise<number> {
-    const [row] = await this.rows(`select count(*)::int as locks from pg_locks where locktype = 'advisory'`);
+    const [row] = await this.rows(`select count(*)::int as locks from pg_locks where ${IS_ADVISORY}`);
     return row.locks;
   }
 

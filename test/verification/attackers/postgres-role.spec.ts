@@ -5,6 +5,7 @@ import pg from 'pg';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { lockId } from '../../../lib/stores/postgres/sql/schema.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
+import { IS_ADVISORY } from '../../support/advisory-locks.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
@@ -182,7 +183,7 @@ describe('A role that can only connect to the database of the locks', () => {
       mallory.query('update distributed_lock_fence set token = 0, kept_until = now()'),
     ).rejects.toMatchObject(DENIED);
     await eventually(() => expect(notifications).not.toEqual([]));
-    const { rows: locks } = await mallory.query(`select * from pg_locks where locktype = 'advisory'`);
+    const { rows: locks } = await mallory.query(`select * from pg_locks where ${IS_ADVISORY}`);
     const { rows: sessions } = await mallory.query(`select * from pg_stat_activity where usename = 'locks'`);
     expect(locks).toHaveLength(1);
     expect(sessions.length).toBeGreaterThan(1);
@@ -194,7 +195,7 @@ describe('A role that can only connect to the database of the locks', () => {
   it('can neither end the session of a holder nor release its advisory lock', async () => {
     await holder.acquire('held', 'o', TTL_MS);
     const { lock } = lockId('held');
-    const { rows } = await mallory.query(`select pid from pg_locks where locktype = 'advisory'`);
+    const { rows } = await mallory.query(`select pid from pg_locks where ${IS_ADVISORY}`);
     await expect(mallory.query('select pg_terminate_backend($1)', [rows[0].pid])).rejects.toMatchObject(DENIED);
     const tried = 'select pg_advisory_unlock($1::bigint) as released, pg_try_advisory_lock($1::bigint) as taken';
     expect((await mallory.query(tried, [lock])).rows).toEqual([{ released: false, taken: false }]);
