@@ -1,5 +1,7 @@
 import { Redis } from 'ioredis';
 import pg from 'pg';
+import { sqlNames } from '../../../lib/stores/postgres/sql/schema.js';
+import { ADVISORY_ID, IS_ADVISORY } from '../../support/advisory-locks.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
@@ -91,8 +93,14 @@ export class LabServers {
     return (await this.#keys(nodes)).filter(({ ttl }) => ttl === -1).map(({ name }) => name);
   }
 
+  /** Leaves out the lock with which an instance has confirmed a failover, because it lasts as long as its session. */
   async advisoryLocks(): Promise<string[]> {
-    const sql = `SELECT mode, objid::text FROM pg_locks WHERE locktype = 'advisory'`;
+    const { failover, instances } = sqlNames(undefined);
+    const hasFailover = (await this.admin.query(`SELECT WHERE to_regclass('${instances}') IS NOT NULL`)).rowCount;
+    const isNoConfirmation = `${ADVISORY_ID} NOT IN (
+      SELECT hashtextextended(instance || ' has confirmed epoch ' || past, 0)
+      FROM ${instances}, generate_series(0, (SELECT max(epoch) FROM ${failover})) AS past)`;
+    const sql = `SELECT mode, objid::text FROM pg_locks WHERE ${IS_ADVISORY} AND ${hasFailover ? isNoConfirmation : 'true'}`;
     const { rows } = await this.admin.query<{ mode: string; objid: string }>(sql);
     return rows.map(({ mode, objid }) => `advisory lock ${objid}, ${mode}`);
   }

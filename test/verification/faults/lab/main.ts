@@ -42,7 +42,7 @@ if (values.write && values.only.length + values.with.length > 0) {
 }
 
 /** A mutation does not violate a limit in every experiment. */
-const MAX_TRIES = 3;
+const MAX_TRIES = 10;
 
 async function runAndPrint(
   servers: LabServers,

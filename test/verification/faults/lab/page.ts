@@ -122,7 +122,7 @@ export function writePage(): void {
 export function figuresOf({ run, results }: Results): string {
   return [
     '',
-    `One run: ${run}.`,
+    `${run}.`,
     '',
     ...missingCells(results),
     '## Results for each store',

@@ -90,11 +90,15 @@ function block(ms: number): void {
   startWrite();
 }
 
-/** Returns the stack traces of the library's timers. It omits the timer that keeps a subscription open for a second, because that does not belong to a lock. */
+/**
+ * Returns the stack traces of the library's timers. It omits two that belong to no lock: one keeps a subscription open
+ * for a second, and one remembers for two seconds that a key in PostgreSQL has no readers.
+ */
 async function libraryTimers(): Promise<string[]> {
   const frames = (await timers.active()).map(ownFrames);
   return frames.filter(
-    (text) => /\/(lib|bench\/node_modules\/(?!ioredis))/.test(text) && !/release-notifications/.test(text),
+    (text) =>
+      /\/(lib|bench\/node_modules\/(?!ioredis))/.test(text) && !/release-notifications|#keepAnnouncement/.test(text),
   );
 }
 

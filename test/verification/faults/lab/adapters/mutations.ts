@@ -52,8 +52,10 @@ export const ignoresRefusedRenewals = mutation((store) => ({
 /** Deletes the lock on release, even if another process holds it by now. */
 export const releasesWithoutOwnerCheck = mutation((store, clients) => ({
   release: async (key, owner) => {
-    await Promise.all(clients.map((client) => client.del(`lock:{${key}}`).catch(() => 0)));
-    return store.release(key, owner).then(() => true);
+    // Through the store, so that the waiters are notified and start while the holder still works.
+    const holders = await Promise.all(clients.map((client) => client.get(`lock:{${key}}`).catch(() => null)));
+    await Promise.all([...new Set(holders)].map((holder) => store.release(key, holder ?? owner)));
+    return true;
   },
 }));
 
