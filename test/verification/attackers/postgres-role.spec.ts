@@ -152,7 +152,7 @@ describe('A role that can only connect to the database of the locks', () => {
 
   it('cannot keep the key of a paused process locked by filling its buffers', async () => {
     const pod = await ChildProcess.start('test/stores/postgres/fixtures/holder.ts', {
-      args: [urlOf('locks'), 'held', '500', '500ms'],
+      args: [urlOf('locks'), 'held', '2000', '2s'],
     });
     ends.push(() => pod.kill());
     expect(await pod.next()).toEqual({ acquired: true });
