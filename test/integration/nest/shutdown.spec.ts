@@ -250,6 +250,8 @@ describe('An application that does not enable shutdown hooks', () => {
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     try {
       app = await Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })] }).compile();
+      // Nest 10 logs a warning of its own if the compilation is slow.
+      warned.mockClear();
       await app.init();
       jest.advanceTimersByTime(1000);
       return warned.mock.calls[0]?.[0] as string | undefined;
