@@ -152,6 +152,13 @@ describe('A server with TLS', () => {
     }
   });
 
+  it('is suggested to a client without TLS', async () => {
+    const manager = await lab.createManager({ nodes: [`redis://127.0.0.1:${otherHost.port}`] });
+    await eventually(() =>
+      expect(manager.acquire(lab.key())).rejects.toThrow('if the server requires TLS, use rediss://'),
+    );
+  });
+
   it('that requires client certificates refuses clients without one, and without TLS', async () => {
     const without = { host: '127.0.0.1', port: server.port };
     const [manager, plain] = await Promise.all([

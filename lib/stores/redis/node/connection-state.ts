@@ -5,7 +5,7 @@ import { Reachability } from '../../reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { reconnectAfterFailover } from './connection.js';
 import { HangDetector } from './hang-detector.js';
-import { CLIENT_CLOSED, IN_MONITOR_MODE, reasonOf, toNodeFailure } from './node-errors.js';
+import { CLIENT_CLOSED, IN_MONITOR_MODE, reasonOf, toNodeFailure, withTlsHint } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
 
@@ -24,6 +24,7 @@ export class ConnectionState {
   /** An error of an open connection, such as READONLY. If the connection closes, this is the reason. */
   #lastError: string | undefined;
   #isStarting = false;
+  #wasReady = false;
   /** 1 during the first attempt to replace a connection that worked. */
   #closesSinceReady = Number.POSITIVE_INFINITY;
   readonly #reconnectListeners: (() => void)[] = [];
@@ -161,12 +162,15 @@ export class ConnectionState {
     this.#loggedReasons.clear();
     this.#lastError = undefined;
     this.#isStarting = false;
+    this.#wasReady = true;
     this.#closesSinceReady = 0;
     this.onReady(() => this.#notifyReconnectListeners());
   };
 
   readonly #onError = (error: unknown): void => {
-    this.#lastError = reasonOf(error);
+    const { tls } = (this.client.options ?? {}) as { tls?: unknown };
+    const mayLackTls = !this.#wasReady && !tls && !this.client.isCluster;
+    this.#lastError = mayLackTls ? withTlsHint(reasonOf(error)) : reasonOf(error);
     this.#setDown(this.#lastError);
   };
 

@@ -43,6 +43,12 @@ export function reasonOf(error: unknown): string {
   return DENIED.test(reason) && !isPermissionError(reason) ? `NOPERM ${reason.replace(/^ERR /, '')}` : reason;
 }
 
+/** A port for TLS resets a plain connection without a message. Use this only for a client that has never been ready. */
+export function withTlsHint(reason: string): string {
+  if (!/\b(?:ECONNRESET|EPIPE)$/.test(reason)) return reason;
+  return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\``;
+}
+
 /** Whether the client can't send lock commands because of how the application uses it. */
 export function isClientState(reason: string): boolean {
   return reason.startsWith('its client is in ');
