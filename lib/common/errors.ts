@@ -200,7 +200,7 @@ const LOSSES: Record<LossReason, readonly [event: string, remedy: string]> = {
       'evicted key, or a store that lost its data.',
   ],
   disconnected: [
-    'the connection that held it was closed, so the store released it',
+    'the connection that held it was closed, so the store can give the key to another holder',
     'Stop the work and guard its writes with the fencing token. Find out what closed the connection: a restart of the server, the network, a proxy, or a freeze of this process.',
   ],
   'max-hold': [
