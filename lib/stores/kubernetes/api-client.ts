@@ -64,6 +64,7 @@ export class ApiClient {
   readonly clock: ServerClock;
   /** The path of all `Lease` objects in the Kubernetes namespace. */
   readonly path: string;
+  readonly description: string;
   isClosed = false;
   /** Whether the server has failed to store the last object. */
   hasFailedWrite = false;
@@ -84,7 +85,9 @@ export class ApiClient {
     // Each response resolves, whatever its status. An abort concerns only its own request.
     this.#gate = new ReconnectGate(this.#runtime, (error) => (error as Error).name !== 'AbortError');
     this.#server = settings.server ?? serverOfPod(process.env);
-    this.path = `/apis/coordination.k8s.io/v1/namespaces/${settings.leaseNamespace ?? this.readFile('namespace')}/leases`;
+    const leaseNamespace = settings.leaseNamespace ?? this.readFile('namespace');
+    this.path = `/apis/coordination.k8s.io/v1/namespaces/${leaseNamespace}/leases`;
+    this.description = `Kubernetes ${this.#server.host} (leaseNamespace ${leaseNamespace})`;
     const node = `kubernetes ${this.#server.host}`;
     this.reachability = new Reachability(node, log);
     this.clock = new ServerClock(node, runtime, log);
@@ -98,7 +101,7 @@ export class ApiClient {
     } catch (error) {
       const remedy =
         `its file \`${name}\` can't be read (${(error as NodeJS.ErrnoException).code}). In a pod, check that ` +
-        '`automountServiceAccountToken` is not false.';
+        `\`automountServiceAccountToken\` is not false.${name === 'namespace' ? ' Elsewhere, set `leaseNamespace`.' : ''}`;
       throw new LockOptionsError('serviceAccount', serviceAccount, remedy);
     }
   }

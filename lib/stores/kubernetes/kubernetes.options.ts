@@ -63,8 +63,8 @@ export function serverOfPod({
 }: NodeJS.ProcessEnv): URL {
   if (host) return new URL(`https://${host.includes(':') ? `[${host}]` : host}:${port}`);
   const remedy =
-    'it is missing, and this process does not run in a pod, where KUBERNETES_SERVICE_HOST names the API server. Give ' +
-    'its URL, run this in a pod of the application, or use another store here.';
+    'it is missing, and this process does not run in a pod, where KUBERNETES_SERVICE_HOST names the API server. Run ' +
+    'it in a pod of the application, for example with `kubectl exec`. In code, you can also pass a URL to `kubernetes({ server })`.';
   throw new LockOptionsError('server', host, remedy);
 }
 

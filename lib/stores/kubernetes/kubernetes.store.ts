@@ -74,6 +74,11 @@ export class KubernetesStore implements LockStore {
     this.#watch = new LeaseWatch(this.#api, this.#leases.listPath, listener, this.#runtime);
   }
 
+  /** @internal For the log. Instances with different Kubernetes namespaces don't exclude each other. */
+  get description(): string {
+    return this.#api.description;
+  }
+
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
     this.#scheduleCleanup(CLEANUP_INTERVAL_MS * this.#runtime.random.fraction());

@@ -1,8 +1,9 @@
 import { expect, it } from '@jest/globals';
-import { cp, readFile, writeFile } from 'node:fs/promises';
+import { cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { openStore, readStoreAddress } from '../../../lib/cli/open-store.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
+import { describeStore } from '../../../lib/stores/support/describe-store.js';
 import { CertificateAuthority } from '../../support/certificates.js';
 import { eventually } from '../../support/eventually.js';
 import { VERBS, type Verb } from '../../support/kubernetes-server.js';
@@ -70,6 +71,16 @@ export function accessCases(lab: KubernetesLab): void {
     const store = await openStore(args, { ...address, kubernetes: { ...pod, ...address.kubernetes } }, context);
     lab.onEnd(() => store.close!());
     expect(await store.inspect!('k')).toMatchObject({ locked: true, owner: 'a' });
+  });
+
+  it('suggests `leaseNamespace` for a service account without a namespace, and names it in the log', async () => {
+    const account = await accountWith('namespace', '');
+    await rm(join(account.serviceAccount, 'namespace'));
+    await expect(lab.open(account)).rejects.toThrow('Elsewhere, set `leaseNamespace`.');
+    const store = await lab.open({ ...account, leaseNamespace: 'shop' });
+    expect(await describeStore(store, undefined)).toContain(
+      `Kubernetes ${new URL(lab.api.url).host} (leaseNamespace shop)`,
+    );
   });
 
   it('reads the token again when the server refuses it', async () => {
