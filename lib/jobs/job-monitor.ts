@@ -15,6 +15,8 @@ const FIRST_CHECK_MS = 1000;
 const IDLE_CHECK_MS = 60_000;
 /** While a run is incomplete, or the store is unavailable. */
 const URGENT_CHECK_MS = 3000;
+/** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
+const RECONSIDER_MS = 900_000;
 /** While another instance runs a job. This asks only for its key, and not for the whole history. */
 export const WATCH_MS = 2000;
 
@@ -259,11 +261,21 @@ export class JobMonitor {
     if (mayLackCalls && isBeingCalled(events, time, this.#checkedAt)) this.checkWithin(URGENT_CHECK_MS);
   }
 
+  /** An operator can still ask for a retry. If it waited for an idle check, the next scheduled time could drop it. */
+  #followResolved(events: JobEvents, { timeAfter }: JobSchedule): void {
+    const { now } = this.history;
+    const resolvedAt = events.findLast(({ note }) => note?.kind === 'resolved')!.at;
+    const nextTime = timeAfter?.(now) ?? Infinity;
+    if (Math.min(now - resolvedAt, nextTime - now) < RECONSIDER_MS) this.checkWithin(URGENT_CHECK_MS);
+  }
+
   async #repeat(job: RegisteredJob): Promise<void> {
     const { runtime, store } = this.context;
     const [record, schedule, calls] = [this.#records.get(job.id), job.schedule(), this.#callsOf(job.id)];
     const incomplete = record?.status.incomplete;
-    if (!incomplete || job.mode !== undefined) return;
+    if (job.mode !== undefined) return;
+    if (record?.status.resolved && schedule && job.isActive()) this.#followResolved(record.events, schedule);
+    if (!incomplete) return;
     const { retry: reason } = incomplete;
     // At any moment, an operator may ask for another attempt, or the application may start the job.
     if (reason || job.isActive()) this.checkWithin(URGENT_CHECK_MS);

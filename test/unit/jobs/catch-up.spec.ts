@@ -261,6 +261,31 @@ describe('A retry', () => {
     await pass(120_000);
     expect(linesWith('03:00:00 UTC was dropped')).toHaveLength(warnings);
   });
+
+  it.each([
+    ['soon after that', 20_000],
+    ['shortly before the next scheduled time', 3_550_000],
+  ])('of a resolved run starts within 5 s, %s', async (_, laterMs) => {
+    error = new RangeError();
+    await start(billing({}, '0 * * * *'));
+    await pass(30_000);
+    await world.operator.resolveJob(NAME);
+    await pass(laterMs);
+    expect(await world.operator.retryJob(NAME)).toBe(true);
+    await pass(5000);
+    expect(starts).toEqual([DUE, DUE]);
+  });
+
+  it('is not awaited for long after a run is resolved', async () => {
+    error = new RangeError();
+    const { store } = await start(billing());
+    await pass(30_000);
+    await world.operator.resolveJob(NAME);
+    await pass(1_000_000);
+    const before = store.calls.readLogs;
+    await pass(600_000);
+    expect(store.calls.readLogs - before).toBe(10);
+  });
 });
 
 describe('The history', () => {
