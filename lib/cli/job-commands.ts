@@ -35,8 +35,10 @@ export function formatRuns({ runs, missed }: Pick<JobStatus, 'runs' | 'missed'>)
 }
 
 function formatRun(run: JobRun): string[] {
-  const { scheduledAt, startedAt, result, error, durationMs, attempt = 1, transferred } = run;
-  const details = [error, attempt > 1 && `attempt ${attempt}`, transferred && 'transferred'].filter(Boolean).join(', ');
+  const { scheduledAt, startedAt, result, error, durationMs, attempt = 1, transferred, key } = run;
+  const details = [key, error, attempt > 1 && `attempt ${attempt}`, transferred && 'transferred']
+    .filter(Boolean)
+    .join(', ');
   const outcome = details === '' ? result : `${result} (${toPrintable(details)})`;
   const times = [scheduledAt?.toISOString() ?? NONE, startedAt.toISOString()];
   return [...times, outcome, formatDuration(durationMs), formatInstance(run)];

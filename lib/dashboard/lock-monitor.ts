@@ -247,7 +247,7 @@ function toJobRow(job: JobStatus, commandFlags: string): JobRow {
     // The store keeps this many entries for each result, so some of the earlier runs are missing.
     runs: runs
       .slice(0, MAX_LOG_ENTRIES)
-      .map(({ scheduledAt: _, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
+      .map(({ scheduledAt: _, key: _key, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
     missed: missed.map(({ result, scheduledAt, until }) => ({
       ...{ result, scheduledAt: scheduledAt.getTime() },
       ...(until ? { until: until.getTime() } : {}),

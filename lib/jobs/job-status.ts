@@ -35,6 +35,8 @@ export interface JobRun {
   readonly attempt?: number;
   /** The run has passed its lock to another process with `lock.transfer()`. */
   readonly transferred?: true;
+  /** The first key of the call, for a method with `oncePerTick`. Missing if it is too long for the history. */
+  readonly key?: string;
 }
 
 /** One or more successive scheduled times of a `@Cron` method at which no instance started a run. */
@@ -112,8 +114,8 @@ function toStatus(name: string, events: JobEvents, now: number): JobStatus {
   };
 }
 
-function toRun({ type, run }: RunEvent): JobRun {
-  const { pod, pid, scheduledAt, startedAt, durationMs, error, attempt, transferred } = run;
+function toRun({ type, run, mode }: RunEvent): JobRun {
+  const { key, pod, pid, scheduledAt, startedAt, durationMs, error, attempt, transferred } = run;
   return {
     result: type as JobRun['result'],
     ...(scheduledAt === undefined ? {} : { scheduledAt: new Date(scheduledAt) }),
@@ -122,6 +124,7 @@ function toRun({ type, run }: RunEvent): JobRun {
     ...(error === undefined ? {} : { error }),
     ...(attempt === undefined ? {} : { attempt }),
     ...(transferred ? { transferred } : {}),
+    ...(mode === 'called' && key ? { key } : {}),
   };
 }
 

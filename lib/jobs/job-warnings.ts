@@ -1,4 +1,5 @@
 import { formatTime } from '../common/errors.js';
+import { quote } from '../common/redact.js';
 import { findDroppedRetry, MOST_ATTEMPTS } from './incomplete-run.js';
 import type { JobEvents } from './job-events.js';
 import type { JobRun, JobStatus } from './job-status.js';
@@ -89,10 +90,11 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
   const { result, attempts, retry, resolveOnly } = incomplete!;
   if (result === 'missed' && resolveOnly && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
-  const { pod, pid, error } = runs.find((run) => run.result === result) ?? {};
+  const { pod, pid, error, key } = runs.find((run) => run.result === result) ?? {};
+  const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const cause = {
-    failed: `it has failed on ${pod} (pid ${pid})${error ? ` with ${error}` : ''}. The log of that process has the error.`,
-    lost: `it was interrupted on ${pod} (pid ${pid}), by a crash, a shutdown or the loss of its lock.`,
+    failed: `${subject} has failed on ${pod} (pid ${pid})${error ? ` with ${error}` : ''}. The log of that process has the error.`,
+    lost: `${subject} was interrupted on ${pod} (pid ${pid}), by a crash, a shutdown or the loss of its lock.`,
     skipped: 'it was skipped, because the previous run had not ended.',
     missed:
       'it was missed. No instance had the job, its key was taken, or the lock store was unavailable or has lost its data.',

@@ -1,4 +1,5 @@
 import { formatTime, type LockBusyError, type LockHolder } from '../common/errors.js';
+import { quote } from '../common/redact.js';
 import { workName } from './job-identity.js';
 import type { JobContext, Tick } from './job.js';
 
@@ -59,7 +60,7 @@ export class UnfinishedRuns {
     if (holder.since.getTime() < time - CLOCK_TOLERANCE_MS) return;
     if (await this.context.capabilities.require('marks').isDone(key, workName(job, time))) return;
     this.context.log.warn(
-      `The run of ${job} at ${formatTime(new Date(time))} was not completed. ${holder.pod} (pid ${holder.pid}) had its lock since ${formatTime(holder.since)}. ` +
+      `The run of ${job} at ${formatTime(new Date(time))} was not completed. ${holder.pod} (pid ${holder.pid}) had its lock ${quote(key)} since ${formatTime(holder.since)}. ` +
         'Check whether that process has crashed, is frozen, or has lost the lock.',
     );
   }

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { formatRuns } from '../../../lib/cli/job-commands.js';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -77,6 +78,18 @@ describe('A loop over a method with `oncePerTick`', () => {
     crash();
     await pass(10_000);
     expect([linesWith('key "tenant:0"').length, await incomplete()]).toEqual([1, SOME_CALLS]);
+  });
+
+  it('names the key of an interrupted call', async () => {
+    const { crash } = await startLoop({ workMs: 1000 });
+    await pass(12_500);
+    crash();
+    await startLoop();
+    await pass(15_000);
+    expect(linesWith('No run of')).toEqual([
+      expect.stringContaining('its call with the key "tenant:2" was interrupted'),
+    ]);
+    expect(formatRuns((await world.operator.jobs())[0]!)).toContain('lost (tenant:2)');
   });
 
   it('reports the keys that an outage has kept from running', async () => {
