@@ -42,7 +42,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
   const { title, children, action, progress, failure, describe, onClose } = props;
   const dialog = useRef<HTMLDialogElement>(null);
   const cancelButton = useRef<HTMLButtonElement>(null);
-  const outcome = useRef<string | undefined>(undefined);
+  const isClosed = useRef(false);
   const [isSending, setIsSending] = useState(false);
   const [message, setMessage] = useState('');
 
@@ -51,12 +51,19 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
     cancelButton.current!.focus();
   }, []);
 
+  /** The browser sends the event `close` too late: by then, a key may have asked for the next dialog. */
+  function close(outcome?: string): void {
+    if (isClosed.current) return;
+    isClosed.current = true;
+    dialog.current?.close();
+    onClose(outcome);
+  }
+
   async function confirm(): Promise<void> {
     setIsSending(true);
     setMessage(progress);
     try {
-      outcome.current = describe(await send(props));
-      dialog.current?.close();
+      close(describe(await send(props)));
     } catch (error) {
       // The dialog stays open, so that the operator sees the error and can try again.
       setMessage(`${failure}: ${(error as Error).message}.`);
@@ -70,7 +77,8 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       id="confirm"
       aria-labelledby="confirm-title"
       aria-describedby="confirm-text"
-      onClose={() => onClose(outcome.current)}
+      onCancel={() => close()}
+      onClose={() => close()}
     >
       <h2 id="confirm-title">{title}</h2>
       <p id="confirm-text">{children}</p>
@@ -78,7 +86,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
         {message}
       </p>
       <div class="actions">
-        <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => dialog.current!.close()}>
+        <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => close()}>
           Cancel
         </button>
         <button type="button" id="confirm-go" class="danger" disabled={isSending} onClick={() => void confirm()}>

@@ -61,6 +61,23 @@ describe('The dashboard with the keyboard only', () => {
     await dashboard.focusIsOn('job:1');
   });
 
+  it('opens the confirmation again before the browser has reported that it was closed', async () => {
+    await dashboard.open('job:1');
+    await dashboard.page.locator('#detail-release').click();
+    await dashboard.focusIsOn('confirm-cancel');
+    // `requestClose()` does the same as Escape. A busy browser handles the next key before the event `close`.
+    await dashboard.page.evaluate(`(async () => {
+      const dialog = document.querySelector('#confirm');
+      const closed = new Promise((resolve) => dialog.addEventListener('close', resolve));
+      dialog.requestClose();
+      await Promise.resolve();
+      document.querySelector('#detail-release').click();
+      await closed;
+    })()`);
+    await press('Tab');
+    await dashboard.focusIsOn('confirm-go');
+  });
+
   it('moves between rows, and stops at the first and last row', async () => {
     await press('/', 'ArrowDown');
     await dashboard.focusIsOn('job:1');
