@@ -10,7 +10,7 @@ export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
   return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, DECORATED, ...PEERS], 1, {
     title: 'One free lock',
     about: 'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner.',
-    rounds: 16,
+    rounds: 40,
   });
 }
 
@@ -25,7 +25,7 @@ export function lockSteadily(settings: ScenarioSettings): Promise<Table> {
   return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS, ...FASTEST_PEERS], 64, {
     title: '64 free locks at once',
     about: 'The next lock is requested as soon as one is released.',
-    rounds: 15,
+    rounds: 25,
   });
 }
 
@@ -37,7 +37,8 @@ export async function lockFreeKeys(
   comparison: Pick<Comparison, 'title' | 'about' | 'rounds'>,
   options: ClientOptions = { urls: settings.urls, waits: false },
 ): Promise<Table> {
-  const workload = { operations: scaleOperations(concurrency === 1 ? 400 : 2048, settings), concurrency };
+  // With 64 at once, a process needs about 100,000 locks to reach its final speed.
+  const workload = { operations: scaleOperations(concurrency === 1 ? 400 : 10_240, settings), concurrency };
   const groups = await Promise.all(
     scaleContenders(contenders, settings).map((contender) => WorkerGroup.start(1, [contender], options)),
   );
