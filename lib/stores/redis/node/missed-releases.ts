@@ -26,7 +26,9 @@ export class MissedReleases {
   requestNotAnswered(missed: MissedRequest): void {
     const { verb } = missed.request;
     const isRelease = verb === 'release' || verb === 'undo' || verb === 'unshare';
-    if (isRelease && this.#missed.length < MAX_MISSED) this.#missed.push(missed);
+    // `leave` also frees a key that was handed to the attempt. It gets less room, because a hand-off soon expires.
+    const limit = isRelease ? MAX_MISSED : verb === 'leave' ? MAX_MISSED / 4 : 0;
+    if (this.#missed.length < limit) this.#missed.push(missed);
   }
 
   takeAll(): readonly MissedRequest[] {

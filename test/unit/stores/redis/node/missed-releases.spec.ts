@@ -19,7 +19,7 @@ describe('MissedReleases', () => {
       missedReleases.requestNotSent(missed(verb, 'a'));
       missedReleases.requestNotAnswered(missed(verb, 'b'));
     }
-    expect(takeAll(missedReleases)).toEqual(['release a', 'release b', 'undo a', 'undo b']);
+    expect(takeAll(missedReleases)).toEqual(['release a', 'release b', 'undo a', 'undo b', 'leave a', 'leave b']);
     expect(takeAll(missedReleases)).toEqual([]);
   });
 
@@ -53,6 +53,13 @@ describe('MissedReleases', () => {
     missedReleases.requestNotAnswered(missed('acquire', 'a'));
     missedReleases.requestNotSent(missed('release', 'a'));
     expect(takeAll(missedReleases)).toEqual(['release a']);
+  });
+
+  it('keeps room for releases while many attempts leave their queues', () => {
+    const missedReleases = new MissedReleases();
+    for (let index = 0; index < 10_000; index++) missedReleases.requestNotSent(missed('leave', `a${index}`));
+    missedReleases.requestNotSent(missed('release', 'b'));
+    expect(takeAll(missedReleases).at(-1)).toBe('release b');
   });
 
   it('records at most 4096 releases', () => {
