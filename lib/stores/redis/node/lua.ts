@@ -78,29 +78,34 @@ const FREE = `
  * order, each as `<owner>/<ms>/<secret>`: `ms` is how long the attempt gets the key at first. An empty queue means that
  * callers listen to the channel who can't join the queue. Instances without a protocol version write no `/<secret>`.
  *
- * The process gets the message `<owner> <token> <hash>`. Without a fence there is no token, and the attempt has to ask
- * for one. The hash includes the secret of the attempt, so only users who may read the queue can make a valid message.
+ * The receiver count of PUBLISH only shows who probably listens: replicas also deliver a message, and their subscribers
+ * are not counted. So the script first publishes an announcement, which grants nothing, and counts its receivers. Only
+ * the attempt that it keeps as the owner then gets the message `<owner> <token> <hash>`. Without a fence there is no
+ * token, and the attempt has to ask for one. The announcement and the hash are derived from the secret of the attempt,
+ * so only users who may read the queue can make them.
  *
  * Needs `entries`, the content of the queue, and sets `newHolder`.
  */
-const HAND_TO_FIRST = `
+const HAND_TO_FIRST = `${CLOCK}
     local lastToken, root = tonumber(redis.call('GET', fence)), string.match(queue, '^(.*){.*}:free$')
-    local newToken = lastToken and string.format('%.0f', lastToken + 1)
-    local newHolder, handOffMs, secret, rest, receivers
+    -- The rule of each grant, with the server's clock as the proposal. A promoted replica may have an old fence.
+    local newToken = lastToken and string.format('%.0f', math.max(lastToken + 1, now))
+    local newHolder, handOffMs, secret, rest, channel, message, receivers
     repeat
       newHolder, handOffMs, secret, rest = string.match(entries, '^(%S+)/(%d+)/(%S*) ?()')
       if not newHolder then newHolder, handOffMs, rest = string.match(entries, '^(%S+)/(%d+) ?()') end
       entries = string.sub(entries, rest)
       redis.call('SET', lock, newHolder, 'PX', handOffMs)
-      local channel = root .. 'turn:' .. string.match(newHolder, '^[^/]*')
-      local message = newHolder .. ' ' .. (newToken or '') .. ' '
-      receivers = redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. (secret or '')))
+      channel = root .. 'turn:' .. string.match(newHolder, '^[^/]*')
+      message = newHolder .. ' ' .. (newToken or '') .. ' '
+      receivers = redis.pcall('PUBLISH', channel, redis.sha1hex((secret or '') .. ' ' .. message))
     until receivers ~= noReceivers or entries == ''
     if receivers == noReceivers then
       newHolder = nil${FREE}
     else
       redis.call('SET', queue, entries, 'PX', ${QUEUE_MS})
       if newToken then redis.call('SET', fence, newToken, 'PX', math.max(redis.call('PTTL', fence), retentionMs)) end
+      redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. (secret or '')))
     end`;
 
 /**

@@ -113,6 +113,7 @@ export class RedisNode implements LockNode {
     if (client.scan) this.scan = createKeyScan(client, this.#subscriptions.prefix + root, timers, disconnectReason);
     this.#connection = new ConnectionState(name, client, own, timers, log, (resume) => {
       this.#loadScripts();
+      this.#subscriptions.followClient();
       // Before the missed releases, which may belong to these attempts.
       resume();
       this.#recover();

@@ -32,6 +32,9 @@ const MIN_LEASE_LEFT = 2 / 3;
  * (`HAND_OFF_MS`), and publishes a message to its process. So the attempt has the lock without another request. The
  * process only knows that this was after the attempt was sent, so the lease counts from there.
  *
+ * **A token counts only directly after its announcement.** Scripts of earlier releases announce nothing, and offer the
+ * same token to one attempt after the other. After such an offer, the attempt asks the server who the owner is.
+ *
  * **Messages can't be forged.** Every user who may publish on this Redis can send messages to this channel, or repeat
  * them. So each attempt puts a new secret into the queue, and a message contains the hash of the owner, the token and
  * this secret. It can only make this process release attempts that it has abandoned, never a lock that it holds.
@@ -46,6 +49,8 @@ export class HandOffs implements HandOffListener {
   /** The process of the last owner, including the slash, and its channel. */
   #process = '/';
   #channel = '';
+  /** The message before the present one, which may be its announcement. */
+  #lastMessage: string | undefined = undefined;
 
   constructor(
     private readonly subscriptions: Pick<Subscriptions, 'prefix' | 'subscribe' | 'hasSubscription' | 'isConfirmed'>,
@@ -128,6 +133,8 @@ export class HandOffs implements HandOffListener {
   }
 
   #onMessage(message: string | undefined): void {
+    const announcement = this.#lastMessage;
+    this.#lastMessage = message;
     if (message === undefined) {
       for (const wake of [...this.#waitingToQueue]) wake();
       for (const { entry } of [...this.#queued.values()]) entry.wake?.();
@@ -139,8 +146,9 @@ export class HandOffs implements HandOffListener {
     if (!attempt || hash('sha1', signedPart + attempt.secret) !== signature) return;
     if (this.#abandoned.has(owner)) return this.onUnwanted?.(attempt.key, owner);
     const fencingToken = Number(token);
-    // Without a valid token, the key still belongs to this attempt, and the next request of its caller gets the lock.
-    if (Number.isSafeInteger(fencingToken) && fencingToken > 0) attempt.fencingToken = fencingToken;
+    const isAnnounced = announcement === hash('sha1', `${attempt.secret} ${signedPart}`);
+    // Otherwise the next request of its caller gets the lock, if the key belongs to this attempt.
+    if (isAnnounced && Number.isSafeInteger(fencingToken) && fencingToken > 0) attempt.fencingToken = fencingToken;
     attempt.entry.wake?.();
   }
 }

@@ -53,6 +53,17 @@ export class Subscriptions {
     }
   }
 
+  /**
+   * Call this when the client has a new connection. After a failover, the old primary may keep its subscribers. Nothing
+   * tells them to leave, because they send no command that a replica refuses.
+   */
+  followClient(): void {
+    // A Cluster sends each message to all of its servers.
+    if (this.client.isCluster || this.#subscriber?.status !== 'ready') return;
+    this.#confirmed.clear();
+    this.#subscriber.disconnect(true);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#listeners.clear();

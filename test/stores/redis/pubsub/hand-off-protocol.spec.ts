@@ -113,7 +113,7 @@ describe('A key on a single Redis', () => {
       await holder.release();
       const lock = await next;
       calls = (await scriptCalls()) - before;
-      if (calls === 1) expect(lock.fencingToken).toBe(holder.fencingToken + 1);
+      expect(lock.fencingToken).toBeGreaterThan(holder.fencingToken);
       expect(await redis.get(`${nameOf(key)}:fence`)).toBe(String(lock.fencingToken));
       // The same retention as after any grant.
       expect(await redis.pttl(`${nameOf(key)}:fence`)).toBeGreaterThan(FENCE_RETENTION_MS / 2);
@@ -202,17 +202,20 @@ describe('A key on a single Redis', () => {
     const key = freshKey();
     const hung = redis.duplicate();
     clients.push(hung);
-    const notified = new Promise<string>((resolve) => hung.on('message', (_channel, message) => resolve(message)));
+    const messages: string[] = [];
+    hung.on('message', (_channel, message) => messages.push(message));
     await hung.subscribe('lock:turn:hung');
     const holder = await (await createManager()).acquire(key);
     await redis.set(releaseChannel(key), 'hung/1/1900/secret');
     const next = await joinQueue(await createManager(), key);
     await holder.release();
-    const message = `hung/1 ${holder.fencingToken + 1} `;
-    expect(await notified).toBe(message + hash('sha1', `${message}secret`));
+    await eventually(() => expect(messages).toHaveLength(2));
+    const token = Number(messages[1]!.split(' ')[1]);
+    const message = `hung/1 ${token} `;
+    expect(messages).toEqual([hash('sha1', `secret ${message}`), message + hash('sha1', `${message}secret`)]);
     expect(await redis.get(nameOf(key))).toBe('hung/1');
     expect(await redis.pttl(nameOf(key))).toBeLessThanOrEqual(1900);
-    expect((await next.lock).fencingToken).toBeGreaterThan(holder.fencingToken + 1);
+    expect((await next.lock).fencingToken).toBeGreaterThan(token);
   });
 
   it('is handed over with a client that has a `keyPrefix`, on a channel with this prefix', async () => {

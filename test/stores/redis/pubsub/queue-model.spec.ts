@@ -17,6 +17,8 @@ const TTL_MS = 3_600_000;
 const SHORT_MS = 1500;
 const SLOW = 30_000;
 const STARTED_AT = Date.now();
+/** Ahead of the server's clock, which the model doesn't know, so that a hand-off continues from the fence. */
+const PROPOSAL = (STARTED_AT + TTL_MS) * 1000;
 const KEYS = ['a', 'b'];
 /** Owners have the same length, so that none is a part of another. No process is subscribed for those of r. */
 const OWNERS = ['p/1', 'p/2', 'q/3', 'q/4', 'r/5', 'r/6'];
@@ -85,7 +87,7 @@ function randomRequest(random: Prng, model: ModelNode): NodeRequest {
   const key = random.pick(KEYS);
   const holders = verb === 'release' ? [model.holder(key)] : verb === 'unshare' ? model.readers(key) : [];
   const holder = random.chance(0.7) ? holders[0] : undefined;
-  return { verb, key, owner: holder ?? random.pick(OWNERS), ttlMs: ms, minToken: STARTED_AT * 1000, ...queueing };
+  return { verb, key, owner: holder ?? random.pick(OWNERS), ttlMs: ms, minToken: PROPOSAL, ...queueing };
 }
 
 /** Removes the remaining time, because only the clock of the server advances. */

@@ -74,6 +74,8 @@ const PING: NodeRequest = { verb: 'ping', key: '', owner: '', ttlMs: 0, minToken
 export class NodeConnection implements LockNode {
   /** Called once, when the next renewal is sent. Returns the delay of that renewal in ms. */
   onNextRenewal: (() => number) | undefined;
+  /** Whether its subscriptions are on a replica, which delivers each message, while the primary doesn't count them. */
+  listensOnReplica = false;
   readonly prefix = '';
   readonly handOffs: CountedHandOffs;
   readonly #releaseListeners = new Map<string, Set<ReleaseListener>>();
@@ -252,6 +254,6 @@ export class NodeConnection implements LockNode {
   readonly #subscriber = (channel: string, message: string): boolean => {
     if (!this.process.alive || !this.#subscriptions.has(channel)) return false;
     this.link.push(() => this.#subscriptions.get(channel)?.(message));
-    return true;
+    return !this.listensOnReplica;
   };
 }

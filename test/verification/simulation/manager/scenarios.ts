@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { type Timestamp, validityMs } from '../../../../lib/common/deadline.js';
 import type { LockLostError } from '../../../../lib/common/errors.js';
 import type { Runtime } from '../../../../lib/common/runtime.js';
@@ -16,6 +17,7 @@ import {
   InheritedHandOffTimeNode,
   NewestReaderNode,
   RecreatingRenewalNode,
+  RepeatedOfferNode,
   UncheckedReleaseNode,
   UncheckedTransferNode,
 } from '../tokens/mutations.js';
@@ -44,6 +46,8 @@ export interface Mutation {
   readonly transfers?: true;
   /** Instances don't run jobs, but elect a leader. */
   readonly leader?: true;
+  /** About half of the instances receive their messages from a replica. */
+  readonly replicas?: true;
   /** When the holder wrongly marks its work as done. */
   readonly marksWork?: 'at the grant' | 'after a failure';
   readonly useLock?: (lock: Lock, ttlMs: number, process: SimulatedProcess) => UsedLock;
@@ -57,6 +61,33 @@ export interface Scenario extends Mutation {
   readonly nodes?: number;
   /** The number of runs in `npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
   readonly runs: number;
+}
+
+/** The waiter of earlier releases: takes each token that it is offered, without an announcement. */
+class TrustingHandOffs extends CountedHandOffs {
+  readonly #secrets: Map<string, string>;
+
+  constructor(subscriptions: ConstructorParameters<typeof HandOffs>[0]) {
+    const secrets = new Map<string, string>();
+    super({
+      prefix: subscriptions.prefix,
+      hasSubscription: (channel) => subscriptions.hasSubscription(channel),
+      isConfirmed: (channel) => subscriptions.isConfirmed(channel),
+      subscribe: (channel, listener) =>
+        subscriptions.subscribe(channel, (message) => {
+          const [owner = '', token] = message?.split(' ') ?? [];
+          if (token) listener(hash('sha1', `${secrets.get(owner)} ${owner} ${token} `));
+          listener(message);
+        }),
+    });
+    this.#secrets = secrets;
+  }
+
+  override expect(...args: Parameters<HandOffs['expect']>): string | undefined {
+    const secret = super.expect(...args);
+    if (secret !== undefined) this.#secrets.set(args[1], secret);
+    return secret;
+  }
 }
 
 /** The correct code. No run may violate an invariant. */
@@ -74,6 +105,11 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager with transfers on three nodes', nodes: 3, runs: 100, transfers: true },
   { name: 'manager with a leader on one Redis', nodes: 1, runs: 200, leader: true },
   { name: 'manager with a leader on three nodes', nodes: 3, runs: 100, leader: true },
+  { name: 'manager with subscribers on a replica', nodes: 1, runs: 100, replicas: true },
+  { name: 'manager with slots and subscribers on a replica', nodes: 1, runs: 50, slots: true, replicas: true },
+  { name: 'manager with readers and subscribers on a replica', nodes: 1, runs: 50, shared: true, replicas: true },
+  { name: 'manager with hand-offs of an earlier release', nodes: 1, runs: 100, replicas: true, Node: RepeatedOfferNode },
+  { name: 'manager with waiters of an earlier release', nodes: 1, runs: 100, replicas: true, HandOffs: TrustingHandOffs },
   // The first mutation extends this node. It shows that the mutation doesn't fail because of the counter.
   { name: 'manager, tokens from a counter, without data loss', nodes: 3, runs: 40, dataLoss: false, Node: CounterNode },
 ];
@@ -232,6 +268,10 @@ export const MUTATIONS: readonly Scenario[] = [
   {
     ...{ name: 'manager, hand-off for the time that a replaced attempt asked for', nodes: 1, runs: 400 },
     Node: InheritedHandOffTimeNode,
+  },
+  {
+    ...{ name: 'manager, token offered until the server counts a receiver', nodes: 1, runs: 100, replicas: true },
+    ...{ Node: RepeatedOfferNode, HandOffs: TrustingHandOffs },
   },
   { name: 'manager with late timers', runs: 100, runtime: withLateTimers },
   { name: 'manager with lost timers', runs: 100, runtime: withLostTimers },

@@ -148,7 +148,9 @@ class Simulation {
     const { HandOffs = CountedHandOffs } = this.#settings.mutation;
     const connections = this.#nodes.map(({ node, server }, index) => {
       const link = new NetworkLink(process, server, timeline, prng, this.#networkDelays);
-      return new NodeConnection(`n${index}`, node, link, process, HandOffs);
+      const connection = new NodeConnection(`n${index}`, node, link, process, HandOffs);
+      if (this.#settings.mutation.replicas) connection.listensOnReplica = prng.chance(0.5);
+      return connection;
     });
     this.#connections.push(...connections);
     return new Instance(process, connections, this.#settings, this.#environment);

@@ -16,11 +16,11 @@ interface Entry<T> {
   readonly expiresAt: number;
 }
 
-/** A subscribed connection. Returns whether it is subscribed to this channel. */
+/** A subscribed connection. Returns whether the server counts it: a replica delivers messages without being counted. */
 export type Subscriber = (channel: string, message: string) => boolean;
 
 /** A waiting attempt. It gets the key for `ms` at first. */
-interface QueueEntry {
+export interface QueueEntry {
   readonly owner: string;
   readonly ms: number;
   readonly secret: string;
@@ -213,6 +213,24 @@ export class ModelNode {
     return Math.min(ms, HAND_OFF_MS);
   }
 
+  /** Returns whether the attempt stays the owner. Only then does it get the token. */
+  protected offer(entry: QueueEntry, token: string): boolean {
+    if (this.announceHandOff(entry, token) === 0) return false;
+    this.publishHandOff(entry, token);
+    return true;
+  }
+
+  /** Returns the number of subscribers that the server counts. */
+  protected announceHandOff({ owner, secret }: QueueEntry, token: string): number {
+    return this.#publish(handOffChannel('', owner), hash('sha1', `${secret} ${owner} ${token} `));
+  }
+
+  /** Returns the number of subscribers that the server counts. */
+  protected publishHandOff({ owner, secret }: QueueEntry, token: string): number {
+    const message = `${owner} ${token} `;
+    return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
+  }
+
   /** Returns when the key is free if no reader renews its lock: when the last one expires. */
   protected endOfReaders(ends: readonly number[]): number {
     return Math.max(...ends);
@@ -313,7 +331,7 @@ export class ModelNode {
 
   #wakeReaders(key: string): void {
     for (const entry of this.#readQueue(key)) {
-      if (entry.secret.startsWith(READER_SECRET)) this.#publishHandOff(entry, '');
+      if (entry.secret.startsWith(READER_SECRET)) this.publishHandOff(entry, '');
     }
   }
 
@@ -407,21 +425,16 @@ export class ModelNode {
   #handOffToFirst(key: string, releasedBy: string): void {
     const entries = this.#readQueue(key);
     const last = this.read(this.fences, key);
-    let subscribers = 0;
-    while (entries.length > 0 && subscribers === 0) {
+    const token = last === undefined ? undefined : this.nextToken(key, this.clock() * 1000);
+    let isHandedOver = false;
+    while (entries.length > 0 && !isHandedOver) {
       const first = entries.shift()!;
       this.write(this.locks, key, first.owner, first.ms);
-      subscribers = this.#publishHandOff(first, last === undefined ? '' : String(last + 1));
+      isHandedOver = this.offer(first, String(token ?? ''));
     }
-    if (subscribers === 0) return this.#notifyRelease(key, releasedBy);
+    if (!isHandedOver) return this.#notifyRelease(key, releasedBy);
     this.#writeQueue(key, entries);
-    if (last !== undefined) this.#extendFence(key, last + 1, 0);
-  }
-
-  /** Returns the number of subscribers that received the message. */
-  #publishHandOff({ owner, secret }: QueueEntry, token: string): number {
-    const message = `${owner} ${token} `;
-    return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
+    if (token !== undefined) this.#extendFence(key, token, 0);
   }
 
   #notifyRelease(key: string, owner: string): void {
@@ -430,7 +443,7 @@ export class ModelNode {
     this.#publish(releaseChannel(key), owner);
   }
 
-  /** Returns the number of subscribers that received the message. */
+  /** Returns the number of subscribers that the server counts. */
   #publish(channel: string, message: string): number {
     return [...this.#subscribers].filter((subscriber) => subscriber(channel, message)).length;
   }

@@ -1,5 +1,5 @@
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
-import { ModelNode } from './model-node.js';
+import { ModelNode, type QueueEntry } from './model-node.js';
 
 // Nodes that break one rule of the protocol. The simulations must detect each of them.
 
@@ -88,6 +88,13 @@ export class EndlessMinHoldNode extends ModelNode {
 export class InheritedHandOffTimeNode extends ModelNode {
   protected override handOffMs(ms: number, replacedMs: number | undefined): number {
     return replacedMs ?? super.handOffMs(ms, replacedMs);
+  }
+}
+
+/** The script of earlier releases: offers the same token to each waiting attempt, until the server counts a receiver. */
+export class RepeatedOfferNode extends ModelNode {
+  protected override offer(entry: QueueEntry, token: string): boolean {
+    return this.publishHandOff(entry, token) > 0;
   }
 }
 

@@ -31,6 +31,13 @@ describe('HandOffs', () => {
     return signedPart + hash('sha1', signedPart + secret);
   };
 
+  const announcement = (name: string, token: number | string = TOKEN): string =>
+    hash('sha1', `${secrets.get(name)} p/${name} ${token} `);
+  const handOver = (name: string, token?: number | string): void => {
+    publish(announcement(name, token));
+    publish(message(name, token));
+  };
+
   beforeEach(() => {
     opened = new Map();
     live = new Set();
@@ -65,7 +72,7 @@ describe('HandOffs', () => {
 
   it('wakes only the attempt that gets the key, which can take the hand-off once', () => {
     for (const name of ['a', 'b']) expects(name);
-    publish(message('b'));
+    handOver('b');
     expect(woken).toEqual(['b']);
     expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
     expect(handOffs.takeHandOff('p/b', later(1))).toEqual({ fencingToken: TOKEN, sentAt, leaseMs: HAND_OFF_MS });
@@ -80,11 +87,11 @@ describe('HandOffs', () => {
       [HAND_OFF_MS * 10, false],
     ] as const) {
       expects('a');
-      publish(message('a'));
+      handOver('a');
       expect(handOffs.takeHandOff('p/a', later(ms)) !== undefined).toBe(isTaken);
     }
     expects('a');
-    publish(message('a'));
+    handOver('a');
     // While a machine is suspended, only the wall clock advances.
     expect(handOffs.takeHandOff('p/a', { ...sentAt, wall: sentAt.wall + HAND_OFF_MS })).toBeUndefined();
   });
@@ -96,7 +103,7 @@ describe('HandOffs', () => {
       [ttlMs / 3, false],
     ] as const) {
       expects('a', ttlMs);
-      publish(message('a'));
+      handOver('a');
       const handOff = { fencingToken: TOKEN, sentAt, leaseMs: ttlMs };
       expect(handOffs.takeHandOff('p/a', later(ms))).toEqual(isTaken ? handOff : undefined);
     }
@@ -106,11 +113,29 @@ describe('HandOffs', () => {
     'wakes the attempt but returns no hand-off with the token "%s"',
     (token) => {
       expects('a');
-      publish(message('a', token));
+      handOver('a', token);
       expect(woken).toEqual(['a']);
       expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
     },
   );
+
+  it.each<[string, () => string[]]>([
+    ['no announcement, as from an earlier release', () => []],
+    ['the announcement of another token', () => [announcement('a', TOKEN + 1)]],
+    ['the announcement of another attempt', () => [announcement('b')]],
+    ['an announcement that is not the last message', () => [announcement('a'), announcement('b')]],
+  ])('wakes the attempt but returns no hand-off after %s', (_name, before) => {
+    for (const name of ['a', 'b']) expects(name);
+    for (const each of [...before(), message('a')]) publish(each);
+    expect(woken).toEqual(['a']);
+    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
+  });
+
+  it('returns no hand-off after an announcement alone', () => {
+    expects('a');
+    publish(announcement('a'));
+    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
+  });
 
   it('ignores messages without a valid hash', () => {
     expects('a');
@@ -133,7 +158,7 @@ describe('HandOffs', () => {
     handOffs.onUnwanted = (key, owner) => void unwanted.push(`${owner} of ${key}`);
     for (const name of ['waiting', 'abandoned', 'held', 'granted', 'left']) expects(name);
     handOffs.abandon('p/abandoned');
-    publish(message('held'));
+    handOver('held');
     expect(handOffs.takeHandOff('p/held', later(1))).toBeDefined();
     for (const name of ['granted', 'left']) handOffs.forget(`p/${name}`);
     woken = [];
