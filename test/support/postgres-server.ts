@@ -1,6 +1,6 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { mkdtemp } from 'node:fs/promises';
+import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -47,6 +47,30 @@ export class PostgresServer {
       await removeFolder(folder);
       throw error;
     }
+  }
+
+  /**
+   * Starts a standby with a copy of the data. This server restarts, so that the copy is consistent.
+   * @param sourcePort where the standby finds this server, such as at a proxy
+   */
+  async startStandby(sourcePort = this.port): Promise<PostgresServer> {
+    const folder = await mkdtemp(join(tmpdir(), 'postgres-'));
+    await this.process.stop('SIGINT');
+    const { command, options, argsFor } = this.cluster;
+    const cluster = await copyCluster(
+      JSON.stringify({ folder: this.folder, command, options, args: argsFor(this.port) }),
+      folder,
+    );
+    await this.restart();
+    await writeFile(join(folder, 'data/standby.signal'), '');
+    const args = [
+      ...(this.options.args ?? []),
+      '-c',
+      `primary_conninfo=host=127.0.0.1 port=${sourcePort} user=postgres`,
+    ];
+    const port = await freePort();
+    const process = await launch(cluster, port, folder, args, 'started streaming WAL');
+    return new PostgresServer(port, { args }, folder, cluster, process);
   }
 
   get url(): string {
@@ -120,10 +144,16 @@ async function copyCluster(template: string, folder: string): Promise<Cluster> {
   return { command, options, argsFor: (port) => [...args, '-D', join(folder, 'data'), '-p', String(port)] };
 }
 
-async function launch(cluster: Cluster, port: number, folder: string, args: string[] = []): Promise<ManagedProcess> {
+async function launch(
+  cluster: Cluster,
+  port: number,
+  folder: string,
+  args: string[] = [],
+  ready = POSTGRES_READY,
+): Promise<ManagedProcess> {
   const { command, argsFor, options } = cluster;
   const process = await ManagedProcess.start(command, [...argsFor(port), ...args], { ...options, ownFolder: folder });
-  await process.waitForOutput(POSTGRES_READY);
+  await process.waitForOutput(ready);
   return process;
 }
 

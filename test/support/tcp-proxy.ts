@@ -154,7 +154,8 @@ export class TcpProxy {
 
   private constructor(
     readonly port: number,
-    private readonly targetPort: number,
+    /** A change applies to new connections, as with the address of a primary after a failover. */
+    public targetPort: number,
   ) {}
 
   static async start(targetPort: number): Promise<TcpProxy> {

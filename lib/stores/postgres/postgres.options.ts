@@ -10,8 +10,8 @@ export interface PostgresOptions {
   readonly connection:
     string | URL | PostgresConnectionOptions | (PostgresConnectionOptions & Readonly<Record<string, unknown>>);
   /**
-   * How long the connection may be idle before the store sends a ping. Default 2 s. If the connection breaks silently,
-   * its locks count as lost after `heartbeat` plus `timeout`.
+   * How often the store checks the connection, and that the server is still the primary. Default 2 s. If the connection
+   * breaks silently, its locks count as lost after `heartbeat` plus `timeout`.
    */
   readonly heartbeat?: Duration;
   /**

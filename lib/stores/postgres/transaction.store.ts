@@ -8,6 +8,7 @@ import { KeyedMutex } from '../keyed-mutex.js';
 import { idleLimitMs, type PostgresSettings } from './postgres.options.js';
 import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState, toLogs } from './query-results.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
+import { whenReadyForLocks } from './session/primary-checks.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
 import type { Statement } from './session/session.js';
 import { TransactionPool, type LockTransaction } from './session/transaction-pool.js';
@@ -30,8 +31,14 @@ export class TransactionStore implements LockStore {
       notifyLost(held);
       this.#release(held, 0).catch(() => undefined); // if it fails, the connection is lost, and the lock with it
     });
-    this.#connection = new ReconnectingSession(create, settings, context, runtime);
-    this.#pool = new TransactionPool(() => this.#connection.newSession(), settings.connections);
+    this.#connection = new ReconnectingSession(create, settings, context, runtime, {
+      sessionLost: () => this.#pool.closeIdle(),
+    });
+    this.#pool = new TransactionPool(
+      () => this.#connection.newSession(),
+      settings.connections,
+      (session) => whenReadyForLocks(session, settings, this.#connection.runtime),
+    );
   }
 
   /** The address of the database, for the log. */

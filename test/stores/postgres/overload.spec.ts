@@ -89,8 +89,8 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     await store.acquire('held', 'o', TTL_MS);
     const log = await lab.logFromNow();
     proxy.delay(250);
-    const waiting = Array.from({ length: 16 }, (_, index) => store.shared.acquire(`burst:${index}`, 'o', TTL_MS));
-    await waiting[1];
+    const waiting = Array.from({ length: 20 }, (_, index) => store.shared.acquire(`burst:${index}`, 'o', TTL_MS));
+    await waiting[4];
     const refused = await store.acquire('late', 'o', TTL_MS).catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);
     expect((refused as Error).message).toMatch(

@@ -14,12 +14,13 @@ import { findAccessProblems, findObstacle } from './access-checks.js';
 import { LockTableFullError } from './lock-budget.js';
 import { NotSentError, type ClientFactory, type Row } from './pg-client.js';
 import { TransactionPoolError } from './pooler-check.js';
+import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
 import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
 import { Session, type SessionSettings, type Statement } from './session.js';
 
 export interface SessionListener {
   /** The session is ready for queries. */
-  sessionOpened(session: Session): void;
+  sessionOpened?(session: Session): void;
   /** The server has released or will release all locks on the session. */
   sessionLost(): void;
 }
@@ -186,9 +187,11 @@ export class ReconnectingSession {
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
     const session = (this.#opening = this.newSession());
+    let readOnly: boolean;
     try {
       await this.#setUp(session);
       await this.#warnAboutAccess(session);
+      readOnly = await isReadOnly(session);
       if (session.lostReason) throw session.lostReason;
     } catch (error) {
       this.#opening = undefined;
@@ -205,10 +208,13 @@ export class ReconnectingSession {
     const openedAt = this.runtime.clock.monotonic();
     this.#session = session;
     session.onLost = (reason) => this.#onLost(reason, this.runtime.clock.monotonic() - openedAt);
-    if (this.#loggedReason !== undefined) this.context.log(`${this.name}: connected again`);
+    if (readOnly) lookForPrimary(session, () => this.newSession());
+    else requirePrimary(session);
+    const limitation = readOnly ? ', but the server is read-only, and grants no locks' : '';
+    if (this.#loggedReason !== undefined) this.context.log(`${this.name}: connected again${limitation}`);
     this.#loggedReason = undefined;
     this.reachability.up();
-    this.listener?.sessionOpened(session);
+    this.listener?.sessionOpened?.(session);
     this.#cleanup.start(session);
   }
 
@@ -222,11 +228,11 @@ export class ReconnectingSession {
   }
 
   #setUp(session: Session): Promise<void> {
-    const { createTables, mode } = this.settings;
-    const setup = { name: this.name, createTables, namespace: this.context.namespace };
-    if (mode === 'transaction') return setUpSession(session, setup);
+    const { name, settings, runtime } = this;
+    const setup = { name, settings, runtime, namespace: this.context.namespace };
+    if (settings.mode === 'transaction') return setUpSession(session, setup);
     const newSession = (): Session => this.newSession();
-    const holdsLocks = { idleLimitMs: this.#idleLimitMs, newSession, timers: this.runtime.timers };
+    const holdsLocks = { idleLimitMs: this.#idleLimitMs, newSession };
     return setUpSession(session, { ...setup, holdsLocks });
   }
 
@@ -257,8 +263,8 @@ export class ReconnectingSession {
     if (this.#isClosed) return;
     this.#downReason = reason;
     // After the first error, only those that someone has to fix are logged.
-    const needsAction = reason instanceof LockOptionsError && this.#loggedReason !== reason.message;
-    if (this.#loggedReason === undefined || needsAction) {
+    const needsAction = reason instanceof LockOptionsError || reason instanceof CommitsBlockedError;
+    if (this.#loggedReason === undefined || (needsAction && this.#loggedReason !== reason.message)) {
       this.context.log(`${this.name}: no connection: ${reason.message}`);
       this.#loggedReason = reason.message;
     }

@@ -1,9 +1,11 @@
 import { LockOptionsError } from '../../../common/errors.js';
-import type { Timers } from '../../../common/runtime.js';
+import type { Runtime } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
+import type { PostgresSettings } from '../postgres.options.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
+import { whenReadyForLocks } from './primary-checks.js';
 import type { Session, Statement } from './session.js';
 
 /** The first version with `idle_session_timeout`. */
@@ -27,10 +29,11 @@ const SERVER_INFO: Statement = {
 export interface SessionSetup {
   /** The server, for errors. */
   readonly name: string;
-  readonly createTables: boolean;
+  readonly settings: PostgresSettings;
+  readonly runtime: Runtime;
   readonly namespace: string | undefined;
   /** Given if the session itself holds locks. It then must not go through a transaction-pooling proxy. */
-  readonly holdsLocks?: { readonly idleLimitMs: number; readonly newSession: () => Session; readonly timers: Timers };
+  readonly holdsLocks?: { readonly idleLimitMs: number; readonly newSession: () => Session };
 }
 
 /**
@@ -39,18 +42,20 @@ export interface SessionSetup {
  * succeed.
  */
 export async function setUpSession(session: Session, setup: SessionSetup): Promise<void> {
-  const { name, createTables, namespace, holdsLocks } = setup;
+  const { name, settings, runtime, namespace, holdsLocks } = setup;
+  const { createTables } = settings;
   try {
     await session.connect();
     await refuseCockroach(name, session);
     // Before any setting is changed: behind a proxy, the next client would get it.
-    if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks.newSession, holdsLocks.timers);
+    if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks.newSession, runtime.timers);
     const [info = {}] = await session.query(SERVER_INFO);
     checkServer(name, info);
     const protocol = Number(info['protocol']);
     const conflict =
       protocol > 0 ? describeConflict(protocol, `the comment of the table ${sqlNames(namespace).fences}`) : undefined;
     if (conflict !== undefined) throw new LockOptionsError('store', name, `${conflict}.`);
+    await whenReadyForLocks(session, settings, runtime);
     if (holdsLocks) {
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;

@@ -3,6 +3,7 @@ import type { ServerClock } from '../../server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
+import { QueuePace } from './queue-pace.js';
 import { StatementBatch } from './statement-batch.js';
 
 /** A SQL statement. One with a name is prepared once per connection. */
@@ -42,17 +43,21 @@ interface PendingQuery {
   readonly batch?: StatementBatch;
   readonly send: () => Promise<readonly Row[]>;
   readonly limitMs: number;
-  /** The next three are only used for low priority. Times are on the monotonic clock. */
+  /** The next two are only used for low priority. Times are on the monotonic clock. */
   readonly queuedAt: number;
-  readonly queriesAhead: number;
   readonly neededUntil: number;
   readonly resolve: (rows: readonly Row[]) => void;
   readonly reject: (reason: Error) => void;
 }
 
+/** The default also counts, because an open transaction keeps the mode that it began with. */
+export const IS_READ_ONLY =
+  "(current_setting('transaction_read_only')::boolean or current_setting('default_transaction_read_only')::boolean)";
+
 const PING: Statement = {
   name: 'lock_ping',
-  text: 'select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time',
+  text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
+  ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
 };
 /** Connecting resolves the host name, negotiates TLS and logs in, and a loaded server has to start a new process. */
 const CONNECT_LIMIT_MS = 5000;
@@ -71,15 +76,16 @@ const UNTRANSLATABLE_CHARACTER = '22P05';
 export class Session {
   readonly #queue: PendingQuery[] = [];
   readonly #lowPriorityQueue: PendingQuery[] = [];
-  /** How long each query of low priority has recently taken, including all queries that were sent before it. */
-  #lowPriorityPaceMs = 0;
+  readonly #lowPriorityPace = new QueuePace();
   readonly #names: SqlNames;
   readonly #budget: LockBudget;
   /** Caches the text of each statement: `pg` compares it with the prepared one, which is faster for the same string. */
   readonly #texts = new WeakMap<Statement, string>();
   #current: PendingQuery | undefined;
   #lastSentAt = 0;
+  #lastPingAt = 0;
   #nextPing: Promise<void> | undefined;
+  #checkPing: ((ping: Row) => Promise<void>) | undefined;
   #isOverdue = false;
   #checkAt = Number.POSITIVE_INFINITY;
   #cancelTimer: (() => void) | undefined;
@@ -112,9 +118,18 @@ export class Session {
     this.#expectedPid = pid;
   }
 
+  /**
+   * Lets `check` complete each ping. It gets the columns `read_only` and `synchronous`. Other queries don't replace it,
+   * so the session then sends a ping with each heartbeat, also while it is busy.
+   */
+  checkEachPing(check: ((ping: Row) => Promise<void>) | undefined): void {
+    if (!this.#checkPing) this.#lastPingAt = this.#lastSentAt;
+    this.#checkPing = check;
+  }
+
   /** Returns the process id of the backend. Prepares no statement, because the backend may belong to a proxy. */
-  readBackendPid(): Promise<string | undefined> {
-    return this.#queryPid({ text: PING.text });
+  async readBackendPid(): Promise<string | undefined> {
+    return (await this.#queryPing({ text: PING.text }))['pid'] ?? undefined;
   }
 
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
@@ -125,8 +140,8 @@ export class Session {
     const queue = this.#queueOf(statement);
     const now = statement.lowPriority ? this.runtime.clock.monotonic() : 0;
     const neededUntil = statement.lowPriority ? now + neededMs : Number.POSITIVE_INFINITY;
-    // Any number of queries can be queued at the same moment, because the pace is only known after an answer.
-    const waitMs = statement.lowPriority ? queue.length * this.#lowPriorityPaceMs : 0;
+    // Any number of queries can be queued at the same moment, because the pace is only known after some answers.
+    const waitMs = statement.lowPriority ? queue.length * this.#lowPriorityPace.msPerQuery : 0;
     if (waitMs > this.settings.timeoutMs) return Promise.reject(overloaded('would wait', waitMs));
     if (!statement.many) {
       const run = (): Promise<readonly Row[]> => this.#run(statement, values);
@@ -138,7 +153,7 @@ export class Session {
     if (last?.accepts(statement)) return last.add(values, neededUntil);
     const batch = new StatementBatch(statement);
     const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, batch);
-    const timing = { limitMs, queuedAt: now, queriesAhead: queue.length, neededUntil: Number.POSITIVE_INFINITY };
+    const timing = { limitMs, queuedAt: now, neededUntil: Number.POSITIVE_INFINITY };
     queue.push({ batch, send, resolve: batch.resolve, reject: batch.reject, ...timing });
     this.#sendNext();
     return batch.add(values, neededUntil);
@@ -193,7 +208,7 @@ export class Session {
       const rest = batch.splitAt(count);
       const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, rest);
       const query = { ...this.#current!, batch: rest, send, resolve: rest.resolve, reject: rest.reject };
-      this.#queueOf(statement).unshift({ ...query, queriesAhead: query.queriesAhead + 1 });
+      this.#queueOf(statement).unshift(query);
     }
     if (count === 1) return this.#run(statement, batch.calls[0]!.values);
     return this.#run(statement.many!, batch.columns).catch((error: Error & { readonly code?: string }) => {
@@ -235,7 +250,7 @@ export class Session {
   ): Promise<readonly Row[]> {
     if (this.lostReason) return Promise.reject(this.lostReason);
     return new Promise((resolve, reject) => {
-      queue.push({ send, limitMs, queuedAt, queriesAhead: queue.length, neededUntil, resolve, reject });
+      queue.push({ send, limitMs, queuedAt, neededUntil, resolve, reject });
       this.#sendNext();
     });
   }
@@ -262,10 +277,11 @@ export class Session {
     for (;;) {
       const query = this.#lowPriorityQueue.shift();
       if (!query) return undefined;
-      const waitedMs = now - query.queuedAt;
-      this.#lowPriorityPaceMs = waitedMs / (query.queriesAhead + 1);
-      if (now < query.neededUntil) return query;
-      query.reject(overloaded('waited', waitedMs));
+      const isNeeded = now < query.neededUntil;
+      const isLast = this.#lowPriorityQueue.length === 0;
+      if (isNeeded || isLast) this.#lowPriorityPace.advanced(query.queuedAt, now, isLast);
+      if (isNeeded) return query;
+      query.reject(overloaded('waited', now - query.queuedAt));
     }
   }
 
@@ -278,10 +294,11 @@ export class Session {
   }
 
   async #sendPing(): Promise<void> {
+    this.#lastPingAt = this.runtime.clock.monotonic();
     await Promise.resolve(); // so that other calls of this tick can share the query
     this.#nextPing = undefined;
-    const pid = await this.#queryPid(PING);
-    if (this.#expectedPid === undefined || pid === this.#expectedPid) return;
+    const ping = await this.#queryPing(PING);
+    if (this.#expectedPid === undefined || ping['pid'] === this.#expectedPid) return this.#checkPing?.(ping);
     const reason = new Error(
       'another backend process answers than before, so there is a transaction-pooling proxy in front of the server',
     );
@@ -289,11 +306,11 @@ export class Session {
     throw reason;
   }
 
-  async #queryPid(statement: Statement): Promise<string | undefined> {
+  async #queryPing(statement: Statement): Promise<Row> {
     const compareClock = this.settings.clock?.requestSent();
-    const [row] = await this.query(statement);
-    if (row?.['time']) compareClock?.(Number(row['time']));
-    return row?.['pid'] ?? undefined;
+    const [row = {}] = await this.query(statement);
+    if (row['time']) compareClock?.(Number(row['time']));
+    return row;
   }
 
   /** Starts the only timer of the session, for the answer that is due or for the next ping. */
@@ -319,13 +336,16 @@ export class Session {
       this.#isOverdue = true;
       return this.#scheduleCheck(now + RECHECK_DELAY_MS);
     }
-    if (!this.#current && sinceSentMs >= this.settings.heartbeatMs) {
-      this.ping().catch(() => undefined); // `onLost` reports the loss
-      return this.#scheduleCheck(now + Math.min(this.settings.heartbeatMs, this.settings.timeoutMs));
-    }
-    if (!this.#current) return this.#scheduleCheck(this.#lastSentAt + this.settings.heartbeatMs);
-    // If the answer arrives early, the next ping must not wait until the limit of that answer.
-    this.#scheduleCheck(Math.min(now + this.settings.heartbeatMs, this.#lastSentAt + this.#current.limitMs));
+    if (now >= this.#pingDueAt(now)) this.ping().catch(() => undefined); // `onLost` reports the loss
+    const answerDueAt = this.#current ? this.#lastSentAt + this.#current.limitMs : Number.POSITIVE_INFINITY;
+    this.#scheduleCheck(Math.min(this.#pingDueAt(now), answerDueAt));
+  }
+
+  #pingDueAt(now: number): number {
+    const { heartbeatMs } = this.settings;
+    if (this.#checkPing) return this.#lastPingAt + heartbeatMs;
+    // If the present answer arrives early, the next ping must not wait until the limit of that answer.
+    return (this.#current ? now : Math.max(this.#lastSentAt, this.#lastPingAt)) + heartbeatMs;
   }
 
   readonly #onError = (error: Error): void => this.abort(error);

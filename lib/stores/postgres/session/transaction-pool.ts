@@ -1,5 +1,6 @@
 import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
+import { requirePrimary } from './primary-checks.js';
 import type { Session, Statement } from './session.js';
 
 /** Begins a transaction that holds a lock, in one query: before that, a proxy may send each to another backend. */
@@ -38,6 +39,8 @@ export class TransactionPool {
   constructor(
     private readonly newSession: () => Session,
     private readonly maxSessions: number,
+    /** Called with each new connection, before its first lock. */
+    private readonly onConnected: (session: Session) => Promise<void>,
   ) {}
 
   /** Returns undefined if another session holds the lock. Throws an Error if all connections hold one. */
@@ -71,6 +74,11 @@ export class TransactionPool {
     return undefined;
   }
 
+  /** Ends the connections without a lock, because they may lead to a primary that was replaced. */
+  closeIdle(): void {
+    for (const session of [...this.#idle]) session.abort(new Error('the connection is no longer needed'));
+  }
+
   async close(reason: Error, limitMs: number): Promise<void> {
     this.#closeReason = reason;
     await Promise.all([...this.#sessions].map((session) => session.close(reason, limitMs)));
@@ -86,6 +94,7 @@ export class TransactionPool {
     session.onLost = () => this.#remove(session);
     try {
       await session.connect();
+      await this.onConnected(session);
     } catch (error) {
       session.abort(error as Error);
       throw error;
@@ -119,7 +128,9 @@ export class LockTransaction {
     private readonly pid: string,
     private idleLimitMs: number,
     private readonly returnToPool: () => void,
-  ) {}
+  ) {
+    requirePrimary(session, (statement) => this.run(statement, []));
+  }
 
   /** Makes the server keep the idle transaction for at least this long. */
   raiseIdleLimit(idleLimitMs: number): void {
@@ -148,6 +159,8 @@ export class LockTransaction {
 
   /** Commits, which releases the lock, and returns the connection to the pool. */
   end(): Promise<void> {
+    // A ping must not commit after this, because that would take the lock again.
+    this.session.checkEachPing(undefined);
     return this.#inOrder(async () => {
       await this.session.query(COMMIT);
       this.session.expectBackend(undefined);

@@ -79,7 +79,7 @@ describe('Session', () => {
       client.answer();
       await burst.shift();
     };
-    await answerNext();
+    for (let answers = 0; answers < 4; answers++) await answerNext();
     await expect(session.query(low)).rejects.toThrow(NotSentError);
     while (burst.length > TIMEOUT_MS / 20) await answerNext();
     const accepted = session.query(low);
@@ -91,6 +91,50 @@ describe('Session', () => {
     while (burst.length > 0) await answerNext();
     client.answer();
     await accepted;
+  });
+
+  it.each([2, 3, 10])('takes no pause of the process for overload, with %i statements in the queue', async (count) => {
+    const low = { text: 'low', lowPriority: true } as const;
+    const answers = Array.from({ length: count }, () => session.query(low));
+    runtime.pause(TIMEOUT_MS / 10);
+    client.answer();
+    await answers.shift();
+    answers.push(...Array.from({ length: 100 }, () => session.query(low)));
+    const outcomes = Promise.allSettled(answers);
+    while (client.sent.length < count + 100) {
+      const before = client.sent.length;
+      client.answer();
+      await answers.shift();
+      expect(client.sent.length).toBe(before + 1);
+    }
+    client.answer();
+    expect((await outcomes).filter(({ status }) => status === 'rejected')).toEqual([]);
+  });
+
+  it('forgets a slow pace when its queue is empty', async () => {
+    const low = { text: 'low', lowPriority: true } as const;
+    for (const answer of Array.from({ length: 10 }, () => session.query(low))) {
+      runtime.pause(TIMEOUT_MS / 10);
+      client.answer();
+      await answer;
+    }
+    for (const answer of Array.from({ length: 100 }, () => session.query(low))) {
+      client.answer();
+      await answer;
+    }
+    expect(client.sent).toHaveLength(110);
+  });
+
+  it('sends a ping with each heartbeat also while it is busy, if the ping has a check', async () => {
+    let checks = 0;
+    session.checkEachPing(async () => void checks++);
+    for (let step = 0; step < 14; step++) {
+      await answered('a');
+      await runtime.advance(HEARTBEAT_MS / 4);
+      client.answer();
+      await runtime.advance(0);
+    }
+    expect(checks).toBe(3);
   });
 
   it('does not send a low-priority statement after its answer is no longer needed', async () => {
