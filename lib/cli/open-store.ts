@@ -195,6 +195,7 @@ async function openRedis(
       ...{ nodes, ...context },
       ...(args.nodeTimeout === undefined ? {} : { nodeTimeout: args.nodeTimeout }),
       ...(args.quarantine === undefined ? {} : { quarantine: args.quarantine }),
+      ...(args.replicas === undefined ? {} : { replicas: args.replicas }),
     });
     const close = store.close.bind(store);
     store.close = () => close().finally(disconnect);

@@ -63,6 +63,8 @@ Options of release:
   --yes                  release without confirmation.
 Options of ls, status and run:
   --quarantine <time>    as in forRoot(). Default the ttl, 0 with one node.
+Options of status and run:
+  --replicas <number>    as in forRoot(). Default 0.
 Options of run:
   --ttl <time>           how long the key stays locked if this process dies. Default 30.
   --wait <time>          how long to wait if the key is busy. Default 0.
@@ -116,6 +118,7 @@ export interface CliArguments {
   readonly maxHold: Duration | undefined;
   readonly grace: Duration | undefined;
   readonly quarantine: Duration | undefined;
+  readonly replicas: number | undefined;
   readonly passCredentials: boolean;
   /** For `run`: the command and its arguments after `--`. */
   readonly program: readonly string[];
@@ -148,6 +151,7 @@ export const OPTIONS = {
   'max-hold': { ...STRING, commands: ['run'] },
   grace: { ...STRING, commands: ['run'] },
   quarantine: { ...STRING, commands: ['ls', 'status', 'run'] },
+  replicas: { ...STRING, commands: ['status', 'run'] },
   'pass-credentials': { ...FLAG, commands: ['run'] },
 } as const;
 
@@ -180,6 +184,9 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if ('lease-namespace' in values && !values.node?.includes(KUBERNETES)) {
     throw new UsageError('--lease-namespace requires --node kubernetes');
   }
+  if (values.replicas !== undefined && !/^\d+$/.test(values.replicas)) {
+    throw new UsageError('--replicas is a whole number, such as 1');
+  }
   const program = separator < 0 ? [] : args.slice(separator + 1);
   if ((command === 'run') !== program.length > 0) {
     throw new UsageError(
@@ -209,6 +216,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     maxHold: duration(values['max-hold']),
     grace: duration(values.grace),
     quarantine: duration(values.quarantine),
+    replicas: values.replicas === undefined ? undefined : Number(values.replicas),
     passCredentials: values['pass-credentials'] ?? false,
     program,
   };

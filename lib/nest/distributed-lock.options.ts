@@ -10,7 +10,7 @@ import {
 import type { FallbackStore } from '../stores/fallback-store.js';
 import { isStoreSource, type LockStore, type StoreSource } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
-import { checkNodes } from '../stores/redis/connect-redis.js';
+import { checkNodes, checkReplicas } from '../stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../stores/redis/redis-client.js';
 
 /**
@@ -67,6 +67,12 @@ export interface DistributedLockModuleOptions {
    */
   readonly quarantine?: Duration;
   /**
+   * For a Redis primary with replicas: how many of them must acknowledge a lock, or that its work is done, before it
+   * counts. A replica that has done so keeps the lock when it is promoted. While fewer replicas answer, calls fail with
+   * `LockUnavailableError`, and held locks continue. Default: 0, so a failover can forget the latest locks.
+   */
+  readonly replicas?: number;
+  /**
    * How long `app.close()` waits for each call under a lock. Its signal aborts shortly before. Calls can still arrive
    * during a shutdown, so keep it below half the time that your platform allows (Kubernetes: 30 s by default). Otherwise
    * the process is killed and its keys stay busy until their ttl ends. Default: 10 s.
@@ -83,7 +89,7 @@ export interface DistributedLockModuleOptions {
 export const DEFAULT_REDIS_URL = 'redis://localhost:6379';
 const MODULE_OPTIONS = [
   ...['nodes', 'store', 'fallback', 'failover', 'namespace'],
-  ...['defaults', 'nodeTimeout', 'quarantine', 'shutdownTimeout', 'telemetry'],
+  ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'telemetry'],
 ];
 
 interface Fallback {
@@ -101,6 +107,7 @@ export interface LockModuleSettings {
   readonly ttlMs: number;
   readonly nodeTimeout: Duration | undefined;
   readonly quarantine: Duration | undefined;
+  readonly replicas: number | undefined;
   readonly shutdownTimeoutMs: number | undefined;
   readonly telemetry: boolean;
 }
@@ -121,14 +128,15 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
       throw new LockOptionsError('module option', name, remedy);
     }
   }
-  const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine } = options;
+  const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
   const { defaults = {}, shutdownTimeout, telemetry = false } = options;
   if (typeof telemetry !== 'boolean') throw new LockOptionsError('telemetry', telemetry, 'give true or false.');
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
   if (quarantine !== undefined) toMs('quarantine', quarantine);
+  checkReplicas(replicas);
   if (namespace !== undefined) checkNamespace(namespace);
   if (store !== undefined) {
-    for (const [name, value] of Object.entries({ nodes: options.nodes, nodeTimeout, quarantine, fallback })) {
+    for (const [name, value] of Object.entries({ nodes: options.nodes, nodeTimeout, quarantine, replicas, fallback })) {
       if (value === undefined) continue;
       const remedy = 'it is for Redis nodes and cannot go with `store`; give one or the other.';
       throw new LockOptionsError(name, value, remedy);
@@ -145,6 +153,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     ttlMs: toDefaultSettings(defaults).ttlMs,
     nodeTimeout,
     quarantine,
+    replicas,
     telemetry,
     shutdownTimeoutMs: shutdownTimeout === undefined ? undefined : toMs('shutdownTimeout', shutdownTimeout),
   };

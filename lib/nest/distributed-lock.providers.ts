@@ -137,7 +137,7 @@ export async function openManager(
 }
 
 async function openStore(settings: LockModuleSettings, runtime: Runtime): Promise<LockStore> {
-  const { source, namespace, ttlMs, nodeTimeout, quarantine } = settings;
+  const { source, namespace, ttlMs, nodeTimeout, quarantine, replicas } = settings;
   const context = { ttlMs, namespace, log: (message: string) => logger.warn(message) };
   if ('store' in source) return isStoreSource(source.store) ? source.store.open(context, runtime) : source.store;
   const { nodes, fallback } = source;
@@ -145,6 +145,7 @@ async function openStore(settings: LockModuleSettings, runtime: Runtime): Promis
     ...{ nodes, ...context },
     ...(nodeTimeout === undefined ? {} : { nodeTimeout }),
     ...(quarantine === undefined ? {} : { quarantine }),
+    ...(replicas === undefined ? {} : { replicas }),
   };
   const redis = await connectRedis(options, runtime);
   if (!fallback) return redis;

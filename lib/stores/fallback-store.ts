@@ -59,6 +59,8 @@ export interface PrimaryStore extends LockStore {
   raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean>;
   /** Lets this instance propose only tokens above `fencingToken` and, if given, `lead` µs ahead of its clock. */
   proposeAbove(fencingToken: number, lead?: number): void;
+  /** Whether a grant counts only after replicas have it. Its release then must not be sent before its reply. */
+  readonly waitsForReplicas?: boolean;
 }
 
 /**

@@ -1,6 +1,6 @@
 import { LockUnavailableError } from '../../common/errors.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
-import type { FailoverRecord } from '../fallback-store.js';
+import type { FailoverRecord, PrimaryStore } from '../fallback-store.js';
 import type { AcquireResult, LockStore } from '../lock-store.js';
 import type { FailoverSettings } from './failover.options.js';
 
@@ -18,7 +18,7 @@ export class RedisHealth {
   onChange: (() => void) | undefined;
 
   constructor(
-    private readonly redis: LockStore,
+    private readonly redis: LockStore & Pick<PrimaryStore, 'waitsForReplicas'>,
     private readonly settings: FailoverSettings,
     private readonly instance: string,
     private readonly runtime: Runtime,
@@ -53,7 +53,7 @@ export class RedisHealth {
     const sentAt = this.runtime.clock.monotonic();
     try {
       // In a batch, both are one command, and some services bill each. A Redis that is down would collect the releases.
-      if (this.#works && this.redis.batch) {
+      if (this.#works && this.redis.batch && !this.redis.waitsForReplicas) {
         await this.redis.batch(() => {
           const result = acquire();
           release();

@@ -14,9 +14,17 @@ export async function connectRedis(
   runtime: Runtime = systemRuntime,
 ): Promise<RedlockStore> {
   const nodes = checkNodes(options.nodes, options.log);
+  checkReplicas(options.replicas);
   // Loaded on demand, so that applications with another store don't load all of it.
   const { openRedlock } = await import('./open-redlock.js');
   return openRedlock({ ...options, nodes }, runtime);
+}
+
+/** @throws LockOptionsError */
+export function checkReplicas(replicas: number | undefined): void {
+  if (replicas === undefined || (Number.isSafeInteger(replicas) && replicas >= 0)) return;
+  const remedy = 'give the number of replicas that must acknowledge each lock, such as 1, or 0 for none.';
+  throw new LockOptionsError('replicas', replicas, remedy);
 }
 
 /** Checks the option `nodes`, and returns its entries in their clean form. @throws LockOptionsError */

@@ -8,9 +8,10 @@ import { FENCE_RETENTION_MS } from './node/lua.js';
 import { PreflightChecks } from './node/preflight.js';
 import { RedisNode } from './node/redis-node.js';
 import { RoundTrip } from './node/round-trip.js';
-import { isClusterClient, isNodeRedisClient } from './redis-client.js';
+import { isClusterClient, isNodeRedisClient, isRedisClient } from './redis-client.js';
 import type { NodeRedisClient, RedisClient, RedisNodeEntry } from './redis-client.js';
 import { RedlockStore } from './redlock.store.js';
+import { ReplicaAcknowledgments } from './replicas/replica-acknowledgments.js';
 
 /** Options of `connectRedis`, which opens a Redis store without the module. */
 export interface RedisStoreOptions {
@@ -27,6 +28,8 @@ export interface RedisStoreOptions {
    * with three nodes or more, 0 with one. With a lower value, a second caller can get a forgotten lock.
    */
   readonly quarantine?: Duration;
+  /** How many replicas of each primary must acknowledge a grant or a mark, as in `forRoot()`. Default: 0. */
+  readonly replicas?: number;
   /** Separates these locks from those of other applications, as `forRoot({ namespace })` does. Default: none. */
   readonly namespace?: string | undefined;
   /** The usual ttl of the locks, in ms. */
@@ -45,11 +48,12 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
   const isSingle = options.nodes.length === 1;
   const { nodeTimeout = '1s' } = options;
   const nodeTimeoutMs = toMs('nodeTimeout', nodeTimeout, 1);
-  const { readOnly = false } = options;
+  const { readOnly = false, replicas = 0 } = options;
   const defaultQuarantineMs = isSingle ? 0 : options.ttlMs;
   const quarantineMs = options.quarantine === undefined ? defaultQuarantineMs : toMs('quarantine', options.quarantine);
   const log = options.log ?? ((): void => undefined);
   for (const node of options.nodes) if (isClusterClient(node)) checkCluster(node, quarantineMs);
+  if (replicas > 0) options.nodes.forEach(requireSecondConnection);
   const connectionRuntime = realTime(runtime);
   const connections = await Promise.all(
     options.nodes.map(async (node, index) => {
@@ -66,7 +70,11 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
       isSingle || options.nodeTimeout !== undefined ? undefined : new RoundTrip(client, connectionRuntime);
     const clock = new ServerClock(`Redis node ${name}`, runtime, log);
     const settings = { name, own, retentionMs: FENCE_RETENTION_MS, quarantineMs, log, root, readOnly, clock };
-    return new RedisNode(client, { ...settings, preflight, roundTrip }, connectionRuntime.timers);
+    const { timers } = connectionRuntime;
+    const warn = (problem: string): void => preflight.logOnce(`Redis node ${name} ${problem}`);
+    const acknowledgments =
+      replicas > 0 ? new ReplicaAcknowledgments(client, { replicas, own, root, warn }, timers) : undefined;
+    return new RedisNode(client, { ...settings, preflight, roundTrip, acknowledgments }, timers);
   });
   await Promise.all(nodes.map((node) => node.whenReady(CONNECT_TIMEOUT_MS)));
   try {
@@ -75,7 +83,13 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     await Promise.all(nodes.map((node) => node.close()));
     throw error;
   }
-  return new RedlockStore(nodes, { nodeTimeoutMs, quarantineMs, log, root }, runtime);
+  return new RedlockStore(nodes, { nodeTimeoutMs, quarantineMs, log, root, waitsForReplicas: replicas > 0 }, runtime);
+}
+
+function requireSecondConnection(node: RedisNodeEntry): void {
+  if (!isRedisClient(node) || node.duplicate) return;
+  const remedy = 'it needs a second connection, but the client in `nodes` has no duplicate(). Pass a URL instead.';
+  throw new LockOptionsError('use of the option', 'replicas', remedy);
 }
 
 /** Refuses options that don't work with a Cluster: it must have all Redis keys of a lock in the same slot. */

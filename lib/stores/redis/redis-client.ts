@@ -73,6 +73,8 @@ export interface Server {
   evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
   info?(): Promise<unknown>;
   scan?(cursor: string, ...args: string[]): Promise<unknown>;
+  /** Opens another connection to this server. */
+  duplicate?(options: { readonly keyPrefix: string }): unknown;
 }
 
 /** Returns the servers behind a client, always in the same order while the Cluster doesn't change. */
@@ -82,7 +84,8 @@ export function serversOf(client: RedisClient): Server[] {
   return [...primaries].sort((one, other) => (addressOf(one) < addressOf(other) ? -1 : 1));
 }
 
-function addressOf({ options }: Server): string {
+/** Returns `host:port`. */
+export function addressOf({ options }: Server): string {
   const { host = '', port = '' } = (options ?? {}) as { host?: string; port?: number };
   return `${host}:${port}`;
 }

@@ -38,6 +38,8 @@ export interface RedlockSettings {
   readonly log: (message: string) => void;
   /** The start of all names in Redis, after the `keyPrefix` of the client. Default: `lock:`. */
   readonly root?: string;
+  /** Whether the nodes confirm a grant only after their replicas have. Default: false. */
+  readonly waitsForReplicas?: boolean;
 }
 
 /** How an attempt learns that a taken key is free. With a `queuePlace`, the node hands the key over to it. */
@@ -88,7 +90,10 @@ export class RedlockStore implements PrimaryStore {
     const [node] = nodes;
     if (nodes.length === 1 && node?.handOffs) {
       const handOffs = (this.#handOffs = node.handOffs);
-      this.takeHandOff = (_key, owner) => handOffs.takeHandOff(owner, now(runtime.clock));
+      // A hand-off is published before any replica has it. Without this method, the waiter claims it with a request.
+      if (!settings.waitsForReplicas) {
+        this.takeHandOff = (_key, owner) => handOffs.takeHandOff(owner, now(runtime.clock));
+      }
       this.leaveQueue = (key, owner) => {
         handOffs.abandon(owner);
         const request: NodeRequest = { verb: 'leave', key, owner, ttlMs: 0, minToken: 0 };
@@ -103,6 +108,10 @@ export class RedlockStore implements PrimaryStore {
   /** The addresses of the nodes, for the log. */
   get description(): string {
     return `Redis ${this.#group.nodes.map(({ name }) => name).join(', ')}`;
+  }
+
+  get waitsForReplicas(): boolean {
+    return this.settings.waitsForReplicas === true;
   }
 
   acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {

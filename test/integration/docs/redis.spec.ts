@@ -5,6 +5,7 @@ import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
 import { LEAST_RULES } from '../../support/least-user.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { on } from '../../support/on-redis.js';
+import { RedisReplicas } from '../../support/redis-replicas.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
@@ -61,6 +62,18 @@ describe('docs/redis.md', () => {
     await Promise.all(servers.map((server) => on(server, (redis) => redis.set('lock:marker', '1'))));
     await servers[0]!.kill();
     await expectLocking(RedlockModule);
+  });
+
+  it('shows a module whose locks are on the replica before they count', async () => {
+    const group = await RedisReplicas.start();
+    afterwards(() => group.stop());
+    process.env['REDIS_URL'] = group.url;
+    const { ReplicatedLocksModule } = await snippets
+      .claim('class ReplicatedLocksModule')
+      .load<{ ReplicatedLocksModule: new () => object }>();
+    const locks = await expectLocking(ReplicatedLocksModule);
+    await group.replica.kill();
+    await expect(locks.acquire('job:billing')).rejects.toThrow(/no replica has acknowledged/);
   });
 
   it('shows a module that uses Redis Sentinel and keeps its locks after a failover', async () => {

@@ -15,6 +15,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{<key>}:writers       the processes of such attempts
  *   lock:{%log}:<number>       a part of the logs that all instances share. The `%` distinguishes it from all keys.
  *   lock:{%probe}              never exists. Checks of the server use it.
+ *   lock:{%probe}:<name>       written for a moment, to check the replicas
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
  *   lock:protocol              the highest protocol version that an instance has used here

@@ -34,6 +34,7 @@ interface ClientOptions {
 interface ClusterClient extends Pick<SingleClient, 'connect' | 'destroy' | 'on'> {
   readonly _options?: ClusterOptions;
   readonly masters: readonly Primary[];
+  readonly slots: readonly ({ readonly master: Primary } | undefined)[];
   /** Connects to a primary if it is not connected. */
   nodeClient(primary: Primary): Promise<SingleClient>;
   duplicate(overrides: Partial<ClusterOptions>): ClusterClient;
@@ -119,6 +120,10 @@ abstract class NodeRedisCommands extends EventEmitter {
     return this.send(['SCAN', cursor, ...args]);
   }
 
+  wait(replicas: number, timeoutMs: number): Promise<unknown> {
+    return this.send(['WAIT', String(replicas), String(timeoutMs)]);
+  }
+
   #run(command: string, script: string, keyCount: number, args: string[]): Promise<unknown> {
     if (this.keyPrefix !== '') for (let key = 0; key < keyCount; key++) args[key] = this.keyPrefix + args[key]!;
     return this.send([command, script, String(keyCount), ...args], keyCount > 0 ? args[0] : undefined);
@@ -152,7 +157,7 @@ class NodeRedisConnection extends NodeRedisCommands implements RedisClient {
     this.#open();
   }
 
-  /** Opens a second connection, for subscriptions. */
+  /** Opens another connection, for subscriptions or for WAIT. */
   duplicate(): NodeRedisConnection {
     const connection = new NodeRedisConnection(this.createClient, this.clientOptions, this.timers);
     connection.#open();
@@ -321,10 +326,15 @@ class NodeRedisCluster extends NodeRedisCommands implements RedisClient {
   nodes(): Server[] {
     return (this.#cluster?.masters ?? []).flatMap(({ client, host, port }) => {
       if (!client) return [];
-      const server = this.#servers.get(client) ?? new ClusterServer(client, { host, port });
+      const server = this.#servers.get(client) ?? new ClusterServer(client, { host, port }, this.timers);
       this.#servers.set(client, server);
       return [server];
     });
+  }
+
+  primaryAddressOf(slot: number): string | undefined {
+    const primary = this.#cluster?.slots[slot]?.master;
+    return primary && `${primary.host}:${primary.port}`;
   }
 
   async cluster(subcommand: 'INFO'): Promise<unknown> {
@@ -439,8 +449,16 @@ class ClusterServer extends NodeRedisCommands implements Server {
   constructor(
     private readonly client: SingleClient,
     readonly options: object,
+    private readonly timers: Timers,
   ) {
     super();
+  }
+
+  duplicate({ keyPrefix }: { readonly keyPrefix: string }): NodeRedisConnection {
+    const createClient = (): SingleClient => this.client.duplicate(connectionOptions(this.client.options));
+    const connection = new NodeRedisConnection(createClient, { keyPrefix }, this.timers);
+    void connection.connect();
+    return connection;
   }
 
   protected override send(args: readonly string[]): Promise<unknown> {

@@ -7,6 +7,7 @@ import { HandOffs } from '../pubsub/hand-offs.js';
 import { ReleaseNotifications, type ReleaseListener } from '../pubsub/release-notifications.js';
 import { Subscriptions } from '../pubsub/subscriptions.js';
 import type { RedisClient } from '../redis-client.js';
+import type { ReplicaAcknowledgments } from '../replicas/replica-acknowledgments.js';
 import { ConnectionState } from './connection-state.js';
 import { rootOf } from './key-names.js';
 import { createKeyScan } from './key-scan.js';
@@ -25,6 +26,7 @@ import {
 } from './node-errors.js';
 import { createNodeLogs } from './node-logs.js';
 import type { PreflightCheck } from './preflight.js';
+import { RefusedReleases } from './refused-releases.js';
 import { ReplyParser } from './reply-parser.js';
 import { InFlightBatch, type AwaitedReply, type PendingRequest, RequestBatcher } from './request-batcher.js';
 import type { RoundTrip } from './round-trip.js';
@@ -46,6 +48,8 @@ export interface RedisNodeSettings {
   readonly preflight?: PreflightCheck;
   /** Only if the timeout of the node is derived from its round trip. */
   readonly roundTrip?: RoundTrip | undefined;
+  /** Only with the option `replicas`. */
+  readonly acknowledgments?: ReplicaAcknowledgments | undefined;
 }
 
 /** `mayBeRepeated`: the connection broke, and a client of the application may have sent the script twice. */
@@ -67,6 +71,7 @@ const FIRST_PING_TIMEOUT_MS = 1000;
  * - **The connection breaks**: attempts and reads wait for one reconnect, within their timeout, and are sent again. Other
  *   open requests fail, because their outcome is unknown. If the reconnect fails, new requests fail immediately. When
  *   the node is back, it gets the releases that it missed.
+ * - **The server refuses a release for now** (such as `TRYAGAIN`, while a Cluster moves its slot): it is sent again.
  * - **The server is sharded** (`CROSSSLOT`): from then on, each request is a script of its own.
  */
 export class RedisNode implements LockNode {
@@ -81,6 +86,7 @@ export class RedisNode implements LockNode {
   #scripts: LockScripts;
   readonly #parser: ReplyParser;
   readonly #missedReleases = new MissedReleases();
+  readonly #refusedReleases: RefusedReleases;
   readonly #subscriptions: Subscriptions;
   readonly #releaseNotifications: ReleaseNotifications;
   #openRequests = 0;
@@ -104,6 +110,10 @@ export class RedisNode implements LockNode {
       () => this.#openRequests,
       isCluster,
     );
+    this.#refusedReleases = new RefusedReleases(
+      ({ request, timeoutMs }) => this.send(request, timeoutMs, IGNORE_REPLY),
+      timers,
+    );
     if (!isCluster) this.renewMany = (...args) => this.#renewMany(...args);
     this.#subscriptions = new Subscriptions(client, (reason) => preflight?.cannotNotify(reason));
     this.#releaseNotifications = new ReleaseNotifications(this.#subscriptions, timers, root);
@@ -114,6 +124,7 @@ export class RedisNode implements LockNode {
     this.#connection = new ConnectionState(name, client, own, timers, log, (resume) => {
       this.#loadScripts();
       this.#subscriptions.followClient();
+      settings.acknowledgments?.clientConnected();
       // Before the missed releases, which may belong to these attempts.
       resume();
       this.#recover();
@@ -165,15 +176,18 @@ export class RedisNode implements LockNode {
     return this.#connection.whenReady(limitMs);
   }
 
-  /** Resolves when the present connection has determined `timeoutMs` and the clock, or after 1 s without an answer. */
+  /** Resolves when the present connection has checked `timeoutMs`, the clock and the replicas, or after 1 s. */
   async whenMeasured(): Promise<void> {
     const firstPing = withTimeout(this.#firstPing, FIRST_PING_TIMEOUT_MS, this.timers).catch(() => undefined);
-    await Promise.all([firstPing, this.settings.roundTrip?.whenMeasured()]);
+    const { roundTrip, acknowledgments } = this.settings;
+    await Promise.all([firstPing, roundTrip?.whenMeasured(), acknowledgments?.whenChecked()]);
   }
 
   async close(): Promise<void> {
     this.#releaseNotifications.close();
     this.#subscriptions.close();
+    this.#refusedReleases.close();
+    this.settings.acknowledgments?.close();
     this.settings.preflight?.close();
     this.settings.roundTrip?.close();
     await this.#connection.close();
@@ -193,7 +207,8 @@ export class RedisNode implements LockNode {
     }
     const tellsTime = verb === 'isDone' || verb === 'ping';
     const compareClock = tellsTime ? this.clock?.requestSent() : undefined;
-    this.#batcher.add({ request, timeoutMs, handler, timedOut: false, joinsPrevious: false, compareClock });
+    const guarded = this.settings.acknowledgments?.guard(request, timeoutMs, handler) ?? handler;
+    this.#batcher.add({ request, timeoutMs, handler: guarded, timedOut: false, joinsPrevious: false, compareClock });
   }
 
   /**
@@ -231,6 +246,7 @@ export class RedisNode implements LockNode {
   #renewMany(renewals: RenewalBatch, timeoutMs: number, handler: BatchRenewalHandler, failIfHanging = false): void {
     const reason = this.#unavailableReason(failIfHanging);
     if (reason !== undefined) return queueMicrotask(() => handler.onFailure(this, reason));
+    this.settings.acknowledgments?.checkPrimary(timeoutMs);
     const awaited: AwaitedReply = { timeoutMs, handler, timedOut: false };
     // The handler renews each refused lock with a request of its own.
     const sendSeparately = (): void => handler.onRenewed(this, [...Array(renewals.count).keys()]);
@@ -322,7 +338,8 @@ export class RedisNode implements LockNode {
     else handler.onReply(this, reply);
   }
 
-  #fail({ handler, timedOut }: AwaitedReply, reason: string): void {
+  #fail({ request, timeoutMs, handler, timedOut }: AwaitedReply, reason: string): void {
+    if (request) this.#refusedReleases.requestFailed({ request, timeoutMs }, reason);
     this.settings.preflight?.requestFailed(reason);
     if (!timedOut) handler.onFailure(this, reason);
   }
@@ -335,6 +352,7 @@ export class RedisNode implements LockNode {
     const isConnectionLost = reason === CONNECTION_LOST || !this.#connection.isConnected;
     for (const { request, timeoutMs, handler, timedOut } of batch.awaited) {
       if (isConnectionLost && request) this.#missedReleases.requestNotAnswered({ request, timeoutMs });
+      else if (request) this.#refusedReleases.requestFailed({ request, timeoutMs }, reason);
       if (!timedOut) handler.onFailure(this, reason);
     }
   }
