@@ -60,11 +60,18 @@ export const SCENARIOS: readonly Scenario[] = [
 ];
 
 /** Run instead of the others with `--against`. Their results say nothing about the package, so no page shows them. */
-export const BUILDS: readonly Scenario[] = [1, 64].map((concurrency) => ({
-  name: `builds-${concurrency}`,
-  nodes: 1,
-  run: async (settings) => (await import('./scenarios/builds.js')).compareBuilds(settings, concurrency),
-}));
+export const BUILDS: readonly Scenario[] = [
+  ...[1, 64].map((concurrency): Scenario => ({
+    name: `builds-${concurrency}`,
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/builds.js')).compareBuilds(settings, concurrency),
+  })),
+  {
+    name: 'builds-handoff',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/builds.js')).compareHandOffs(settings),
+  },
+];
 
 function consensus(server: 'etcd' | 'zookeeper' | 'kubernetes', load: () => Promise<Scenario['run']>): Scenario {
   return { name: `${server}-lone`, server, run: async (settings) => (await load())(settings) };

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../../test/support/machine-time.js';
 import { HANDOFF_CONTENDERS } from '../contenders.js';
+import type { ClientOptions, Contender } from '../contenders/contender.js';
 import { median } from '../measure.js';
 import { scaleContenders, scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';
@@ -12,9 +13,16 @@ const SAMPLE_MS = 800;
 /** Enough for some thousand grants in each process. With fewer, the figures mostly show how fast code is compiled. */
 const WARM_UP_MS = 2000;
 const SHORTEST_MS = 50;
-const ROUNDS = 3;
 /** The time until an order has reached all processes. */
 const START_DELAY_MS = 30;
+
+interface Comparison {
+  readonly contenders: readonly Contender[];
+  readonly rounds: number;
+  readonly options?: Pick<ClientOptions, 'otherBuild'>;
+}
+
+const PUBLISHED: Comparison = { contenders: HANDOFF_CONTENDERS, rounds: 3 };
 
 interface HandoffSample {
   readonly perSecond: number;
@@ -27,10 +35,10 @@ interface Measurements {
 }
 
 /** All callers, spread over the processes, lock one key again and again. */
-export async function handOff(settings: ScenarioSettings): Promise<Table> {
+export async function handOff(settings: ScenarioSettings, comparison: Comparison = PUBLISHED): Promise<Table> {
   const scaled = (ms: number): number => Math.max(SHORTEST_MS, ms * settings.operations);
-  const contenders = scaleContenders(HANDOFF_CONTENDERS, settings);
-  const options = { urls: settings.urls, waits: true };
+  const contenders = scaleContenders(comparison.contenders, settings);
+  const options = { urls: settings.urls, waits: true, ...comparison.options };
   const group = await WorkerGroup.start(scaleOperations(PROCESSES, settings), contenders, options);
   try {
     const all = group.contenders.map((contender): Measurements => ({ contender, samples: [] }));
@@ -39,7 +47,7 @@ export async function handOff(settings: ScenarioSettings): Promise<Table> {
       if (contender.role !== 'peer') await compete(group, contender, scaled(WARM_UP_MS), { holds: false });
     }
     const sampleMs = scaled(SAMPLE_MS);
-    for (let round = 0; round < scaleRounds(ROUNDS, settings); round++) {
+    for (let round = 0; round < scaleRounds(comparison.rounds, settings); round++) {
       for (const { contender, samples } of all) {
         samples.push(summarize(contender.name, await compete(group, contender, sampleMs), sampleMs));
       }
