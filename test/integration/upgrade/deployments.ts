@@ -16,7 +16,10 @@ export type Version = typeof today;
 
 export async function loadVersion(release: Release): Promise<Version> {
   const entries = ['.', './postgres', ...(release === 'cc0ad99' ? [] : ['./etcd', './kubernetes', './zookeeper'])];
-  return Object.assign({}, ...(await Promise.all(entries.map((entry) => loadRelease(release, entry))))) as Version;
+  const version = {};
+  // One after the other, because Jest fails to link a module that two imports load at once.
+  for (const entry of entries) Object.assign(version, await loadRelease(release, entry));
+  return version as Version;
 }
 
 /** Running servers, and the options with which a version uses them. */
