@@ -201,7 +201,7 @@ const LOSSES: Record<LossReason, readonly [event: string, remedy: string]> = {
   ],
   disconnected: [
     'the connection that held it was closed, so the store can give the key to another holder',
-    'Stop the work and guard its writes with the fencing token. Find out what closed the connection: a restart of the server, the network, a proxy, or a freeze of this process.',
+    'Stop the work and guard its writes with the fencing token. Find out what closed the connection: a restart or failover of the server, a standby that is down, the network, a proxy, or a freeze of this process.',
   ],
   'max-hold': [
     'it was held for longer than `maxHold`',

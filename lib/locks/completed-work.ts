@@ -90,7 +90,13 @@ export class CompletedWork {
     const writeWithAliases = (mark: string): Promise<boolean> =>
       allTrue([...(settings.aliases ?? []), mark].map((each) => write(each)));
     if (settings.usesFirstKeyOnly) return writeWithAliases(work);
-    if (!(await writeWithAliases(markOf(work, keys)))) return false;
+    const exactMark = markOf(work, keys);
+    const isOwner = await writeWithAliases(exactMark).catch(async (error: unknown) => {
+      // A store can have a mark that it can't confirm, as Redis does while a replica is down. One key needs both marks.
+      if (keys.length === 1 && (await this.capabilities.require('marks').isDone(keys[0], exactMark))) await write(work);
+      throw error;
+    });
+    if (!isOwner) return false;
     if (keys.length === 1) return write(work);
     // An existing plain mark belongs to other work, and must keep its time.
     if (await this.capabilities.require('marks').isDone(keys[0], work)) return true;

@@ -23,7 +23,10 @@ export async function connectRedis(
 /** @throws LockOptionsError */
 export function checkReplicas(replicas: number | undefined): void {
   if (replicas === undefined || (Number.isSafeInteger(replicas) && replicas >= 0)) return;
-  const remedy = 'give the number of replicas that must acknowledge each lock, such as 1, or 0 for none.';
+  const remedy =
+    typeof replicas === 'string'
+      ? 'it is text. Convert it with Number(…).'
+      : 'give the number of replicas that must acknowledge each lock, such as 1, or 0 for none.';
   throw new LockOptionsError('replicas', replicas, remedy);
 }
 

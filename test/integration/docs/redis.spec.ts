@@ -67,7 +67,7 @@ describe('docs/redis.md', () => {
   it('shows a module whose locks are on the replica before they count', async () => {
     const group = await RedisReplicas.start();
     afterwards(() => group.stop());
-    process.env['REDIS_URL'] = group.url;
+    Object.assign(process.env, { REDIS_URL: group.url, REDIS_REPLICAS: '1' });
     const { ReplicatedLocksModule } = await snippets
       .claim('class ReplicatedLocksModule')
       .load<{ ReplicatedLocksModule: new () => object }>();

@@ -13,6 +13,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{<key>}:readers:<id>  a group or a subgroup of them, if there are many
  *   lock:{<key>}:writer        shows that an exclusive attempt waits for the readers
  *   lock:{<key>}:writers       the processes of such attempts
+ *   lock:{<key>}:replicas      written for a moment, to check that the replicas have a release
  *   lock:{%log}:<number>       a part of the logs that all instances share. The `%` distinguishes it from all keys.
  *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:{%probe}:<name>       written for a moment, to check the replicas

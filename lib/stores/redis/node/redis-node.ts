@@ -114,6 +114,8 @@ export class RedisNode implements LockNode {
       ({ request, timeoutMs }) => this.send(request, timeoutMs, IGNORE_REPLY),
       timers,
     );
+    if (settings.acknowledgments)
+      settings.acknowledgments.onUnacknowledged = (release) => this.#refusedReleases.repeat(release);
     if (!isCluster) this.renewMany = (...args) => this.#renewMany(...args);
     this.#subscriptions = new Subscriptions(client, (reason) => preflight?.cannotNotify(reason));
     this.#releaseNotifications = new ReleaseNotifications(this.#subscriptions, timers, root);

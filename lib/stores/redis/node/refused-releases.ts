@@ -23,7 +23,11 @@ export class RefusedReleases {
   ) {}
 
   requestFailed(failed: MissedRequest, reason: string): void {
-    if (this.#isClosed || this.#cancelTimers.size >= limitFor(failed.request) || !REFUSED_FOR_NOW.test(reason)) return;
+    if (REFUSED_FOR_NOW.test(reason)) this.repeat(failed);
+  }
+
+  repeat(failed: MissedRequest): void {
+    if (this.#isClosed || this.#cancelTimers.size >= limitFor(failed.request)) return;
     const repeats = this.#repeats.get(failed.request) ?? 0;
     if (repeats >= MAX_REPEATS) return;
     this.#repeats.set(failed.request, repeats + 1);

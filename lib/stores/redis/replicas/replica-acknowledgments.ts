@@ -4,6 +4,7 @@ import { lockName, probeName } from '../node/key-names.js';
 import type { LockNode, NodeReply, NodeRequest, ReplyHandler } from '../node/lock-node.js';
 import { LockScripts } from '../node/lock-scripts.js';
 import { FENCE_RETENTION_MS } from '../node/lua.js';
+import type { MissedRequest } from '../node/missed-releases.js';
 import { reasonOf } from '../node/node-errors.js';
 import { ReplyParser } from '../node/reply-parser.js';
 import { addressOf, serversOf, type RedisClient, type Server } from '../redis-client.js';
@@ -25,6 +26,8 @@ const WRITE_PROBE = "redis.call('SET', KEYS[1], '', 'PX', ARGV[1]) return 0";
 const READ_PROBE = "return redis.call('GET', KEYS[1]) and 1 or 0";
 /** Long enough for the other connection to read it. */
 const PROBE_MS = 5000;
+const STILL_ON_OLD_PRIMARY =
+  'was replaced, but your client is still connected to the old primary. Reconnect the client, or pass a URL or options in `nodes`, so that the module does that.';
 const NOT_CONFIRMED = 'the lock was gone before its replicas had acknowledged it, as after a failover';
 
 /**
@@ -35,6 +38,8 @@ const NOT_CONFIRMED = 'the lock was gone before its replicas had acknowledged it
  * came in between. Renewals and releases stay on the first connection, and wait for no replica.
  */
 export class ReplicaAcknowledgments {
+  /** Called with a release that no replica has acknowledged. A failover would bring its lock back. */
+  onUnacknowledged: ((release: MissedRequest) => void) | undefined = undefined;
   /** By the address of the primary. Only a Cluster has several. */
   readonly #connections = new Map<string, WaitConnection>();
   readonly #scripts: LockScripts;
@@ -57,6 +62,8 @@ export class ReplicaAcknowledgments {
   /** Returns a handler that passes a success on only after the acknowledgments, and reports a failure without them. */
   guard(request: NodeRequest, timeoutMs: number, handler: ReplyHandler): ReplyHandler {
     if (request.verb === 'renew' || request.verb === 'renewShared') this.checkPrimary(timeoutMs);
+    if (request.verb === 'release' || request.verb === 'unshare')
+      return this.#watchRelease(request, timeoutMs, handler);
     const isWritingPing = request.verb === 'ping' && request.ttlMs > 0;
     const repetition = repetitionOf(request);
     if (!repetition && !isWritingPing) return handler;
@@ -67,11 +74,7 @@ export class ReplicaAcknowledgments {
         (error: unknown) => handler.onFailure(node, reasonOf(error)),
       );
     };
-    return {
-      onReply,
-      onFailure: (node, reason) => handler.onFailure(node, reason),
-      onLateReply: (node, reply) => handler.onLateReply(node, reply),
-    };
+    return withOnReply(handler, onReply);
   }
 
   /**
@@ -109,6 +112,15 @@ export class ReplicaAcknowledgments {
     for (const connection of this.#connections.values()) connection.close();
   }
 
+  /** The caller doesn't wait for the replicas, because a forgotten release only keeps a key taken. */
+  #watchRelease(request: NodeRequest, timeoutMs: number, handler: ReplyHandler): ReplyHandler {
+    return withOnReply(handler, (node, reply) => {
+      handler.onReply(node, reply);
+      const name = lockName(request.key, this.settings.root);
+      this.#probe(timeoutMs, name).catch(() => this.onUnacknowledged?.({ request, timeoutMs }));
+    });
+  }
+
   async #repeat(request: NodeRequest, timeoutMs: number): Promise<void> {
     const name = lockName(request.key, this.settings.root);
     const reply = this.#parser.parse(request, await this.#replicate(name, this.#scripts.buildCall(request), timeoutMs));
@@ -116,8 +128,9 @@ export class ReplicaAcknowledgments {
     if (reply.status !== 'yes') throw new Error(NOT_CONFIRMED);
   }
 
-  async #probe(timeoutMs: number): Promise<void> {
-    const name = `${probeName(this.settings.root)}:replicas`;
+  /** Resolves when the replicas have all earlier writes of the primary that has this lock. */
+  async #probe(timeoutMs: number, lock = probeName(this.settings.root)): Promise<void> {
+    const name = `${lock}:replicas`;
     await this.#replicate(name, { text: WRITE_PROBE, keyCount: 1, args: [name, '1'] }, timeoutMs);
   }
 
@@ -148,11 +161,19 @@ export class ReplicaAcknowledgments {
     await newClient.eval(WRITE_PROBE, 1, name, String(PROBE_MS));
     const found = await client.eval(READ_PROBE, 1, name);
     if (String(found) !== '0' || this.#isClosed) return;
-    if (settings.own) return client.disconnect(true);
-    settings.warn(
-      'was replaced, but your client is still connected to the old primary. Reconnect the client, or pass a URL or options in `nodes`, so that the module does that.',
-    );
+    if (settings.own) client.disconnect(true);
+    else settings.warn(STILL_ON_OLD_PRIMARY);
+    // Acknowledgments on this connection would say nothing about the writes of the client.
+    throw new Error('its client was connected to a primary that has been replaced');
   }
+}
+
+function withOnReply(handler: ReplyHandler, onReply: ReplyHandler['onReply']): ReplyHandler {
+  return {
+    onReply,
+    onFailure: (node, reason) => handler.onFailure(node, reason),
+    onLateReply: (node, reply) => handler.onLateReply(node, reply),
+  };
 }
 
 /** Returns a write that succeeds only on a server where this request has succeeded. Undefined if none is needed. */

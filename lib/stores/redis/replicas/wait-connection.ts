@@ -153,7 +153,7 @@ export class WaitConnection {
     const { replicas } = this.settings;
     const missing = replicas === 1 ? 'no replica has' : `fewer than ${replicas} replicas have`;
     return new Error(
-      `${missing} acknowledged a write within ${Math.round(timeoutMs)} ms, which the option \`replicas\` requires: check the replicas with INFO replication`,
+      `${missing} acknowledged a write within ${Math.round(timeoutMs)} ms, which the option \`replicas\` requires. INFO replication lists the replicas. For a server that is meant to have none, set the option to 0`,
     );
   }
 }

@@ -139,6 +139,29 @@ describe('The option `replicas`', () => {
     await eventually(async () => expect(await store.acquire('k', 'o', TTL_MS)).toMatchObject({ acquired: true }));
   });
 
+  it('repeats a release on the new primary that only the old one has got', async () => {
+    const group = await startGroup();
+    const store = await open(group.url, { nodeTimeout: '2s' });
+    await store.acquire('k', 'o', TTL_MS);
+    await group.promote();
+    expect(await store.release('k', 'o')).toBe(true);
+    await eventually(async () => expect(await ownerOn(group.replica, 'k')).toBeNull());
+  });
+
+  it('remembers completed work on the primary while the replica is down, but does not confirm it', async () => {
+    const { url, replica } = await startGroup();
+    const locks = new LockManager(await open(url, { nodeTimeout: '2s' }));
+    const lock = await locks.acquire('k', { ttl: '10m', once: 'work' });
+    replica.freeze();
+    let isConfirmed = false;
+    const completed = lock.complete().then(() => (isConfirmed = true));
+    await eventually(async () => expect(await locks.isDone('k', 'work')).toBe(true));
+    expect(isConfirmed).toBe(false);
+    replica.thaw();
+    await completed;
+    await lock.release();
+  });
+
   it('lets the probe of a `fallback` succeed, and fail without a replica', async () => {
     const { url, replica } = await startGroup();
     const health = new RedisHealth(await open(url), toFailoverSettings({}), 'instance', systemRuntime);
