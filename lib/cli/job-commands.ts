@@ -1,5 +1,5 @@
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
-import { describeIncomplete, describeOverdue } from '../jobs/job-warnings.js';
+import { describeIncomplete, describeOverdue } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
 import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';

@@ -3,7 +3,7 @@ import { LockError, LockOptionsError, LockUnavailableError } from '../common/err
 import { messageOf } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import type { JobStatus } from '../jobs/job-status.js';
-import { explainIncomplete, explainOverdue } from '../jobs/job-warnings.js';
+import { explainIncomplete, explainOverdue } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 import { podName } from '../stores/owner.js';

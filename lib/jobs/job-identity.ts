@@ -26,6 +26,13 @@ export class JobIdentities {
     this.#byKeys.set(keys, (this.#byKeys.get(keys) ?? new Map<string, JobDescription>()).set(JSON.stringify(job), job));
   }
 
+  /** The ids of all jobs of the application. */
+  get ids(): Set<string> {
+    return new Set(
+      [...this.#byKeys.values()].flatMap((jobs) => [...jobs.values()].map((job) => this.identify(job).id)),
+    );
+  }
+
   /** Also adds the job, because a lazy module can bring further ones. */
   identify(job: JobDescription): JobIdentity {
     this.add(job);
@@ -40,6 +47,18 @@ export class JobIdentities {
 
 export function shortHash(value: unknown): string {
   return hash('sha256', JSON.stringify(value)).slice(0, 12);
+}
+
+/** Identifies the process of a run. */
+export function holderOf({ pod, pid }: { readonly pod: string; readonly pid: number }): string {
+  return shortHash([pod, pid]).slice(0, 8);
+}
+
+const LONGEST_VARIANT = 60;
+
+/** Returns a key or a name in a length for which each event has room. */
+export function toVariant(text: string): string {
+  return text.length <= LONGEST_VARIANT ? text : `${text.slice(0, LONGEST_VARIANT - 13)}…${shortHash(text)}`;
 }
 
 /** Returns the name of the mark for the run of a job, by its id or its name, at this scheduled time. */

@@ -1,297 +1,295 @@
 import { AsyncResource } from 'node:async_hooks';
-import { pause } from '../common/promises.js';
-import { allowedCallDelayMs, findCallerDeadline, findGaps } from './call-gaps.js';
-import { findDecidingRun, isBeingCalled, runsOf, START_GRACE_MS } from './incomplete-run.js';
-import { announcesNextTime, type JobEvents, type JobNote } from './job-events.js';
-import type { JobHistory } from './job-history.js';
-import { workName } from './job-identity.js';
-import { OVERDUE_GRACE_MS, type JobRecorder } from './job-recorder.js';
-import type { JobRecord } from './job-status.js';
+import type { JobInspector } from './job-inspector.js';
+import type { JobOverview, ListedJob } from './job-overview.js';
+import { IDLE_CHECK_MS, planJob, URGENT_CHECK_MS, type Plan } from './job-planner.js';
+import { recordIdOf, type JobLabel, type JobRecord, type TimeEntry } from './job-record.js';
+import { LONGEST_DEPLOYMENT_MS, settled } from './job-transitions.js';
 import { JobWarnings } from './job-warnings.js';
-import { hasMark, type Job, type JobContext, type JobSchedule, type RegisteredJob, type Tick } from './job.js';
+import type { JobContext } from './job.js';
+import type { OwnJob, OwnJobs } from './own-jobs.js';
+import type { JobEvents } from './storage/job-events.js';
+import { toEvent, type JobHistory } from './storage/job-history.js';
+import type { JobRecords, KnownJob } from './storage/job-records.js';
 
-/** The scheduler adds its jobs only when the application has started. */
-const FIRST_CHECK_MS = 1000;
-const IDLE_CHECK_MS = 60_000;
-/** While a run is incomplete, or the store is unavailable. */
-const URGENT_CHECK_MS = 3000;
-/** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
-const RECONSIDER_MS = 900_000;
-/** While another instance runs a job. This asks only for its key, and not for the whole history. */
+/** Several changes that follow each other, as at the start of an application, share one check. */
+const SOON_MS = 1000;
+/** While another instance runs a job. This asks only for its key. */
 export const WATCH_MS = 2000;
+/** A timer can be slightly early. */
+const TIMER_SLACK_MS = 10;
 
-/** The calls of a job on this instance. */
-interface Calls {
-  /** The last scheduled time that has reached the method. */
-  time: number;
-  open: number;
-  pausedUntil: number;
-  /** Cancels the check for the case that the next tick does not come. */
-  cancelCheck?: () => void;
+export interface MonitorContext {
+  readonly context: JobContext;
+  readonly history: JobHistory;
+  readonly records: JobRecords;
+  readonly ownJobs: OwnJobs;
+  readonly inspector: JobInspector;
+  readonly overview: JobOverview;
+  readonly stopped: AbortSignal;
 }
 
-/** Compares the history with the schedules: reports incomplete runs, and starts those that are to be repeated. */
+/** When to look at a job again, by the monotonic clock. Each step costs more than the one before. */
+interface Agenda {
+  /** The keys of the attempts on other instances. */
+  watchAt: number;
+  /** The record. */
+  readAt: number;
+  /** The record, the history and the marks. */
+  inspectAt: number;
+  running: readonly TimeEntry[];
+  /** What the last inspection has found. */
+  incomplete: Plan['incomplete'];
+  scheduler: string | undefined;
+  hasAnnounced: boolean;
+}
+
+/** Reads the records, plans, and acts: reports incomplete runs, and starts those that are to be repeated. */
 export class JobMonitor {
   readonly #warnings: JobWarnings;
-  readonly #watches = new Map<string, Promise<void>>();
-  /** The methods with `oncePerTick` that a job has called on this instance, by their ids. */
-  readonly #calledJobs = new Map<string, Job>();
-  /** By the id of the job. */
-  readonly #calls = new Map<string, Calls>();
-  #records = new Map<string | undefined, JobRecord>();
-  #jobs: readonly RegisteredJob[] | undefined;
+  readonly #agendas = new Map<string, Agenda>();
   /** A repeated run must not inherit the request or the transaction of the code that has caused the check. */
   readonly #checkInOwnContext = AsyncResource.bind(() => void this.#check());
+  #readAllAt = Infinity;
+  #timerAt = Infinity;
+  #cancelTimer: (() => void) | undefined;
   #isChecking = false;
-  #nextCheckAt = Infinity;
-  /** By the clock of the store. */
-  #checkedAt = 0;
-  #cancelCheck: (() => void) | undefined;
-  #cancelDueTimers: (() => void)[] = [];
 
-  constructor(
-    private readonly context: JobContext,
-    private readonly history: JobHistory,
-    private readonly recorder: JobRecorder,
-    private readonly stopped: AbortSignal,
-  ) {
-    this.#warnings = new JobWarnings(context);
-    stopped.addEventListener('abort', () =>
-      [
-        this.#cancelCheck,
-        ...this.#cancelDueTimers,
-        ...[...this.#calls.values()].map((each) => each.cancelCheck),
-      ].forEach((cancel) => cancel?.()),
-    );
+  constructor(private readonly jobs: MonitorContext) {
+    this.#warnings = new JobWarnings(jobs.context);
+    jobs.stopped.addEventListener('abort', () => this.#cancelTimer?.());
   }
 
   get isRunning(): boolean {
-    return this.#jobs !== undefined && !this.history.isPaused;
+    return this.jobs.ownJobs.host !== undefined && !this.jobs.history.isPaused;
   }
 
-  start(jobs: readonly RegisteredJob[]): void {
-    this.#jobs = jobs;
-    this.checkWithin(FIRST_CHECK_MS);
+  checkAll(): void {
+    this.#readAllAt = Math.min(this.#readAllAt, this.#now + SOON_MS);
+    this.#wakeAt(this.#readAllAt);
   }
 
-  checkWithin(ms: number): void {
-    const { clock, timers } = this.context.runtime;
-    if (!this.#jobs || this.stopped.aborted || clock.monotonic() + ms >= this.#nextCheckAt) return;
-    this.#nextCheckAt = clock.monotonic() + ms;
-    this.#cancelCheck?.();
-    this.#cancelCheck = timers.start(this.#checkInOwnContext, ms);
+  /** Must be called if a job has a new problem, or may have lost one. */
+  check(job: JobLabel, withinMs = SOON_MS): void {
+    const agenda = this.#agendaOf(recordIdOf(job));
+    agenda.inspectAt = Math.min(agenda.inspectAt, this.#now + withinMs);
+    this.#wakeAt(agenda.inspectAt);
   }
 
-  checkIfIncomplete(id: string): void {
-    if (this.#isChecking || this.#records.get(id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
-  }
-
-  /** Returns the other names under which an earlier release has run the job. Its marks have only the name. */
-  formerNames(id: string): string[] {
-    const names = new Set(this.#records.get(id)?.events.flatMap((event) => (event.id ? [] : event.name)));
-    return [...names].filter((name) => !this.#jobs?.some((job) => job.name === name));
-  }
-
-  /** Must be called when a tick has reached the method of a job. */
-  ticked(id: string, { time = 0, nextTime }: Tick): void {
-    const calls = Object.assign(this.#callsOf(id), { time, pausedUntil: 0 });
-    calls.cancelCheck?.();
-    if (nextTime - time >= IDLE_CHECK_MS || !this.isRunning || this.stopped.aborted) return;
-    // The history is not read for each time of so frequent a job.
-    const dueInMs = nextTime - time + START_GRACE_MS;
-    calls.cancelCheck = this.context.runtime.timers.start(() => this.checkWithin(FIRST_CHECK_MS), dueInMs);
-  }
-
-  isLastTick(id: string, time: number): boolean {
-    return this.#calls.get(id)?.time === time;
-  }
-
-  /** Must be called when a job calls a method with `oncePerTick`. Before that, nothing tells when the method is due. */
-  called(job: Job, schedule: JobSchedule, scheduledAt: number): void {
-    const note: JobNote = { kind: 'called', scheduledAt };
-    if (!this.#jobs || !this.recorder.rememberTick(job, schedule, note)) return;
-    this.#calledJobs.set(job.id, job);
-    const status = this.#records.get(job.id)?.status;
-    // The previous run has announced this time.
-    if (status && !status.incomplete && !status.resolved) return;
-    void this.recorder.note(job, schedule, note);
-    this.checkWithin(START_GRACE_MS);
-  }
-
-  /** Must be called when a tick finds the work of `once` done. Other instances can't tell that from a missed time. */
-  foundDone(job: Job, schedule: JobSchedule, scheduledAt: number): void {
-    const note: JobNote = { kind: 'unneeded', scheduledAt };
-    if (!this.recorder.rememberTick(job, schedule, note)) return;
-    void this.recorder.note(job, schedule, note);
-    this.checkIfIncomplete(job.id);
-  }
-
-  /** Must be called when the work of a job starts. Returns the function to call at its end. */
-  working(id: string): (isDone: boolean) => void {
-    const calls = this.#callsOf(id);
-    calls.open++;
-    return (isDone) => {
-      calls.open--;
-      if (!isDone || this.#records.get(id)?.status.incomplete) this.checkWithin(FIRST_CHECK_MS);
-    };
-  }
-
-  /** Checks the history when the present holder of the key has ended, unless it has left this mark. */
-  async watch(key: string, mark?: string): Promise<void> {
+  /** Must be called when this instance has learned something about a job. */
+  changed(label: JobLabel): void {
     if (!this.isRunning) return;
-    if (!this.#watches.has(key)) this.#watches.set(key, this.#watch(key, mark));
-    await this.#watches.get(key);
+    const job = this.jobs.records.of(label);
+    const plan = this.#plan(job, job.record);
+    if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
+    this.#follow(job, plan);
   }
 
-  async #watch(key: string, mark: string | undefined): Promise<void> {
-    const { context, stopped } = this;
-    try {
-      for (let holder: string | undefined; ;) {
-        await pause(context.runtime, WATCH_MS, stopped, true);
-        if (stopped.aborted) return;
-        const { locked, released, owner } = await context.capabilities.require('inspect').inspect(key);
-        if (!locked || released || (holder ??= owner) !== owner) break;
-      }
-      if (mark === undefined || !(await hasMark(context, key, mark))) this.checkWithin(0);
-    } catch {
-      this.checkWithin(URGENT_CHECK_MS);
-    } finally {
-      this.#watches.delete(key);
-    }
+  /** Must be called when the application has started or stopped a job in the scheduler. */
+  schedulerChanged(): void {
+    this.#wakeAt(this.#now + SOON_MS);
   }
 
-  #callsOf(id: string): Calls {
-    if (!this.#calls.has(id)) this.#calls.set(id, { time: 0, open: 0, pausedUntil: 0 });
-    return this.#calls.get(id)!;
+  get #now(): number {
+    return this.jobs.context.runtime.clock.monotonic();
+  }
+
+  #wakeAt(at: number): void {
+    const { context, ownJobs, stopped } = this.jobs;
+    if (!ownJobs.host || stopped.aborted || at >= this.#timerAt) return;
+    this.#timerAt = at;
+    this.#cancelTimer?.();
+    this.#cancelTimer = context.runtime.timers.start(this.#checkInOwnContext, Math.max(0, Math.ceil(at - this.#now)));
   }
 
   async #check(): Promise<void> {
-    this.#nextCheckAt = Infinity;
-    this.checkWithin(this.#isChecking ? FIRST_CHECK_MS : IDLE_CHECK_MS);
-    if (this.#isChecking || this.history.isPaused) return;
+    this.#timerAt = Infinity;
+    if (this.#isChecking) return this.#wakeAt(this.#now + SOON_MS);
+    if (this.jobs.history.isPaused) return this.#wakeAt(this.#now + IDLE_CHECK_MS);
     this.#isChecking = true;
-    this.#checkedAt = this.history.now;
     try {
-      const records = await this.#completeHistory();
-      if (this.stopped.aborted) return;
-      const ownJobs = new Map(this.#jobs!.map((job) => [this.#records.get(job.id), job]));
-      for (const cancel of this.#cancelDueTimers.splice(0)) cancel();
-      for (const record of records) {
-        this.#warnings.report(record.status);
-        this.#warnings.reportDroppedRetry(record.status.name, record.events, this.history.now);
-        this.#follow(record, ownJobs.get(record));
-      }
-      await Promise.all(this.#jobs!.map((job) => this.#repeat(job)));
+      await (this.#readAllAt <= this.#now ? this.#checkAllJobs() : this.#checkDueJobs());
+      const times = [...this.#agendas.values()].flatMap(({ watchAt, readAt, inspectAt }) => [
+        watchAt,
+        readAt,
+        inspectAt,
+      ]);
+      this.#wakeAt(times.reduce((one, other) => Math.min(one, other), this.#readAllAt));
     } catch {
-      // The store logs its outage.
-      this.checkWithin(URGENT_CHECK_MS);
+      // The store logs its outage. Afterwards, anything may have changed.
+      this.#readAllAt = this.#now + URGENT_CHECK_MS;
+      this.#wakeAt(this.#readAllAt);
     } finally {
       this.#isChecking = false;
     }
   }
 
-  async #completeHistory(): Promise<readonly JobRecord[]> {
-    const readAt = this.context.runtime.clock.wall();
-    const { records, forgotten } = await this.#read();
-    const writes = this.#jobs!.flatMap((job) => {
-      const schedule = job.schedule();
-      const isForgotten = this.recorder.hasRegistered(job) && forgotten.some(({ id }) => id === job.id);
-      if (!schedule?.timeAfter || isForgotten || this.stopped.aborted) return [];
-      const events = this.#records.get(job.id)?.events ?? [];
-      this.#warnings.compareZones(job, schedule, events);
-      return this.recorder.complete(job, schedule, events, readAt);
+  async #checkAllJobs(): Promise<void> {
+    const { overview, records } = this.jobs;
+    this.#readAllAt = this.#now + IDLE_CHECK_MS;
+    await this.#inspect([...this.#agendas.keys()], () => overview.readAll(IDLE_CHECK_MS + 2 * URGENT_CHECK_MS));
+    for (const id of this.#agendas.keys()) if (!records.find(id)) this.#agendas.delete(id);
+    this.#alignWithForeignJobs();
+  }
+
+  /** A job of other instances that is due at about the same time as the next read of all jobs needs no read of its own. */
+  #alignWithForeignJobs(): void {
+    const foreign = [...this.#agendas].filter(([id]) => !this.jobs.ownJobs.find(id));
+    const near = foreign
+      .map(([, { readAt }]) => readAt)
+      .filter((at) => at > this.#readAllAt - IDLE_CHECK_MS / 2 && at < this.#readAllAt + URGENT_CHECK_MS);
+    if (near.length > 0) this.#readAllAt = Math.max(...near);
+  }
+
+  async #checkDueJobs(): Promise<void> {
+    const { records, ownJobs, inspector, overview } = this.jobs;
+    const now = this.#now;
+    ownJobs.refresh();
+    const known = [...this.#agendas].flatMap(([id, agenda]) => {
+      const job = records.find(id);
+      if (!job) this.#agendas.delete(id);
+      return job ? { job, agenda } : [];
     });
-    for (const job of this.#calledJobs.values()) {
-      if (this.stopped.aborted || forgotten.some(({ id }) => id === job.id)) this.#calledJobs.delete(job.id);
-      else writes.push(...this.recorder.restore(job, this.#records.get(job.id)?.events ?? [], readAt));
-    }
-    if (writes.length === 0) return records;
-    await Promise.allSettled(writes);
-    // A write may have failed, and another instance may have started at the same moment.
-    this.checkWithin(URGENT_CHECK_MS);
-    return (await this.#read()).records;
+    const checks = known.map(async ({ job, agenda }) => {
+      const hasSwitched = agenda.scheduler !== describeScheduler(ownJobs.find(job.id));
+      if (hasSwitched || agenda.inspectAt <= now) return { job, step: 'inspect', gone: [] };
+      const watched = agenda.watchAt <= now ? agenda.running : [];
+      if (agenda.watchAt <= now) agenda.watchAt = now + WATCH_MS;
+      const isGone = await Promise.all(watched.map((entry) => inspector.hasLostKey(job, entry)));
+      const gone = watched.filter((_, index) => isGone[index]).map(({ token }) => token);
+      return { job, step: gone.length > 0 || agenda.readAt <= now ? 'read' : undefined, gone };
+    });
+    const due = await Promise.all(checks);
+    const toRead = due.filter(({ step }) => step === 'read');
+    if (toRead.length > 0) await records.read(toRead.map(({ job }) => job));
+    const toInspect = due.filter(
+      ({ job, step, gone }) => step === 'inspect' || (step && this.#needsInspection(job, gone)),
+    );
+    const unchanged = toRead.filter((each) => !toInspect.includes(each));
+    await Promise.all(unchanged.map(({ job }) => this.#act(job, this.#plan(job, inspector.view(job)))));
+    const jobs = toInspect.map(({ job }) => job);
+    if (jobs.length > 0)
+      await this.#inspect(
+        jobs.map(({ id }) => id),
+        () => overview.read(jobs),
+      );
   }
 
-  async #read(): ReturnType<JobHistory['read']> {
-    const result = await this.history.read(IDLE_CHECK_MS + URGENT_CHECK_MS);
-    this.#records = new Map(result.records.flatMap((record) => record.events.map(({ id }) => [id, record])));
-    return result;
-  }
-
-  /** Arranges a check for the moment at which a run can turn out to be lost or missed. */
-  #follow({ events }: JobRecord, job: RegisteredJob | undefined): void {
-    const { now } = this.history;
-    const latest = events.findLast(announcesNextTime) ?? events[0]!;
-    const { nextAt = Infinity, overdueAt = Infinity, catchUpMs, mode } = latest;
-    // The time may have become due while the history was read.
-    if (latest.note?.kind === 'called' && now < latest.at + START_GRACE_MS + FIRST_CHECK_MS)
-      this.checkWithin(FIRST_CHECK_MS);
-    // `overdueAt` is a period, a minute and the length of the run after `nextAt`.
-    const periodMs = overdueAt - nextAt - OVERDUE_GRACE_MS - (latest.run?.durationMs ?? 0);
-    const isFrequent = periodMs < IDLE_CHECK_MS && !catchUpMs && latest.type !== 'scheduled';
-    // Without a mark, each watch ends with a read.
-    if (!isFrequent || mode === undefined) this.#followRun(events, job);
-    if (isFrequent) return;
-    const dueAt = nextAt + START_GRACE_MS + allowedCallDelayMs(events);
-    const dueInMs = dueAt - now;
-    if (dueInMs < -FIRST_CHECK_MS || dueInMs > IDLE_CHECK_MS + URGENT_CHECK_MS || mode === 'interval') return;
-    // A tick asks for one check if it starts no run. That may have been this one, which has come too early.
-    const hasPassed = dueInMs < START_GRACE_MS;
-    const checkUnlessTicked = (): void => {
-      if (this.#checkedAt >= dueAt) return;
-      if (!job || hasPassed || this.#callsOf(job.id).time < nextAt) this.checkWithin(0);
-    };
-    this.#cancelDueTimers.push(
-      this.context.runtime.timers.start(checkUnlessTicked, dueInMs > 0 ? dueInMs + 10 : FIRST_CHECK_MS),
+  /** Whether the record shows something new. Before it is reported, the history and the marks can still correct it. */
+  #needsInspection(job: KnownJob, goneTokens: readonly number[]): boolean {
+    const view = this.jobs.inspector.view(job);
+    const { incomplete, earlier } = this.#plan(job, view);
+    const isLost = ({ state, token, aliveUntil = Infinity }: TimeEntry): boolean =>
+      state === 'running' && (goneTokens.includes(token) || aliveUntil <= job.readAt);
+    return (
+      JSON.stringify(incomplete) !== JSON.stringify(this.#agendaOf(job.id).incomplete) ||
+      earlier.length > 0 ||
+      view.times.some(isLost) ||
+      view.schedules[0]?.seenAt !== job.record.schedules[0]?.seenAt
     );
   }
 
-  #followRun(events: JobEvents, job: RegisteredJob | undefined): void {
-    const last = runsOf(events).at(-1);
-    if (!last) return;
-    const { attempt, scheduledAt: time } = last.run;
-    const key = last.run.key || job?.key;
-    const isLoop = last.mode === 'called' && time !== undefined;
-    if (last.type === 'running' && key)
-      return void this.watch(key, attempt || !time || isLoop ? undefined : workName(last.name, time));
-    if (!isLoop) return;
-    const leftMs = findCallerDeadline(events, time) - this.#checkedAt;
-    if (leftMs > 0 && leftMs < Infinity) this.checkWithin(leftMs);
-    const mayLackCalls = leftMs < Infinity || findGaps(events, time).length > 0;
-    if (mayLackCalls && isBeingCalled(events, time, this.#checkedAt)) this.checkWithin(URGENT_CHECK_MS);
-  }
-
-  /** An operator can still ask for a retry. If it waited for an idle check, the next scheduled time could drop it. */
-  #followResolved(events: JobEvents, { timeAfter }: JobSchedule): void {
-    const { now } = this.history;
-    const resolvedAt = events.findLast(({ note }) => note?.kind === 'resolved')!.at;
-    const nextTime = timeAfter?.(now) ?? Infinity;
-    if (Math.min(now - resolvedAt, nextTime - now) < RECONSIDER_MS) this.checkWithin(URGENT_CHECK_MS);
-  }
-
-  async #repeat(job: RegisteredJob): Promise<void> {
-    const { runtime, store } = this.context;
-    const [record, schedule, calls] = [this.#records.get(job.id), job.schedule(), this.#callsOf(job.id)];
-    const incomplete = record?.status.incomplete;
-    if (job.mode !== undefined) return;
-    if (record?.status.resolved && schedule && job.isActive()) this.#followResolved(record.events, schedule);
-    if (!incomplete) return;
-    const { retry: reason } = incomplete;
-    // At any moment, an operator may ask for another attempt, or the application may start the job.
-    if (reason || job.isActive()) this.checkWithin(URGENT_CHECK_MS);
-    if (!reason || !schedule?.timeAfter || !job.isActive()) return;
-    if (calls.open > 0 || runtime.clock.monotonic() < calls.pausedUntil) return;
-    const time = incomplete.scheduledAt.getTime();
-    const nextTime = schedule.timeAfter(time);
-    if (reason === 'catchUp' && this.history.now >= Math.min(nextTime, time + (job.catchUpMs ?? -Infinity))) return;
-    if ((job.key && (await store.inspect?.(job.key))?.locked) || this.stopped.aborted) return;
-    // Another decorator may keep the tick from the method, and must not be called every few seconds.
-    calls.pausedUntil = runtime.clock.monotonic() + IDLE_CHECK_MS;
-    job.fire({
-      time,
-      nextTime,
-      schedule,
-      repeat: { reason, afterToken: findDecidingRun(record.events, time)?.run.token ?? 0 },
+  async #inspect(ids: readonly string[], read: () => Promise<readonly ListedJob[]>): Promise<void> {
+    const { records, ownJobs, stopped } = this.jobs;
+    for (const id of ids)
+      Object.assign(this.#agendaOf(id), { watchAt: Infinity, readAt: Infinity, inspectAt: Infinity });
+    const listed = await read();
+    if (stopped.aborted) return;
+    for (const id of [...ids, ...listed.map((job) => job.id)])
+      this.#agendaOf(id).scheduler = describeScheduler(ownJobs.find(id));
+    const actions = listed.map(async ({ id, record, events, status }) => {
+      const [job, own] = [records.find(id), ownJobs.find(id)];
+      if (!job) return;
+      const plan = this.#plan(job, record);
+      this.#agendaOf(id).incomplete = plan.incomplete;
+      this.#warnings.report(id, status, plan.earlier);
+      await Promise.all([own && this.#store(own, job, events, plan), this.#act(job, plan)]);
     });
+    await Promise.all(actions);
   }
+
+  /** Writes what the inspection has found, and what the store has lost. */
+  async #store(own: OwnJob, { id, record }: KnownJob, events: JobEvents, plan: Plan): Promise<void> {
+    const { history, records, ownJobs } = this.jobs;
+    ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
+    // Nobody may read the log of a script.
+    if (plan.earlier.length > 0 && ownJobs.host!.isReady())
+      records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
+    if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
+    await Promise.all([
+      history.inBackground(() => records.save(own.job)),
+      own.switch?.isOn && own.job.kind !== 'called' && this.#announce(own, record, events),
+    ]);
+    if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
+  }
+
+  /** Writes the schedule to the history if it is new there. Otherwise each restart would postpone `overdueAt` in earlier releases. */
+  async #announce(own: OwnJob, { schedules }: JobRecord, events: JobEvents): Promise<void> {
+    const { context, history } = this.jobs;
+    const agenda = this.#agendaOf(recordIdOf(own.job));
+    const isFirst = !agenda.hasAnnounced;
+    const last = events.findLast(({ type }) => type === 'scheduled') ?? events.findLast(({ note }) => !note);
+    // The later of both clocks: a time that has passed for other instances must not look missed.
+    const event = toEvent(own, Math.max(context.runtime.clock.wall(), history.now));
+    const isSame = (['id', 'schedule', 'zone', 'catchUpMs'] as const).every((field) => last?.[field] === event[field]);
+    const wasOff = isSame && schedules[0]!.since > last!.at;
+    // Another version may have announced its own schedule since, which counts until its deployment turns out to be undone.
+    const mayReplace = !last || isFirst || event.at - last.at > LONGEST_DEPLOYMENT_MS;
+    const isRenamed = isFirst && last?.name !== own.job.name;
+    agenda.hasAnnounced = true;
+    if (!wasOff && !isRenamed && (isSame || !mayReplace)) return;
+    await history.record(own.job.name, 'scheduled', { ...event, wasOff: wasOff || undefined });
+    // Another instance may have started at the same moment, with another schedule or a job of the same name.
+    if (isFirst) this.checkAll();
+  }
+
+  async #act(job: KnownJob, plan: Plan): Promise<void> {
+    const { context, ownJobs, stopped } = this.jobs;
+    this.#follow(job, plan);
+    const own = ownJobs.find(job.id);
+    if (!own || !plan.start || !ownJobs.host!.isReady()) return;
+    const activity = ownJobs.activityOf(own.job);
+    if (activity.tokens.size > 0 || this.#now < activity.pausedUntil) return;
+    const isLocked = own.job.key !== undefined && (await context.store.inspect?.(own.job.key))?.locked;
+    if (isLocked || stopped.aborted || !own.trigger.switch()?.isOn) return;
+    // Another decorator may keep the tick from the method, and must not be called every few seconds.
+    activity.pausedUntil = this.#now + IDLE_CHECK_MS;
+    own.trigger.fire(plan.start);
+  }
+
+  /** A record says nothing about the time after it was read. */
+  #plan({ id, readAt }: KnownJob, record: JobRecord): Plan {
+    const own = this.jobs.ownJobs.find(id);
+    const active = own?.switch?.isOn
+      ? { ...own, doneBefore: this.jobs.ownJobs.activityOf(own.job).doneBefore }
+      : undefined;
+    return planJob(record, active, readAt);
+  }
+
+  #follow({ id, record }: KnownJob, { running, checkAt }: Plan): void {
+    const agenda = this.#agendaOf(id);
+    const { tokens } = this.jobs.ownJobs.activityOf(record.label);
+    agenda.running = running.filter(({ token }) => !tokens.has(token));
+    agenda.watchAt = agenda.running.length > 0 ? Math.min(agenda.watchAt, this.#now + WATCH_MS) : Infinity;
+    agenda.readAt = this.#now + checkAt - this.jobs.history.now + TIMER_SLACK_MS;
+    this.#wakeAt(Math.min(agenda.watchAt, agenda.readAt));
+  }
+
+  #agendaOf(id: string): Agenda {
+    const agenda = this.#agendas.get(id) ?? {
+      watchAt: Infinity,
+      readAt: Infinity,
+      inspectAt: Infinity,
+      running: [],
+      incomplete: undefined,
+      scheduler: undefined,
+      hasAnnounced: false,
+    };
+    this.#agendas.set(id, agenda);
+    return agenda;
+  }
+}
+
+/** Changes if the application starts or stops the job, or gives it other times. */
+function describeScheduler(own: OwnJob | undefined): string | undefined {
+  return own && `${own.switch?.isOn} ${own.schedule.text} ${own.schedule.zone}`;
 }

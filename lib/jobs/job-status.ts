@@ -1,21 +1,6 @@
-import { allowedCallDelayMs } from './call-gaps.js';
-import {
-  findDueTime,
-  findIncompleteRun,
-  isResolved,
-  runsOf,
-  START_GRACE_MS,
-  type IncompleteRun,
-  type RunEvent,
-} from './incomplete-run.js';
-import {
-  announcesNextTime,
-  keyOf,
-  lastUnneeded,
-  type JobEvent,
-  type JobEvents,
-  type StoredEvent,
-} from './job-events.js';
+import { findIncompleteRun, latestEntry, type IncompleteRun } from './incomplete-run.js';
+import { isSettled, recordIdOf, START_GRACE_MS, type JobRecord } from './job-record.js';
+import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from './storage/job-events.js';
 
 /** One run of a scheduled job. */
 export interface JobRun {
@@ -54,11 +39,11 @@ export interface MissedTimes {
 
 /** A `@Cron` or `@Interval` method with `@WithLock`, with its runs on all instances. */
 export interface JobStatus {
-  /** The class and the method. If several jobs have the same ones, the key follows in parentheses. */
+  /** The class and the method. If several jobs have the same ones, the key or the calling job follows in parentheses. */
   readonly name: string;
   /** The cron expression, or the interval. */
   readonly schedule: string;
-  /** The next scheduled time. If it is in the past, no run has started then. */
+  /** The next scheduled time. If it is in the past, no run has started then. Undefined while the job is off. */
   readonly nextAt?: Date;
   /** No run has succeeded for two periods and a minute. */
   readonly overdue: boolean;
@@ -74,44 +59,59 @@ export interface JobStatus {
   readonly missed: readonly MissedTimes[];
 }
 
-export interface JobRecord {
-  readonly status: JobStatus;
+/** A job as it was found at a time of the store. */
+export interface JobState {
+  readonly record: JobRecord;
   readonly events: JobEvents;
+  readonly now: number;
 }
 
-/** Returns the jobs sorted by their names, which are unique. */
-export function toJobRecords(jobs: readonly JobEvents[], now: number): JobRecord[] {
-  const choices = jobs.map((events) => {
-    const { name, id = 'earlier release' } = events.findLast((event) => event.id) ?? events.at(-1)!;
-    return [name, `${name} (${events.map(keyOf).findLast(Boolean) ?? id})`, `${name} #${id}`];
+/** Returns a different name for each job. */
+export function toUniqueNames(records: readonly JobRecord[]): string[] {
+  const choices = records.map(({ label }) => {
+    const { name, variant, key } = label;
+    return [name, `${name} (${variant ?? key ?? label.id})`, `${name} #${recordIdOf(label)}`];
   });
   const uses = new Map<string, number>();
   for (const name of choices.flat()) uses.set(name, (uses.get(name) ?? 0) + 1);
-  return jobs
-    .map((events, index) => ({
-      events,
-      status: toStatus(choices[index]!.find((name) => uses.get(name) === 1) ?? events[0]!.name, events, now),
-    }))
-    .sort((one, other) => (one.status.name < other.status.name ? -1 : 1));
+  return choices.map((names) => names.find((name) => uses.get(name) === 1) ?? names.at(-1)!);
 }
 
-function toStatus(name: string, events: JobEvents, now: number): JobStatus {
-  const { schedule, nextAt } = events.findLast(announcesNextTime) ?? events.at(-1)!;
+/** The state comes from the record. The history adds the past runs. The job must have a schedule. */
+export function toStatus(name: string, { record, events, now }: JobState): JobStatus {
+  const { text, nextAt } = record.schedules[0]!;
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
-  const dueAt = findDueTime(events, now);
-  const incomplete = dueAt === undefined ? undefined : findIncompleteRun(events, dueAt, now);
+  const incomplete = withLostCall(findIncompleteRun(record, now), runs);
+  const latest = latestEntry(record, now);
+  const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
+  const lacksRun = latest?.attempts === 0 && latest.state !== 'running';
   return {
     name,
-    schedule,
+    schedule: text,
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
-    overdue: now > Math.max(findOverdueTime(events, success), lastUnneeded(events)?.overdueAt ?? 0),
+    overdue: isOverdue(record, now),
     ...(incomplete ? { incomplete } : {}),
-    ...(isResolved(events, dueAt) ? { resolved: true } : {}),
+    ...(isResolved ? { resolved: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: withFirstMiss(findMissedTimes(events, now - allowedCallDelayMs(events)), incomplete),
+    missed: withFirstMiss(findMissedTimes(events, lacksRun, now), incomplete),
   };
+}
+
+/** The last success decides, or a later change of the schedule. */
+export function isOverdue({ schedules: [current], success }: JobRecord, now: number): boolean {
+  if (current?.overdueAt === undefined) return false;
+  // During a deployment, an instance with the previous schedule can run the job after the change.
+  const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;
+  return now > Math.max(current.overdueAt, afterSuccess);
+}
+
+/** The history knows whether a calling job has crashed during one of its calls. */
+function withLostCall(incomplete: IncompleteRun | undefined, runs: readonly RunEvent[]): IncompleteRun | undefined {
+  if (incomplete?.result !== 'missed' || incomplete.attempts === 0) return incomplete;
+  const last = runs.findLast(({ run }) => run.scheduledAt === Number(incomplete.scheduledAt));
+  return last?.type === 'lost' ? { ...incomplete, result: 'lost' } : incomplete;
 }
 
 function toRun({ type, run, mode }: RunEvent): JobRun {
@@ -128,15 +128,6 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
   };
 }
 
-/** The last success decides, or a later change of the schedule. */
-function findOverdueTime(events: JobEvents, success: StoredEvent | undefined): number {
-  const change = events.findLast(({ type }) => type === 'scheduled');
-  const overdueAt = ({ overdueAt = Number.POSITIVE_INFINITY }: JobEvent): number => overdueAt;
-  if (!success || !change) return overdueAt(success ?? change ?? events[0]!);
-  // During a deployment, an instance with the previous schedule can run the job after the change.
-  return change.at > success.at ? overdueAt(change) : Math.max(overdueAt(change), overdueAt(success));
-}
-
 /** The first time of a job has no run before it that would reveal it. */
 function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun | undefined): readonly MissedTimes[] {
   if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0) return missed;
@@ -144,7 +135,7 @@ function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun
 }
 
 /** Compares the scheduled time of each run with the next times that the run before it has recorded. */
-function findMissedTimes(events: JobEvents, now: number): readonly MissedTimes[] {
+function findMissedTimes(events: JobEvents, lacksLatestRun: boolean, now: number): readonly MissedTimes[] {
   // The store has deleted the starts before that, so runs would seem to be missing.
   const firstStart = events.findIndex(({ type }) => type === 'running');
   const runs = new Map<number, StoredEvent[]>();
@@ -154,9 +145,10 @@ function findMissedTimes(events: JobEvents, now: number): readonly MissedTimes[]
   }
   const missed: MissedTimes[] = [];
   // The store keeps only the last notes, so each earlier time may also have found its work done.
-  const neededFrom = lastUnneeded(events)?.nextAt ?? -Infinity;
+  const neededFrom = events.findLast(({ note }) => note?.kind === 'unneeded')?.nextAt ?? -Infinity;
   const add = (result: MissedTimes['result'], first: number, until: number): void => {
-    const from = Math.max(first, neededFrom);
+    const switchedOn = events.findLast(({ wasOff, at }) => wasOff && at > first && at < until);
+    const from = Math.max(first, neededFrom, switchedOn?.nextAt ?? -Infinity);
     if (from >= until || now < neededFrom + START_GRACE_MS) return;
     missed.unshift({ result, scheduledAt: new Date(from), ...(until === Infinity ? {} : { until: new Date(until) }) });
   };
@@ -165,11 +157,11 @@ function findMissedTimes(events: JobEvents, now: number): readonly MissedTimes[]
     const [start, end] = [runs.get(time)![0]!, runs.get(time)!.at(-1)!];
     const nextRun = times[index + 1] ?? Infinity;
     const hasNewSchedule = runs.get(nextRun)?.[0]!.schedule !== end.schedule;
-    if (nextRun === Infinity ? end.type === 'running' || now < end.nextAt! + START_GRACE_MS : hasNewSchedule) continue;
+    if (nextRun === Infinity ? end.type === 'running' || !lacksLatestRun : hasNewSchedule) continue;
     const { nextAt: afterStart = Infinity } = start;
     const afterEnd = Math.min(end.nextAt ?? Infinity, nextRun);
     add('skipped', afterStart, afterEnd);
-    add('missed', afterEnd, nextRun);
+    if (afterEnd + START_GRACE_MS <= now || nextRun < Infinity) add('missed', afterEnd, nextRun);
   }
   return missed;
 }

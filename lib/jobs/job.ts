@@ -3,8 +3,7 @@ import { formatDuration } from '../common/errors.js';
 import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
-import type { JobMode } from './job-events.js';
-import type { JobIdentity } from './job-identity.js';
+import type { JobLabel } from './job-record.js';
 import type { JobSettings } from './job.options.js';
 
 /** When a job runs. All times of jobs are in ms since 1970. */
@@ -30,8 +29,21 @@ export interface Tick {
   readonly schedule: JobSchedule;
   /** The scheduler has started the job although no run is due, as it does when summer time ends. */
   readonly isFalseStart?: boolean;
-  /** Set for another attempt of a run. `afterToken` is the token of the previous one. */
-  readonly repeat?: { readonly reason: 'catchUp' | 'requested' | 'test'; readonly afterToken: number };
+  /** A test makes the call, for any time and in any order. */
+  readonly isSimulated?: boolean;
+  /** The name of the cron job that has this tick. */
+  readonly caller?: string | undefined;
+  readonly repeat?: Repeat;
+}
+
+/** Another attempt of a run. */
+export interface Repeat {
+  /** `decorator`: a decorator above `@WithLock` calls the method again after an error. */
+  readonly reason: 'catchUp' | 'requested' | 'decorator' | 'test';
+  /** The token of the previous attempt. */
+  readonly afterToken: number;
+  /** Whether that attempt has left the marks of the scheduled time. */
+  readonly hasFailed?: boolean;
 }
 
 export type TimedTick = Tick & { readonly time: number };
@@ -41,8 +53,10 @@ export interface TickScope {
   readonly tick: Tick;
   /** How often each job has been called with each key. */
   readonly calls: Map<string, number>;
-  /** Whether the scheduled method has been called. */
-  isTaken?: boolean;
+  /** The scheduled method, once it has been called. */
+  takenBy?: object;
+  /** The tick for its next call, if the last one has thrown. */
+  retryTick?: Tick | undefined;
   /** Whether this instance has started work for the tick. Then a shutdown does not skip its further calls. */
   hasWorked?: boolean;
   /** Resolves when the scheduled code has ended. Undefined if it has returned no promise. */
@@ -59,26 +73,42 @@ export function runWithTick<T>(tick: Tick | undefined, work: () => T): T {
   return currentTick.run(tick && { tick, calls: new Map() }, work);
 }
 
-export interface Job extends JobIdentity {
-  /** The first key of its lock. Undefined if only a call reveals it. */
-  readonly key: string | undefined;
+export interface Job extends JobLabel {
   readonly catchUpMs: number | undefined;
-  readonly mode: JobMode | undefined;
+}
+
+/** Whether the scheduler of one instance starts a job, and since when. */
+export interface Switch {
+  readonly isOn: boolean;
+  readonly since: number;
 }
 
 /** A job in the scheduler of this instance. */
 export interface JobTrigger {
-  /** Undefined for a job that is disabled or deleted. */
+  /** Undefined until the scheduler has the job. */
   schedule(): JobSchedule | undefined;
-  /** False for a job that is stopped. */
-  isActive(): boolean;
+  /** Has the time of this process. Undefined while the scheduler delays the start of the job. */
+  switch(): Switch | undefined;
   /** Calls the method as the scheduler does, through all its decorators. */
   fire(tick: Tick): void;
 }
 
-export interface RegisteredJob extends Job, JobTrigger {
+/** A scheduled method with a lock. */
+export interface RegisteredJob {
+  /** The result of a key function can change. */
+  describe(): Job;
+  readonly trigger: JobTrigger;
   /** Otherwise the time zone of the process counts. */
   readonly hasOwnZone: boolean;
+}
+
+/** What jobs know of the application that runs them. */
+export interface JobHost {
+  readonly jobs: readonly RegisteredJob[];
+  /** Returns the cron job that has this name as the `caller` of its ticks. */
+  findCaller(name: string): JobTrigger | undefined;
+  /** Whether the application has started, and is not a script that ends in a moment. */
+  isReady(): boolean;
 }
 
 /** What jobs use of their lock manager. */
@@ -118,8 +148,6 @@ export interface JobLock {
   readonly loss: Error | undefined;
   readonly isReleased: boolean;
   readonly isTransferred: boolean;
-  /** Whether the mark of `once` is written when the work returns. */
-  awaitsMark: boolean;
   addMark(name: string): Promise<boolean>;
   complete(): Promise<void>;
 }
@@ -136,15 +164,25 @@ export interface RunSettings {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** How an attempt has ended. Only `done` marks the work of `once` as done. */
+export interface RunOutcome {
+  /** `declined`: the method was not called, because the record allows no attempt. */
+  readonly result: 'done' | 'failed' | 'lost' | 'handed over' | 'declined';
+  /** What the method has returned or thrown. */
+  readonly settled?: PromiseSettledResult<unknown>;
+}
+
 /** A call of a locked method for a tick. */
 export interface JobCall {
   readonly job: Job;
   readonly keys: readonly [string, ...string[]];
   /** Has `rememberForMs` only if the method sets it. */
   readonly settings: JobSettings & RunSettings & { readonly hasOwnMinHold?: boolean };
-  /** Acquires the lock and calls `run`, whose `work` calls the method. */
+  /** Whether another decorator wraps the method, and so can call it again. */
+  readonly isWrapped?: boolean;
+  /** Acquires the lock and calls `run`, whose `work` calls the method. Settles as the method has. */
   withLock(
     settings: RunSettings,
-    run: (lock: JobLock, work: () => Promise<unknown>) => Promise<unknown>,
+    run: (lock: JobLock, work: () => Promise<unknown>) => Promise<RunOutcome>,
   ): Promise<unknown>;
 }

@@ -1,23 +1,33 @@
 import { setMaxListeners } from 'node:events';
-import { CallingJobs } from './calling-jobs.js';
-import { JobHistory } from './job-history.js';
 import { JobIdentities } from './job-identity.js';
+import { JobInspector } from './job-inspector.js';
+import { describeDoubleRegistration, describeEveryInstance, describeRepeatedCall } from './job-messages.js';
 import { JobMonitor } from './job-monitor.js';
 import { JobOutages } from './job-outages.js';
-import { JobRecorder } from './job-recorder.js';
-import type { JobCall, JobContext, Tick } from './job.js';
+import { JobOverview } from './job-overview.js';
+import { recordIdOf, type Decision } from './job-record.js';
+import type { JobCall, JobContext, JobHost, Tick } from './job.js';
+import { CallingJobs } from './kinds/calling-jobs.js';
+import { OverlappingRuns } from './overlapping-runs.js';
+import { OwnJobs } from './own-jobs.js';
 import { ScheduledRun } from './scheduled-run.js';
-import { UnfinishedRuns } from './unfinished-runs.js';
+import { SkippedCalls } from './skipped-calls.js';
+import { JobHistory } from './storage/job-history.js';
+import { JobRecords } from './storage/job-records.js';
 
 /** The scheduled jobs of one lock manager. */
 export class ScheduledJobs {
-  readonly history: JobHistory;
   readonly identities = new JobIdentities();
-  readonly recorder: JobRecorder;
+  readonly history: JobHistory;
+  readonly records: JobRecords;
+  readonly ownJobs: OwnJobs;
+  readonly inspector: JobInspector;
+  readonly overview: JobOverview;
   readonly monitor: JobMonitor;
+  readonly skippedCalls: SkippedCalls;
   readonly callers: CallingJobs;
   readonly outages: JobOutages;
-  readonly unfinishedRuns: UnfinishedRuns;
+  readonly overlappingRuns: OverlappingRuns;
   readonly #warnings = new Set<string>();
   readonly #stopping = new AbortController();
   readonly stopped: AbortSignal = this.#stopping.signal;
@@ -25,32 +35,42 @@ export class ScheduledJobs {
   constructor(readonly context: JobContext) {
     setMaxListeners(0, this.stopped);
     this.history = new JobHistory(context);
-    this.recorder = new JobRecorder(context, this.history);
-    this.monitor = new JobMonitor(context, this.history, this.recorder, this.stopped);
-    this.callers = new CallingJobs(context, this.recorder, this.monitor, this.stopped);
+    this.records = new JobRecords(this.history, () =>
+      this.ownJobs.all.map(({ job, schedule }) => ({ label: job, schedule })),
+    );
+    this.ownJobs = new OwnJobs(context, this.identities, this.records);
+    this.inspector = new JobInspector(context, this.history, this.records, this.ownJobs);
+    this.overview = new JobOverview(context, this.history, this.records, this.inspector);
+    this.monitor = new JobMonitor(this);
+    this.skippedCalls = new SkippedCalls(context, this.monitor, this.stopped);
+    this.callers = new CallingJobs(this);
     this.outages = new JobOutages(context);
-    this.unfinishedRuns = new UnfinishedRuns(context);
+    this.overlappingRuns = new OverlappingRuns(context);
+  }
+
+  /** Registers the jobs of the application, and begins to report the problems of all jobs. */
+  start(host: JobHost): void {
+    const jobs = host.jobs.map((each) => each.describe());
+    const ids = jobs.map(recordIdOf);
+    const doubled = new Set(jobs.filter((_, index) => ids.indexOf(ids[index]!) < index).map(({ name }) => name));
+    if (doubled.size > 0) this.context.log.warn(describeDoubleRegistration([...doubled]));
+    this.ownJobs.host = host;
+    this.monitor.checkAll();
   }
 
   /** Resolves with undefined if another instance has done the run. Rejects if the call does not get its lock. */
   run(call: JobCall, tick: Tick): Promise<unknown> {
-    return new ScheduledRun(this, call, tick).start();
+    return new ScheduledRun(this, { ...call, job: this.ownJobs.place(call.job) }, tick).start();
   }
 
   /** Must be called if a scheduled job without a lock calls a locked method that does not run once for each tick. */
   warnOfEveryInstance(method: string): void {
-    this.#warnOnce(
-      `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +
-        'To run it on only one, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.',
-    );
+    this.#warnOnce(describeEveryInstance(method));
   }
 
   /** Another attempt of a job can make other calls with the same key, so only the application can name their work. */
   warnOfRepeatedCall(method: string): void {
-    this.#warnOnce(
-      `\`oncePerTick\` has no effect on ${method} in a job that has a lock: \`catchUp\` or a retry makes completed calls again. ` +
-        'Pass the @ScheduledTime() of the job to the method, and name its work with `once` instead, with a `rememberFor` that lasts until the next scheduled time.',
-    );
+    this.#warnOnce(describeRepeatedCall(method));
   }
 
   #warnOnce(message: string): void {
@@ -59,10 +79,10 @@ export class ScheduledJobs {
   }
 
   /** Records the decision of an operator about the incomplete run of a job. */
-  async decide(name: string, decision: 'retry' | 'resolved', scheduledAt: Date | undefined): Promise<boolean> {
-    const isRecorded = await this.history.decide(name, decision, scheduledAt);
-    if (isRecorded) this.monitor.checkWithin(0);
-    return isRecorded;
+  async decide(name: string, decision: Decision['kind'], scheduledAt: Date | undefined): Promise<boolean> {
+    const record = await this.overview.decide(name, decision, scheduledAt);
+    if (record) this.monitor.check(record.label, 0);
+    return record !== undefined;
   }
 
   /** Starts no more runs, because other instances take over the schedule. */

@@ -1,16 +1,14 @@
 import { Backoff } from '../common/backoff.js';
 import { LONGEST_MS } from '../common/duration.js';
-import { formatTime, LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
+import { LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
 import { pause } from '../common/promises.js';
-import type { CallingJobs } from './calling-jobs.js';
-import { MOST_ATTEMPTS, START_GRACE_MS } from './incomplete-run.js';
 import { shortHash, workName } from './job-identity.js';
-import type { JobMonitor } from './job-monitor.js';
 import type { JobOutages } from './job-outages.js';
-import type { JobCall, JobLock, JobSchedule, RunSettings, Tick } from './job.js';
-import { currentTick, isWorkDone } from './job.js';
-import { claimAttempt, type AttemptContext } from './run-attempts.js';
-import { type UnfinishedRuns } from './unfinished-runs.js';
+import { recordIdOf } from './job-record.js';
+import { ignoresMarks, JobRunner, type RunnerContext } from './job-runner.js';
+import { foundDone, newEntry, withEntry, type ScheduledJob, type Transition } from './job-transitions.js';
+import { currentTick, type JobCall, type JobSchedule, type RunSettings, type Tick } from './job.js';
+import type { SkippedCalls } from './skipped-calls.js';
 
 const HOUR_MS = 3_600_000;
 /** How long a run can wait for the store, or for the previous run. The option `retryFor` changes the first one. */
@@ -25,12 +23,9 @@ const CRON_SHARE = 0.5;
 const INTERVAL_SHARE = 0.95;
 const ACQUIRE_DELAY_MS = 50;
 
-interface RunContext extends AttemptContext {
-  readonly monitor: JobMonitor;
-  readonly callers: CallingJobs;
+interface RunContext extends RunnerContext {
   readonly outages: JobOutages;
-  readonly unfinishedRuns: UnfinishedRuns;
-  readonly stopped: AbortSignal;
+  readonly skippedCalls: SkippedCalls;
 }
 
 /**
@@ -39,10 +34,11 @@ interface RunContext extends AttemptContext {
  */
 export class ScheduledRun {
   readonly #scope = currentTick.getStore();
+  readonly #own: ScheduledJob;
+  readonly #runner: JobRunner;
   #waitMs: number;
   #holder: string | undefined = 'none';
   #failures = 0;
-  #hasStarted = false;
   /** The marks that say that the run is done. Empty if it has none. */
   #marks: readonly string[] = [];
 
@@ -51,72 +47,88 @@ export class ScheduledRun {
     private readonly call: JobCall,
     private readonly tick: Tick,
   ) {
+    this.#own = { job: call.job, schedule: tick.schedule };
+    this.#runner = new JobRunner(jobs, call, tick, this.#scope);
     this.#waitMs = call.settings.waitMs ?? 0;
   }
 
   /** Resolves with undefined if the run is done. */
   async start(): Promise<unknown> {
-    const { context, monitor, callers } = this.jobs;
-    const { job, settings } = this.call;
-    const { time, nextTime, schedule, repeat, isFalseStart } = this.tick;
+    const { ownJobs, callers } = this.jobs;
+    const { job } = this.call;
+    const { time, repeat, isFalseStart } = this.tick;
     if (isFalseStart) return undefined;
-    monitor.ticked(job.id, this.tick);
-    if (job.mode === 'called' && time !== undefined) callers.called(job, { ...this.tick, time }, this.#scope!);
+    ownJobs.activityOf(job).pausedUntil = 0;
+    if (job.kind === 'called' && time !== undefined) callers.called(this.#own, time, this.#scope!);
     try {
-      if (settings.once !== undefined) return await this.#attemptNamedWork(settings.once);
-      if (settings.oncePerTick === false) return await this.#attempt({});
-      if (time === undefined || !context.capabilities.find('marks')) {
-        return await this.#attempt({
-          minHoldMs: minHoldOf(this.call, schedule, nextTime - context.runtime.clock.wall()),
-        });
-      }
-      if (settings.onBusy === 'rerun' || repeat) this.#waitMs = 0;
-      // The monitor starts a repeated run again.
-      return await (repeat ? this.#attempt(this.#nameRun(time)) : this.#attemptUntilNextTick(this.#nameRun(time)));
+      const result = await this.#attemptAsConfigured();
+      if (!this.#runner.hasStarted && time !== undefined) this.#onDone(time);
+      return result;
     } catch (error) {
-      if (this.#hasStarted || time === undefined) throw error;
-      if (repeat && error instanceof LockBusyError) return undefined;
-      this.#followSkipped(time, error);
+      if (this.#scope && job.kind !== 'called') this.#scope.retryTick = this.#runner.retryTick;
+      if (this.#runner.hasStarted || time === undefined) throw error;
+      if (!repeat) this.#onSkipped(time, error);
+      else if (repeat.reason !== 'decorator' && error instanceof LockBusyError) return undefined;
       throw error;
     }
+  }
+
+  #attemptAsConfigured(): Promise<unknown> {
+    const { context } = this.jobs;
+    const { settings } = this.call;
+    const { time, nextTime, schedule, repeat } = this.tick;
+    if (settings.once !== undefined || settings.oncePerTick === false) return this.#attempt({});
+    if (time === undefined || !context.capabilities.find('marks')) {
+      return this.#attempt({ minHoldMs: minHoldOf(this.call, schedule, nextTime - context.runtime.clock.wall()) });
+    }
+    if (settings.onBusy === 'rerun' || repeat) this.#waitMs = 0;
+    // The monitor starts a repeated run again.
+    const isFromMonitor = repeat !== undefined && repeat.reason !== 'decorator';
+    return isFromMonitor ? this.#attempt(this.#nameRun(time)) : this.#attemptUntilNextTick(this.#nameRun(time));
+  }
+
+  /** A mark or the record has shown that this instance has nothing to do. */
+  #onDone(time: number): void {
+    const { history, records, ownJobs, monitor, callers } = this.jobs;
+    const { job, settings } = this.call;
+    if (job.kind === 'called') return callers.foundDone(this.#own, time, this.#scope!, settings.once !== undefined);
+    if (this.tick.repeat) return monitor.check(job);
+    if (settings.once === undefined) {
+      ownJobs.activityOf(job).doneBefore = this.tick.nextTime;
+      return monitor.changed(job);
+    }
+    // Other instances can't tell that from a missed time.
+    void history.note(this.#own, { kind: 'unneeded', scheduledAt: time });
+    const transition: Transition = (record, now) => foundDone(record, this.#own, time, now);
+    void history.inBackground(() => records.update(job, transition)).then(() => monitor.changed(job));
   }
 
   /** Makes sure that the run is reported, unless another instance completes it. */
-  #followSkipped(time: number, error: unknown): void {
-    const { monitor, recorder, callers } = this.jobs;
+  #onSkipped(time: number, error: unknown): void {
+    const { history, callers, skippedCalls } = this.jobs;
     const { job, keys, settings } = this.call;
     const { once: mark = this.#marks[0], minHoldMs = 0 } = settings;
-    const isCall = job.mode === 'called' && mark !== undefined && !(error instanceof LockShutdownError);
-    if (isCall) callers.skipped({ job, keys, mark, tick: { ...this.tick, time } });
-    if (!(error instanceof LockBusyError)) return monitor.checkWithin(START_GRACE_MS);
-    const heldSince = Number(error.holder?.since ?? time);
-    // That holder does other work, and may keep the key for long.
-    if (heldSince < time) monitor.checkWithin(START_GRACE_MS);
-    if (!isCall) void monitor.watch(keys[0], this.#marks[0]);
+    const call = mark === undefined ? undefined : { keys, mark, until: this.tick.nextTime };
+    if (error instanceof LockShutdownError) return;
+    if (job.kind === 'called') return callers.skipped(this.#own, time, this.#scope!, call);
+    // The record shows the time as missed, unless the store has lost it during the outage.
+    if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs);
+    // The holder may be doing this work, for an earlier time or for a call of the application.
+    if (call && settings.once !== undefined) skippedCalls.follow({ ...call, onDone: () => this.#onDone(time) });
     // The first release relies on `minHold`, and records no runs.
-    if (job.catchUpMs && minHoldMs > 0 && heldSince > time - minHoldMs)
-      void recorder.note(job, this.tick.schedule, { kind: 'unclear', scheduledAt: time });
+    if (!job.catchUpMs || minHoldMs === 0 || Number(error.holder?.since ?? time) <= time - minHoldMs) return;
+    void history.note(this.#own, { kind: 'unclear', scheduledAt: time });
+    this.#recordMiss(time, undefined);
   }
 
-  /** The job names its work with `once`, so a scheduled time needs no run if that work is done. */
-  async #attemptNamedWork(work: string): Promise<unknown> {
-    const { context, monitor, stopped } = this.jobs;
-    const { job, keys } = this.call;
-    const { time, schedule } = this.tick;
-    if (time === undefined) return this.#attempt({});
-    try {
-      const result = await this.#attempt({});
-      if (!this.#hasStarted) monitor.foundDone(job, schedule, time);
-      return result;
-    } catch (error) {
-      if (this.#hasStarted || !(error instanceof LockBusyError)) throw error;
-      // The holder may be doing this work, for an earlier time or for a call of the application.
-      void monitor.watch(keys[0]).then(async () => {
-        if (stopped.aborted || !monitor.isLastTick(job.id, time)) return;
-        if (await isWorkDone(context, keys, work).catch(() => false)) monitor.foundDone(job, schedule, time);
-      });
-      throw error;
-    }
+  /** Any run for this time replaces the entry. */
+  #recordMiss(time: number, catchUpMs: number | undefined): void {
+    const { history, records, monitor } = this.jobs;
+    const { job, schedule } = this.#own;
+    const own = { job: { ...job, catchUpMs }, schedule };
+    records.change(job, (record, now) => withEntry(record, newEntry(record, own, time, now), now));
+    void history.inBackground(() => records.update(job, (record) => record));
+    monitor.changed(job);
   }
 
   /** Earlier releases know only the mark with the name of the job. The one with its id survives a rename. */
@@ -127,8 +139,9 @@ export class ScheduledRun {
     // A second call with the same key in one tick is other work.
     const calls = this.#scope?.calls;
     const count = (calls?.get(id + keys[0]) ?? 0) + 1;
-    calls?.set(id + keys[0], count);
-    const names = new Set([job.name, id, ...(job.mode ? [] : this.jobs.monitor.formerNames(job.id))]);
+    if (job.kind === 'called') calls?.set(id + keys[0], count);
+    const formerNames = job.kind === 'cron' ? this.jobs.ownJobs.formerNames(recordIdOf(job)) : [];
+    const names = new Set([job.name, id, ...formerNames]);
     this.#marks = [...names].map((name) => workName(name, time) + (count > 1 ? `, call ${count}` : ''));
     const [once, ...aliases] = this.#marks;
     // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
@@ -137,12 +150,8 @@ export class ScheduledRun {
     const usualMs = settings.rememberForMs ?? lasting(Math.max(settings.retryFor ?? 0, LONGEST_WAIT_MS));
     const rememberForMs = Math.max(usualMs, job.catchUpMs ? lasting(job.catchUpMs) : 0);
     // A failed run has its marks already.
-    const name = this.#isRequested ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
+    const name = ignoresMarks(repeat) ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
     return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
-  }
-
-  get #isRequested(): boolean {
-    return (this.tick.repeat?.reason ?? 'catchUp') !== 'catchUp';
   }
 
   async #attemptUntilNextTick(mark: RunSettings): Promise<unknown> {
@@ -155,7 +164,7 @@ export class ScheduledRun {
       try {
         return await this.#attempt(mark);
       } catch (error) {
-        if (this.#hasStarted || this.jobs.stopped.aborted) throw error;
+        if (this.#runner.hasStarted || this.jobs.stopped.aborted) throw error;
         const pauseMs =
           error instanceof LockBusyError
             ? this.#onBusy(error, leftOf(LONGEST_WAIT_MS))
@@ -173,58 +182,11 @@ export class ScheduledRun {
       if (mayStop) stopped.throwIfAborted();
       // A single attempt is not aborted: other instances have seen its lock, and skip the run.
       const signal = mayStop && waitMs > 0 ? stopped : undefined;
-      return await this.call.withLock({ ...settings, waitMs, signal }, (lock, work) => this.#run(lock, work));
+      return await this.call.withLock({ ...settings, waitMs, signal }, (lock, work) =>
+        this.#runner.run(lock, work, this.#marks),
+      );
     } catch (error) {
       throw stopped.aborted && error === stopped.reason ? new LockShutdownError(this.call.keys[0]) : error;
-    }
-  }
-
-  async #run(lock: JobLock, work: () => Promise<unknown>): Promise<unknown> {
-    const { monitor, recorder, callers, unfinishedRuns, stopped } = this.jobs;
-    const { job, settings } = this.call;
-    const { tick } = this;
-    const { time = 0, nextTime, repeat } = tick;
-    const hasMark = this.#marks.length > 0;
-    const attempt =
-      hasMark && (repeat || job.catchUpMs) ? await claimAttempt(this.jobs, job, { ...tick, time }, lock) : undefined;
-    if (attempt === 0) return void (lock.awaitsMark = false);
-    const recordEnd = await recorder.started(job, tick, lock, attempt);
-    if (lock.loss) throw lock.loss;
-    this.#hasStarted = true;
-    if (this.#scope) this.#scope.hasWorked = true;
-    if (job.mode === 'called') callers.working(job, { ...tick, time }, this.#scope!);
-    // The mark of the previous run must still exist.
-    if (hasMark && !repeat && settings.rememberForMs === undefined && nextTime - time <= LONGEST_WAIT_MS) {
-      unfinishedRuns.checkPrevious(job.name, lock.key, 2 * time - nextTime).catch(() => undefined);
-    }
-    const onEnd = monitor.working(job.id);
-    const end = async (result: 'done' | 'failed' | 'lost', error?: unknown): Promise<void> => {
-      const recorded = recordEnd(result, error);
-      // The mark of a success is more urgent, and also tells readers of the history that the run has ended.
-      if (result !== 'done' || !hasMark || this.#isRequested) await recorded;
-      onEnd(result === 'done');
-      // At the level of the warning that it answers.
-      if (repeat && repeat.reason !== 'test' && result === 'done')
-        this.jobs.context.log.warn(`The run of ${job.name} for ${formatTime(new Date(time))} is now completed.`);
-      if (result === 'lost' && stopped.aborted && job.catchUpMs && attempt! < MOST_ATTEMPTS)
-        this.jobs.context.log.warn(
-          `The shutdown has interrupted the run of ${job.name} for ${formatTime(new Date(time))}. Within \`catchUp\`, another instance starts it again.`,
-        );
-      if (result === 'lost' || !hasMark) return;
-      if (this.#isRequested) await Promise.allSettled(this.#marks.map((mark) => lock.addMark(mark)));
-      // Otherwise, each instance would repeat a failing job.
-      if (result === 'failed') await lock.complete().catch(() => undefined);
-    };
-    try {
-      const result = await (settings.oncePerTick === false
-        ? work()
-        : currentTick.run({ tick, calls: new Map(), isInRun: true, isRepeatable: job.mode === undefined }, work));
-      await end(lock.loss ? 'lost' : 'done');
-      return result;
-    } catch (error) {
-      // A shutdown may have closed what the job needs.
-      await end(lock.loss || (stopped.aborted && !lock.isReleased) ? 'lost' : 'failed', error);
-      throw error;
     }
   }
 
@@ -233,7 +195,6 @@ export class ScheduledRun {
     const isOutage = error instanceof LockUnavailableError && !(error instanceof LockShutdownError);
     if (!isOutage || leftMs < OUTAGE_BACKOFF.firstMs) throw error;
     this.jobs.outages.delayed(this.call.job.name, error);
-    this.jobs.monitor.checkWithin(START_GRACE_MS);
     return Math.min(OUTAGE_BACKOFF.pauseMs(this.#failures++, this.jobs.context.runtime.random), leftMs * 0.75);
   }
 

@@ -17,6 +17,21 @@ export function latestTime(timeAfter: TimeAfter, time: number): number {
   return timeAfter(before);
 }
 
+const REMEMBERED_SEARCHES = 4;
+
+/** Remembers the last results, because a search takes milliseconds, and all calls of a tick ask for the same times. */
+export function withMemory(timeAfter: TimeAfter): TimeAfter {
+  let searches: readonly { readonly from: number; readonly next: number }[] = [];
+  return (time) => {
+    const search = searches.find(({ from, next }) => from <= time && time < next) ?? {
+      from: time,
+      next: timeAfter(time),
+    };
+    searches = [search, ...searches.filter((other) => other !== search)].slice(0, REMEMBERED_SEARCHES);
+    return search.next;
+  };
+}
+
 /** A cron expression, which knows only the times that a clock on the wall shows. */
 export interface WallSchedule {
   /** Takes and returns wall times as if they were in UTC. */

@@ -50,7 +50,7 @@ export class ForcedReleases {
   }
 
   async #findReleases(): Promise<readonly ForcedRelease[]> {
-    const entries = (await this.store.readLogs?.())?.get(LOG) ?? [];
+    const entries = (await this.store.readLogs?.([LOG]))?.get(LOG) ?? [];
     return entries.map((entry) => JSON.parse(entry) as ForcedRelease);
   }
 

@@ -85,7 +85,7 @@ export class LockManager {
     this.scheduledJobs = new ScheduledJobs({ ...this.context, log: { warn, error: warn, debug: () => undefined } });
     this.context.shutdown.services.add(this.scheduledJobs);
     // The store may have lost the history while it was away.
-    this.events.on('nodeUp', () => this.scheduledJobs.monitor.checkWithin(1000));
+    this.events.on('nodeUp', () => this.scheduledJobs.monitor.checkAll());
     store.observe?.(withObserverAliases(reporter));
   }
 
@@ -253,7 +253,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async jobs(): Promise<readonly JobStatus[]> {
-    return (await this.scheduledJobs.history.read()).records.map(({ status }) => status);
+    return (await this.scheduledJobs.overview.readAll()).map(({ status }) => status);
   }
 
   /**
@@ -278,7 +278,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store doesn't answer.
    */
   async forgetJob(name: string): Promise<boolean> {
-    return this.scheduledJobs.history.forget(name);
+    return this.scheduledJobs.overview.forget(name);
   }
 
   /**
@@ -293,7 +293,7 @@ export class LockManager {
 
   /** @internal Returns `jobs()` as it was up to a minute ago. Never rejects. */
   async recentJobs(): Promise<readonly JobStatus[]> {
-    return this.scheduledJobs.history.recent();
+    return this.scheduledJobs.overview.recent();
   }
 
   /** Returns the health of the store, of the locks that this process holds, and of scheduled jobs. Never rejects. */

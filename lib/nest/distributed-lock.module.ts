@@ -13,7 +13,7 @@ import { LockManager } from '../locks/lock-manager.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from '../locks/shutdown.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { ApplicationShutdown } from './application-shutdown.js';
-import { setHttpAdapterHost } from './calls/http-response.js';
+import { hasHttpServer, setHttpAdapterHost } from './calls/http-response.js';
 import { logger as callLogger } from './calls/locked-call.js';
 import { importOf } from './decorators/inject-lock-manager.decorator.js';
 import {
@@ -59,6 +59,8 @@ export type DistributedLockModuleAsyncOptions = ConfigurableModuleAsyncOptions<
   DistributedLockModuleExtras;
 
 const SHUTDOWN_HOOKS_CHECK_DELAY_MS = 1000;
+/** A process that neither listens nor has shutdown hooks may be a script. It starts no missed run for this time. */
+const LONGEST_SCRIPT_MS = 60_000;
 const applicationsWithWarning = new WeakSet<ModulesContainer>();
 
 const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<DistributedLockModuleOptions>({
@@ -147,12 +149,8 @@ export class DistributedLockModule
 
   /** @internal */
   async onApplicationBootstrap(): Promise<void> {
-    const [jobs, { methods }] = [this.manager?.scheduledJobs, this.scheduler];
     // Also without jobs, because this version of the application may have lost its last one by mistake.
-    if (jobs && methods) {
-      jobs.context.log = callLogger;
-      jobs.monitor.start(findJobs(jobs, this.modules.values(), methods, this.name.value));
-    }
+    if (this.manager && this.scheduler.methods) this.startJobs(this.manager);
     // An application context without a server can call enableShutdownHooks() only after this hook.
     this.shutdownHooksTimer = setTimeout(() => this.checkShutdownHooks(), SHUTDOWN_HOOKS_CHECK_DELAY_MS).unref();
     await this.startElections(this.modules.values());
@@ -171,13 +169,30 @@ export class DistributedLockModule
     return modules;
   }
 
+  private startJobs(manager: LockManager): void {
+    const { scheduledJobs: jobs, context } = manager;
+    const { clock } = context.runtime;
+    const startedAt = clock.monotonic();
+    const isService = (): boolean =>
+      hasHttpServer(manager) || hasShutdownHooks() || clock.monotonic() - startedAt >= LONGEST_SCRIPT_MS;
+    jobs.context.log = callLogger;
+    this.scheduler.listeners.add({
+      onTick: (scope) => jobs.callers.ticked(scope),
+      onSwitch: () => jobs.monitor.schedulerChanged(),
+    });
+    jobs.start({
+      jobs: findJobs(jobs, this.modules.values(), this.scheduler.methods!, this.name.value),
+      findCaller: (name) => this.scheduler.findCaller(name),
+      isReady: () => !context.shutdown.isStartingUp && isService(),
+    });
+  }
+
   private async startElections(modules: Iterable<NestModule>): Promise<void> {
     if (this.manager) await startElections(findElections(modules, this.name.value), this.manager);
   }
 
   private checkShutdownHooks(): void {
-    if (process.listenerCount('SIGTERM') > 0 || !this.manager || this.manager.context.store instanceof MemoryStore)
-      return;
+    if (hasShutdownHooks() || !this.manager || this.manager.context.store instanceof MemoryStore) return;
     // An application with several lock modules logs the warning once.
     if (applicationsWithWarning.has(this.modules)) return;
     applicationsWithWarning.add(this.modules);
@@ -186,4 +201,8 @@ export class DistributedLockModule
         'Call app.enableShutdownHooks() in main.ts, before app.listen().',
     );
   }
+}
+
+function hasShutdownHooks(): boolean {
+  return process.listenerCount('SIGTERM') > 0;
 }

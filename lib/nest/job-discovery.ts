@@ -2,10 +2,10 @@ import type { RegisteredJob } from '../jobs/job.js';
 import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import { describeJob, toJob } from './calls/job-call.js';
 import { instancesOf, type NestModule } from './internals/container.js';
-import { cronOptionsOf, hasCron, intervalOf } from './internals/handler-metadata.js';
 import type { ScheduledMethod } from './internals/scheduler.js';
 import { lockedMethodsOf } from './lock-explorer.js';
-import { decoratedMethod, type LockedMethod } from './locked-method.js';
+import type { LockedMethod } from './locked-method.js';
+import { roleOf } from './method-role.js';
 
 /** Returns the scheduled methods with a lock of this manager. */
 export function findJobs(
@@ -18,16 +18,12 @@ export function findJobs(
     lockedMethodsOf(instance).filter((method) => method.manager === manager);
   // The id of a job depends on the other jobs with its key, also on those that this instance does not run.
   for (const instance of [...instancesOf(modules), ...scheduled.map((each) => each.instance)]) {
-    for (const method of methodsOf(instance)) {
-      const handler = decoratedMethod(method.prototype, method.name);
-      if (method.oncePerTick || hasCron(handler) || intervalOf(handler) !== undefined)
-        jobs.identities.add(describeJob(method, instance));
-    }
+    for (const method of methodsOf(instance))
+      if (roleOf(method).kind) jobs.identities.add(describeJob(method, instance));
   }
   return scheduled.flatMap(({ instance, method: name, trigger }) => {
     const method = methodsOf(instance).find((each) => each.name === name);
-    if (!method) return [];
-    const { timeZone, utcOffset } = cronOptionsOf(decoratedMethod(method.prototype, name)) ?? {};
-    return { ...toJob(jobs, method, instance), ...trigger, hasOwnZone: (timeZone ?? utcOffset) !== undefined };
+    if (!method || !roleOf(method).kind) return [];
+    return { describe: () => toJob(jobs, method, instance), trigger, hasOwnZone: roleOf(method).hasOwnZone };
   });
 }

@@ -2,21 +2,15 @@ import type { Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
-import { modeOf } from './calls/job-call.js';
 import { logger } from './calls/locked-call.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
-import {
-  cronOptionsOf,
-  hasCron,
-  isBackgroundHandler,
-  isScheduled,
-  receivesAllMessageArguments,
-} from './internals/handler-metadata.js';
+import { receivesAllMessageArguments } from './internals/handler-metadata.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
+import { roleOf } from './method-role.js';
 
 /** Makes Nest pass the response to route handlers with `@WithLock`. Must be called before Nest creates the routes. */
 export function addResponseArguments(modules: Iterable<NestModule>): void {
@@ -89,23 +83,23 @@ function checkClass(classPrototype: object | null | undefined): void {
       }
     }
     for (const locked of declaredLockedMethods(prototype)) {
-      const handler = decoratedMethod(prototype, locked.name);
-      const { oncePerTick = hasCron(handler), onBusy, workOf } = locked;
+      const { kind, schedule, isScheduled, isBackground } = roleOf(locked);
+      const { oncePerTick = kind === 'cron', onBusy, workOf } = locked;
       if (onBusy === 'rerun' && (!oncePerTick || workOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
       }
-      if (locked.catchUp !== undefined && (modeOf(locked) || typeof cronOptionsOf(handler)?.cronTime !== 'string')) {
+      if (locked.catchUp !== undefined && (kind !== 'cron' || typeof schedule !== 'string')) {
         throw misuse(
           locked,
           '`catchUp` needs @Cron with an expression on the same method, and works neither with `once` nor with `oncePerTick: false`.',
         );
       }
       const option = parallelOption(locked.options);
-      if (option !== undefined && (isScheduled(handler) || oncePerTick)) {
+      if (option !== undefined && (isScheduled || oncePerTick)) {
         const remedy = `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
         throw misuse(locked, remedy);
       }
-      if (!locked.returnsObservable || !isBackgroundHandler(handler)) continue;
+      if (!locked.returnsObservable || !isBackground) continue;
       const remedy =
         'Nest never subscribes to the Observable of a scheduled method or an event listener, so it would not run; return a promise.';
       throw misuse(locked, remedy);
@@ -193,7 +187,7 @@ function scheduledMethods(classPrototype: object, manager: string | undefined): 
     .filter((locked) => {
       const method = decoratedMethod(locked.prototype, locked.name);
       const isOverridden = (classPrototype as Record<string | symbol, unknown>)[locked.name] !== method;
-      return locked.manager === manager && !isOverridden && isScheduled(method);
+      return locked.manager === manager && !isOverridden && roleOf(locked).isScheduled;
     });
 }
 

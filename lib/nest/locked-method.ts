@@ -10,6 +10,8 @@ export interface LockedMethod extends MethodSettings {
   readonly name: MethodName;
   /** The method without its lock. */
   readonly original: (...args: unknown[]) => unknown;
+  /** The method with its lock, but without the decorators above `@WithLock`. */
+  readonly wrapper: object;
   /** Whether the method is declared to return an Observable. Otherwise it returns a promise. */
   readonly returnsObservable: boolean;
   readonly keysOf: (instance: unknown, args: unknown[]) => string | readonly string[];

@@ -105,8 +105,9 @@ export interface LockStore {
   /**
    * Required with `appendToLog`. Returns all logs, in the order of their entries unless a server has missed some. Takes
    * no longer than an attempt.
+   * @param names the logs that the caller needs. A store can leave out the others, or ignore this argument.
    */
-  readLogs?(): Promise<SharedLogs>;
+  readLogs?(names?: readonly string[]): Promise<SharedLogs>;
 
   /**
    * Optional. Calls `wake` when the key may be free, or when the attempt of `owner` can join the queue. Without it,

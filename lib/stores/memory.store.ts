@@ -186,9 +186,10 @@ export class MemoryStore implements LockStore {
     this.#logs.set(log, { entries, lease: this.#lease(keepForMs) });
   }
 
-  async readLogs(): Promise<SharedLogs> {
+  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
     this.#deleteExpiredLogs();
-    return new Map([...this.#logs].map(([name, { entries }]) => [name, entries]));
+    const logs = [...this.#logs].filter(([name]) => names?.includes(name) ?? true);
+    return new Map(logs.map(([name, { entries }]) => [name, entries]));
   }
 
   onRelease(key: string, wake: () => void): () => void {

@@ -104,7 +104,7 @@ export class FaultyStore implements LockStore {
     if (inner.forceRelease)
       this.forceRelease = (...args) => this.#call('forceRelease', () => inner.forceRelease!(...args));
     if (inner.appendToLog) this.appendToLog = (...args) => this.#call('appendToLog', () => inner.appendToLog!(...args));
-    if (inner.readLogs) this.readLogs = () => this.#call('readLogs', () => inner.readLogs!());
+    if (inner.readLogs) this.readLogs = (names) => this.#call('readLogs', () => inner.readLogs!(names));
     if (inner.onRelease) this.onRelease = (key, wake, owner) => inner.onRelease!(key, wake, owner);
     if (inner.takeHandOff) this.takeHandOff = (key, owner) => inner.takeHandOff!(key, owner);
     if (inner.leaveQueue) this.leaveQueue = (key, owner) => inner.leaveQueue!(key, owner);

@@ -121,7 +121,7 @@ function tickAt(date: Date | string): Tick {
   const time = new Date(date).getTime();
   if (Number.isNaN(time))
     throw failure("The scheduled time is invalid: give a Date, or text such as '2030-01-01T03:00Z'.");
-  return { time, nextTime: Infinity, schedule: { text: 'test' } };
+  return { time, nextTime: Infinity, schedule: { text: 'test' }, isSimulated: true };
 }
 
 function failure(message: string): AssertionError {

@@ -1,66 +1,78 @@
 import { toKeys } from '../../common/lock-key.js';
-import type { JobMode } from '../../jobs/job-events.js';
-import type { JobDescription } from '../../jobs/job-identity.js';
+import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
 import type { Job, JobCall, Tick, TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
-import type { HeldLock } from '../../locks/held-lock.js';
+import { leaveUndone, type HeldLock } from '../../locks/held-lock.js';
 import type { LockManager } from '../../locks/lock-manager.js';
 import type { Lock } from '../../locks/lock.js';
 import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
-import { cronOptionsOf, hasCron, intervalOf, schedulerNameOf } from '../internals/handler-metadata.js';
-import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
+import { describeMethod, type LockedMethod } from '../locked-method.js';
+import { roleOf } from '../method-role.js';
+
+/** For each instance and method: what its key function has returned, or null if that has changed. */
+const functionKeys = new WeakMap<object, Map<LockedMethod, string | null>>();
 
 /**
- * Returns the tick for a call of a locked method. The scheduled method gets it once, and a method with `oncePerTick` in
- * each call. Other calls, and those inside of a run that only one instance makes, have no tick.
+ * Returns the tick for a call of a locked method. The scheduled method gets it once, and again after an error. A method
+ * with `oncePerTick` gets it in each call. Other calls, and those inside of a run that only one instance makes, have none.
  */
-export function takeTick(scope: TickScope, { oncePerTick }: LockedMethod, handler: object): Tick | undefined {
-  if (scope.isInRun) return undefined;
-  const isScheduled =
-    scope.tick.schedule.intervalMs === undefined ? hasCron(handler) : intervalOf(handler) !== undefined;
-  if (!isScheduled || scope.isTaken) return oncePerTick ? scope.tick : undefined;
-  scope.isTaken = true;
-  return scope.tick;
+export function takeTick(scope: TickScope, method: LockedMethod): Tick | undefined {
+  const { kind } = roleOf(method);
+  const { tick, retryTick, takenBy } = scope;
+  if (scope.isInRun || kind === undefined) return undefined;
+  if (takenBy === method && retryTick) {
+    scope.retryTick = undefined;
+    return retryTick;
+  }
+  const isOwnTick = kind !== 'called' && (kind === 'interval') === (tick.schedule.intervalMs !== undefined);
+  if (!isOwnTick || takenBy) return method.oncePerTick ? tick : undefined;
+  scope.takenBy = method;
+  return tick;
 }
 
 export function describeJob(method: LockedMethod, instance: object): JobDescription {
-  const handler = decoratedMethod(method.prototype, method.name);
-  const givenName = schedulerNameOf(handler);
-  const schedule = cronOptionsOf(handler)?.cronTime ?? intervalOf(handler);
+  const { givenName, schedule } = roleOf(method);
   // A function can return another key each day, so its source stands for it, unless the job has a name.
   const keys =
     typeof method.key === 'function'
       ? [givenName ?? String(method.key)]
-      : (fixedKeys(method, instance) ?? [method.key].flat());
+      : (keysWithoutArguments(method, instance) ?? [method.key].flat());
   return { method: describeMethod(instance, method.name), givenName, keys, schedule: schedule?.toString() };
 }
 
+/** The method must be a job. */
 export function toJob(
   jobs: ScheduledJobs,
   method: LockedMethod,
   instance: object,
-  key = fixedKeys(method, instance)?.[0],
+  keys = keysWithoutArguments(method, instance),
+  tick?: Tick,
 ): Job {
-  return {
+  const kind = roleOf(method).kind!;
+  const job = {
     ...jobs.identities.identify(describeJob(method, instance)),
-    key,
+    key: keys?.[0],
     catchUpMs: method.catchUp,
-    mode: modeOf(method),
+    kind,
   };
+  if (kind === 'called') return { ...job, variant: tick?.caller && toVariant(tick.caller) };
+  if (typeof method.key !== 'function') return job;
+  const key = fixedResult(method, instance, keys?.join(' + '));
+  return key === null ? { ...job, hasChangingKey: true } : { ...job, variant: toVariant(key) };
 }
 
-export function modeOf({ prototype, name, workOf, oncePerTick }: LockedMethod): JobMode | undefined {
-  const handler = decoratedMethod(prototype, name);
-  if (intervalOf(handler) !== undefined) return 'interval';
-  if (!hasCron(handler)) return 'called';
-  if (workOf) return 'once';
-  return oncePerTick === false ? 'each' : undefined;
+/** A key from the configuration, such as a region, names other work. One that changes, such as a date, does not. */
+function fixedResult(method: LockedMethod, instance: object, key: string | undefined): string | null {
+  const results = functionKeys.get(instance) ?? new Map<LockedMethod, string | null>();
+  const result = key !== undefined && (!results.has(method) || results.get(method) === key) ? key : null;
+  functionKeys.set(instance, results.set(method, result));
+  return result;
 }
 
 /** Returns undefined if the keys depend on the call. */
-function fixedKeys({ key, keysOf }: LockedMethod, instance: object): readonly string[] | undefined {
+function keysWithoutArguments({ keysOf }: LockedMethod, instance: object): readonly string[] | undefined {
   try {
-    return typeof key === 'function' ? undefined : toKeys(keysOf(instance, []));
+    return toKeys(keysOf(instance, []));
   } catch {
     return undefined;
   }
@@ -70,18 +82,23 @@ export function toJobCall(
   manager: LockManager,
   method: LockedMethod,
   instance: object,
-  keys: JobCall['keys'],
-  options: WithLockOptions,
+  { keys, tick, options }: { keys: JobCall['keys']; tick: Tick; options: WithLockOptions },
   work: (lock: Lock) => Promise<unknown>,
 ): JobCall {
   const settings = toLockSettings(options, manager.context.defaults);
   const { once, waitMs, minHoldMs, rememberForMs } = settings;
   const rememberFor = options.rememberFor !== undefined && { rememberForMs };
   return {
-    job: toJob(manager.scheduledJobs, method, instance, keys[0]),
+    job: toJob(manager.scheduledJobs, method, instance, keys, tick),
     keys,
     settings: { ...method, once, waitMs, minHoldMs, hasOwnMinHold: options.minHold !== undefined, ...rememberFor },
+    isWrapped: roleOf(method).isWrapped,
     withLock: (changes, run) =>
-      manager.withSettings(keys, { ...settings, ...changes }, (lock) => run(lock as HeldLock, () => work(lock))),
+      manager.withSettings(keys, { ...settings, ...changes }, async (lock) => {
+        const { result, settled } = await run(lock as HeldLock, () => work(lock));
+        if (result !== 'done') leaveUndone(lock);
+        if (settled?.status === 'rejected') throw settled.reason;
+        return settled?.value;
+      }),
   };
 }

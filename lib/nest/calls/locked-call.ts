@@ -12,8 +12,9 @@ import { findScope } from '../../locks/lock-scope.js';
 import type { Lock } from '../../locks/lock.js';
 import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
-import { isBackgroundHandler, isRouteHandler, isScheduled } from '../internals/handler-metadata.js';
+import { isRouteHandler } from '../internals/handler-metadata.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
+import { roleOf } from '../method-role.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
 import { takeTick, toJobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
@@ -50,8 +51,8 @@ export class LockedCall {
     const stopWatchingClient = abort && waitingRequest?.abortOnDisconnect(abort);
     const jobs = this.#jobs;
     const scope = currentTick.getStore();
-    const tick = jobs && scope && takeTick(scope, this.method, this.handler);
-    const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.isTaken && this.#mayBeMeantToRunOnce;
+    const tick = jobs && scope && takeTick(scope, this.method);
+    const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.takenBy && this.#mayBeMeantToRunOnce;
     if (runsOnEachInstance) jobs?.warnOfEveryInstance(this.#instanceName);
     if (scope?.isRepeatable && this.method.oncePerTick && !this.method.workOf)
       jobs?.warnOfRepeatedCall(this.#instanceName);
@@ -67,7 +68,10 @@ export class LockedCall {
       const options = workOf ? { ...this.method.options, once: workOf(this.instance, this.args) } : this.method.options;
       const keys = keysOf(this.instance, this.args);
       const result = await (tick
-        ? jobs.run(toJobCall(manager, this.method, this.instance as object, toKeys(keys), options, run), tick)
+        ? jobs.run(
+            toJobCall(manager, this.method, this.instance as object, { keys: toKeys(keys), tick, options }, run),
+            tick,
+          )
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
       if (isAcquired) return result;
       if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
@@ -96,21 +100,21 @@ export class LockedCall {
       oncePerTick === undefined &&
       !workOf &&
       !parallelOption(options) &&
-      !isBackgroundHandler(this.handler) &&
+      !roleOf(this.method).isBackground &&
       !findScope(() => true)
     );
   }
 
   /** Logs that this call is skipped, or throws `error` if the caller must know about it. */
   #skipOrThrow(error: unknown, tick: Tick | undefined): void {
-    const isJob = tick !== undefined || isScheduled(this.handler);
-    const isBackground = isJob || isBackgroundHandler(this.handler);
+    const isJob = tick !== undefined || roleOf(this.method).isScheduled;
+    const isBackground = isJob || roleOf(this.method).isBackground;
     const { onBusy = isBackground ? 'skip' : 'throw' } = this.method;
     if (onBusy === 'throw') throw isJob ? removeAdvice(error) : error;
     const [name, jobs] = [this.#instanceName, this.#jobs];
     if (error instanceof LockBusyError) {
       jobs?.outages.responded();
-      if (tick && jobs?.unfinishedRuns.warnOf(name, tick, error)) return;
+      if (tick && jobs?.overlappingRuns.warnOf(name, tick, error)) return;
       logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
     } else if (isBackground && error instanceof LockShutdownError) {
       // Other instances continue to run the scheduled methods, but an event is lost.

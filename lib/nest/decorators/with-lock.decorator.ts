@@ -88,10 +88,16 @@ export function WithLock<A extends any[], I extends object = object>(
           throw error instanceof KeyValueError ? toFieldError(error, prototype, name) : error;
         }
       };
+    const wrapper = function (this: unknown, ...args: unknown[]): unknown {
+      const call = new LockedCall(method, this, args);
+      if (returnsObservable) return callAsObservable(call);
+      return call.response ? callForRequest(call, call.response) : callAsPromise(call);
+    };
     const method: LockedMethod = {
       prototype,
       name,
       original: descriptor.value as unknown as LockedMethod['original'],
+      wrapper,
       returnsObservable,
       keysOf: valueOfCall(readKeys),
       workOf: readWork && valueOfCall(readWork),
@@ -100,11 +106,6 @@ export function WithLock<A extends any[], I extends object = object>(
       options: { label: labelOf(key, describeMethod(prototype, name)), ...lockOptions },
       ...settings,
       responseArgument: new ResponseArgument(),
-    };
-    const wrapper = function (this: unknown, ...args: unknown[]) {
-      const call = new LockedCall(method, this, args);
-      if (returnsObservable) return callAsObservable(call);
-      return call.response ? callForRequest(call, call.response) : callAsPromise(call);
     };
     copyPropertiesAndMetadata(method.original, wrapper);
     addLockedMethod(method);

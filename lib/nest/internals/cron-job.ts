@@ -1,6 +1,14 @@
 import { types } from 'node:util';
-import { currentTick, runWithTick, type JobSchedule, type JobTrigger, type Tick } from '../../jobs/job.js';
-import { latestTime, ZonedSchedule, type TimeAfter } from '../../jobs/scheduled-times.js';
+import {
+  currentTick,
+  runWithTick,
+  type JobSchedule,
+  type JobTrigger,
+  type Switch,
+  type Tick,
+  type TickScope,
+} from '../../jobs/job.js';
+import { latestTime, withMemory, ZonedSchedule, type TimeAfter } from '../../jobs/scheduled-times.js';
 
 /** The parts of a job of the package `cron` that are used here. */
 export interface CronJob {
@@ -39,8 +47,18 @@ export interface CronTime {
 
 type CronSchedule = JobSchedule & { readonly zoned?: ZonedSchedule | undefined };
 
-/** Runs each tick of the job in its context. Returns undefined if its scheduled times can't be known. */
-export function observeCronJob(job: CronJob): JobTrigger | undefined {
+export interface CronListener {
+  /** Called when the code of a job has begun for a scheduled time. */
+  onTick(scope: TickScope): void;
+  /** Called when the application has started or stopped a job. */
+  onSwitch(): void;
+}
+
+/**
+ * Runs each tick of the job in its context. Returns undefined if its scheduled times can't be known.
+ * @param name is the same on all instances
+ */
+export function observeCronJob(job: CronJob, name: string, listener: CronListener): JobTrigger | undefined {
   if (typeof job.nextDate !== 'function') return undefined;
   const fireOnTick = job.fireOnTick.bind(job);
   if (typeof job.lastDate !== 'function' || typeof job.cronTime?.getNextDateFrom !== 'function') {
@@ -66,7 +84,18 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
   }
   let lastDate = job.lastDate();
   let overtaken: Date | null | undefined;
-  const start = job.start.bind(job);
+  let state: Switch = { isOn: isActive(), since: Date.now() };
+  const noteSwitch = (): void => {
+    if (state.isOn === isActive()) return;
+    state = { isOn: isActive(), since: Date.now() };
+    listener.onSwitch();
+  };
+  const [start, stop] = [job.start.bind(job), job.stop.bind(job)];
+  job.stop = () => {
+    const stopped = stop();
+    noteSwitch();
+    return stopped;
+  };
   // Before each run, the scheduler prepares the next one. If that one is already due, it runs first.
   job.start = () => {
     const startedAt = job.lastDate();
@@ -74,6 +103,7 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
     // Corrects new times before the scheduler uses them.
     schedule();
     start();
+    noteSwitch();
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
   job.fireOnTick = (...args) => {
@@ -83,11 +113,16 @@ export function observeCronJob(job: CronJob): JobTrigger | undefined {
     const isScheduled = startedAt !== lastDate;
     lastDate = startedAt;
     const tick = isScheduled && startedAt ? tickAt(job.cronTime, startedAt.getTime(), schedule()) : undefined;
-    return runWithTick(tick, () => fireOnTick(...args));
+    // Jobs with a date often have a name that is used only once.
+    return runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
+      const result = fireOnTick(...args);
+      if (tick) listener.onTick(currentTick.getStore()!);
+      return result;
+    });
   };
   return {
     schedule,
-    isActive,
+    switch: () => state,
     fire: (tick) => void runWithTick(tick, fireOnTick),
   };
 }
@@ -147,12 +182,12 @@ function toSchedule(cronTime: CronTime): CronSchedule {
       cronTime.getNextDateFrom(new Date(time), zone as string).toMillis();
   // The method also takes an offset in minutes, but treats 0 like none.
   const zone = (cronTime.timeZone ?? cronTime.utcOffset ?? Intl.DateTimeFormat().resolvedOptions().timeZone) || 'UTC';
-  const fixed = { text, zone: String(zone), timeAfter: inZone(zone) };
+  const fixed = { text, zone: String(zone), timeAfter: withMemory(inZone(zone)) };
   if (typeof zone === 'number' || zone === 'UTC') return fixed;
   const isPeriodic = cronTime.toJSON()[2] === '*' || text.trim().split(/\s+/).at(-5)?.startsWith('*') === true;
   try {
     const zoned = new ZonedSchedule({ wallTimeAfter: inZone('UTC'), timeAfterGap: inZone(zone), isPeriodic }, zone);
-    return { ...fixed, timeAfter: zoned.timeAfter, zoned };
+    return { ...fixed, timeAfter: withMemory(zoned.timeAfter), zoned };
   } catch {
     // The scheduler also accepts names for fixed offsets, such as `UTC+2`.
     return fixed;

@@ -36,11 +36,6 @@ export function isScheduled(handler: object): boolean {
   return Reflect.hasOwnMetadata(SCHEDULER_TYPE, handler);
 }
 
-/** Whether the method has `@Cron`. */
-export function hasCron(handler: object): boolean {
-  return Reflect.hasOwnMetadata(SCHEDULE_CRON_OPTIONS, handler);
-}
-
 export function cronOptionsOf(
   handler: object,
 ): { cronTime: string | Date; timeZone?: string; utcOffset?: number } | undefined {

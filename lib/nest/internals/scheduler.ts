@@ -1,8 +1,10 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { intervalSchedule, runWithTick, type JobTrigger } from '../../jobs/job.js';
+import { toVariant } from '../../jobs/job-identity.js';
+import { intervalSchedule, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
+import { describeMethod } from '../locked-method.js';
 import { instancesOf } from './container.js';
-import { observeCronJob, type CronJob } from './cron-job.js';
+import { observeCronJob, type CronJob, type CronListener } from './cron-job.js';
 
 // The parts of `@nestjs/schedule` that are used here. The package is optional, so it isn't imported.
 interface Registry {
@@ -15,11 +17,19 @@ interface Explorer {
   lookupSchedulers(instance: object, method: string): unknown;
 }
 
+interface CronOptions {
+  readonly name?: string;
+  readonly disabled?: boolean;
+  readonly initialDelay?: number;
+}
+
 /** Has the scheduled methods by their names in the registry, from their discovery until it starts them. */
 interface Orchestrator {
-  readonly cronJobs: Record<string, { readonly options: { readonly disabled?: boolean } }>;
+  readonly cronJobs: Record<string, { readonly options: CronOptions }>;
   readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
 }
+
+const MOST_CALLERS = 2000;
 
 /** A `@Cron` or `@Interval` method that the scheduler runs on this instance. */
 export interface ScheduledMethod {
@@ -41,7 +51,11 @@ export function isOrchestrator(instance: object): boolean {
 export class SchedulerObserver {
   /** Complete when the application has been initialized. Undefined if it has no `ScheduleModule`. */
   methods: ScheduledMethod[] | undefined;
+  readonly listeners = new Set<CronListener>();
   private readonly triggers = new WeakMap<CronJob, JobTrigger | undefined>();
+  /** The methods of jobs for which the scheduler has made up a name, by that name. */
+  private readonly methodNames = new Map<string, string>();
+  private readonly callers = new Map<string, JobTrigger>();
   private hasWarned = false;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {}
@@ -61,10 +75,22 @@ export class SchedulerObserver {
     }
   }
 
+  /** Returns a job with an expression by its variant, also after the application has deleted it. */
+  findCaller(variant: string): JobTrigger | undefined {
+    return this.callers.get(variant);
+  }
+
   private observeRegistry(registry: Registry): void {
+    const listener: CronListener = {
+      onTick: (scope) => this.listeners.forEach((each) => each.onTick(scope)),
+      onSwitch: () => this.listeners.forEach((each) => each.onSwitch()),
+    };
     const observe = (job: CronJob, name: string): void => {
-      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job));
-      if (this.triggers.get(job) || this.hasWarned) return;
+      const caller = this.methodNames.get(name) ?? name;
+      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener));
+      const trigger = this.triggers.get(job);
+      if (trigger && !job.cronTime.realDate) this.addCaller(toVariant(caller), trigger);
+      if (trigger || this.hasWarned) return;
       this.hasWarned = true;
       new Logger('WithLock').warn(
         `The scheduled times of the cron job ${JSON.stringify(name)} are unknown, because this version of \`cron\` is not supported. ` +
@@ -80,6 +106,14 @@ export class SchedulerObserver {
     };
   }
 
+  /** An application can add and delete any number of jobs, so only the last deleted ones are kept. */
+  private addCaller(variant: string, trigger: JobTrigger): void {
+    this.callers.delete(variant);
+    this.callers.set(variant, trigger);
+    if (this.callers.size <= MOST_CALLERS) return;
+    for (const [name, each] of this.callers) if (each !== trigger && !each.switch()?.isOn) this.callers.delete(name);
+  }
+
   private observeDiscovery(explorer: Explorer, { cronJobs, intervals }: Orchestrator, registry: Registry): void {
     const lookupSchedulers = explorer.lookupSchedulers.bind(explorer);
     const seen = new Set<object>();
@@ -87,8 +121,11 @@ export class SchedulerObserver {
       Object.entries(entries).filter(([, entry]) => !seen.has(entry) && seen.add(entry));
     explorer.lookupSchedulers = (instance, method) => {
       const result = lookupSchedulers(instance, method);
+      const newJobs = findNew(cronJobs);
+      for (const [name, { options }] of newJobs)
+        if (!options.name) this.methodNames.set(name, describeMethod(instance, method));
       const triggers = [
-        ...findNew(cronJobs).map(([name, { options }]) => this.cronTrigger(registry, name, options.disabled)),
+        ...newJobs.map(([name, { options }]) => this.cronTrigger(registry, name, options)),
         ...findNew(intervals).map(([, interval]) => observeInterval(interval)),
       ];
       for (const trigger of triggers) this.methods!.push({ instance, method, trigger });
@@ -97,12 +134,18 @@ export class SchedulerObserver {
   }
 
   /** Looks the job up each time, because the application can stop or delete it. */
-  private cronTrigger(registry: Registry, name: string, isDisabled = false): JobTrigger {
-    const find = (): JobTrigger | undefined => this.triggers.get(registry.getCronJobs().get(name)!);
-    const isActive = (): boolean => find()?.isActive() ?? false;
+  private cronTrigger(registry: Registry, name: string, { disabled, initialDelay }: CronOptions): JobTrigger {
+    let last: JobTrigger | undefined;
+    let delayed: Switch | undefined;
+    const find = (): JobTrigger | undefined => (last = this.triggers.get(registry.getCronJobs().get(name)!) ?? last);
     return {
-      isActive,
-      schedule: () => (isDisabled && !isActive() ? undefined : find()?.schedule()),
+      schedule: () => find()?.schedule(),
+      switch: () => {
+        const state = find()?.switch();
+        // The first state lasts until the scheduler starts the job.
+        if (initialDelay && !disabled) delayed ??= state;
+        return state === delayed && !state?.isOn ? undefined : state;
+      },
       fire: (tick) => find()?.fire(tick),
     };
   }
@@ -114,5 +157,6 @@ function observeInterval(interval: Orchestrator['intervals'][string]): JobTrigge
   const schedule = () => intervalSchedule(timeout, Date.now());
   const fire: JobTrigger['fire'] = (tick) => void runWithTick(tick, target);
   interval.target = () => fire({ time: undefined, nextTime: Date.now() + timeout, schedule: schedule() });
-  return { schedule, fire, isActive: () => true };
+  const state = { isOn: true, since: Date.now() };
+  return { schedule, fire, switch: () => state };
 }

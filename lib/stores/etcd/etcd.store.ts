@@ -218,10 +218,12 @@ export class EtcdStore implements LockStore {
     }
   }
 
-  async readLogs(): Promise<SharedLogs> {
+  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
     const root = this.names.log('');
-    const { ranges } = await this.#client.run('', [], [range(root, { isPrefix: true })]);
-    const logs = ranges[0]!.map((found) => [found.key.slice(root.length), this.#recall<string[]>(found)] as const);
+    // By default, etcd accepts 128 operations in a transaction.
+    const named = names && names.length <= 128 ? names.map((log) => range(this.names.log(log))) : undefined;
+    const { ranges } = await this.#client.run('', [], named ?? [range(root, { isPrefix: true })]);
+    const logs = ranges.flat().map((found) => [found.key.slice(root.length), this.#recall<string[]>(found)] as const);
     return new Map(logs.flatMap(([name, entries]) => (entries ? [[name, entries]] : [])));
   }
 

@@ -41,7 +41,7 @@ export class FailoverStore implements LockStore {
   readonly list?: (query: KeyQuery) => Promise<KeyPage>;
   readonly forceRelease?: (key: string, owner?: string) => Promise<boolean>;
   readonly appendToLog?: NonNullable<LockStore['appendToLog']>;
-  readonly readLogs?: () => Promise<SharedLogs>;
+  readonly readLogs?: (names?: readonly string[]) => Promise<SharedLogs>;
 
   constructor(
     private readonly redis: PrimaryStore & Partial<DescribedStore>,
@@ -64,7 +64,7 @@ export class FailoverStore implements LockStore {
     const [logs, spareLogs] = [this.#ofPostgres.find('logs'), this.#ofRedis.find('logs')];
     if (logs && spareLogs) {
       this.appendToLog = (...args) => logs.appendToLog(...args).catch(() => spareLogs.appendToLog(...args));
-      this.readLogs = async () => mergeLogs(await anyResults([logs.readLogs(), spareLogs.readLogs()]));
+      this.readLogs = async (names) => mergeLogs(await anyResults([logs.readLogs(names), spareLogs.readLogs(names)]));
     }
   }
 

@@ -167,8 +167,8 @@ export class KubernetesStore implements LockStore {
   }
 
   /** @inheritDoc */
-  readLogs(): Promise<SharedLogs> {
-    return this.#runFor('', () => this.#logs.read());
+  readLogs(names?: readonly string[]): Promise<SharedLogs> {
+    return this.#runFor('', () => this.#logs.read(names));
   }
 
   inspect(key: string): Promise<LockState> {

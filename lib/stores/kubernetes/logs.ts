@@ -5,6 +5,8 @@ import { RecordClient } from './record-client.js';
 type Log = readonly [name: string, ...entries: string[]];
 
 const MAX_LOGS = 500;
+/** Each log needs a request of its own, and one request lists all. */
+const MOST_SINGLE_READS = 12;
 
 /** The logs with the history of scheduled jobs, each in one object. */
 export class Logs {
@@ -30,8 +32,14 @@ export class Logs {
     if (isNew) await this.prune().catch(() => undefined);
   }
 
-  async read(): Promise<SharedLogs> {
-    return new Map((await this.#records.readAll()).map(([name, ...entries]) => [name, entries]));
+  async read(names?: readonly string[]): Promise<SharedLogs> {
+    const logs =
+      names && names.length <= MOST_SINGLE_READS
+        ? (await Promise.all(names.map((name) => this.#records.read(name)))).flatMap(({ value }) =>
+            value ? [value] : [],
+          )
+        : await this.#records.readAll();
+    return new Map(logs.map(([name, ...entries]) => [name, entries]));
   }
 
   prune(): Promise<void> {

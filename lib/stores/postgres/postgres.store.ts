@@ -97,8 +97,8 @@ export class PostgresStore implements FallbackStore {
     await this.#locks.query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
   }
 
-  async readLogs(): Promise<SharedLogs> {
-    return toLogs(await this.#locks.query('', READ_LOGS, []));
+  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
+    return toLogs(await this.#locks.query('', READ_LOGS, [names ?? null]));
   }
 
   /** @inheritDoc */

@@ -160,8 +160,8 @@ export class TransactionStore implements LockStore {
     await this.#query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
   }
 
-  async readLogs(): Promise<SharedLogs> {
-    return toLogs(await this.#query('', READ_LOGS, []));
+  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
+    return toLogs(await this.#query('', READ_LOGS, [names ?? null]));
   }
 
   /** Prefers a backend that a lock occupies already, if possible that of the key, because the pool may have no other. */

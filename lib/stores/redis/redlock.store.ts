@@ -71,7 +71,7 @@ export class RedlockStore implements PrimaryStore {
   readonly leaveQueue?: (key: string, owner: string) => void;
   readonly list?: (query: KeyQuery) => Promise<KeyPage>;
   readonly appendToLog?: NonNullable<LockStore['appendToLog']>;
-  readonly readLogs?: () => Promise<SharedLogs>;
+  readonly readLogs?: (names?: readonly string[]) => Promise<SharedLogs>;
 
   constructor(
     nodes: readonly LockNode[],
@@ -85,7 +85,7 @@ export class RedlockStore implements PrimaryStore {
     if (logs.length === nodes.length) {
       // Without a majority, because an entry that is missing does no harm.
       this.appendToLog = async (...args) => void (await anyResults(logs.map((each) => each.append(...args))));
-      this.readLogs = async () => mergeLogs(await anyResults(logs.map((each) => each.read())));
+      this.readLogs = async (names) => mergeLogs(await anyResults(logs.map((each) => each.read(names))));
     }
     const [node] = nodes;
     if (nodes.length === 1 && node?.handOffs) {

@@ -293,11 +293,10 @@ export class ZooKeeperStore implements LockStore {
     });
   }
 
-  readLogs(): Promise<SharedLogs> {
+  readLogs(wanted?: readonly string[]): Promise<SharedLogs> {
     return this.#runFor('', async () => {
-      const names = await this.#session.request(getChildren(this.#pathOf('logs')));
-      const read = async (name: string): Promise<[string, readonly string[] | undefined]> => {
-        const log = fromName(name);
+      const names = wanted ?? (await this.#session.request(getChildren(this.#pathOf('logs')))).map(fromName);
+      const read = async (log: string): Promise<[string, readonly string[] | undefined]> => {
         return [log, this.#recall(await this.#find(this.#pathOf('logs', log)))];
       };
       const logs = await Promise.all(names.map(read));

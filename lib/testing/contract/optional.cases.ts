@@ -197,6 +197,14 @@ export const optionalCases: ContractCases = {
     const logs = await store.readLogs();
     for (const name of names) assert.deepEqual(logs.get(name), name === key ? [ENTRY, 'second'] : [ENTRY]);
   },
+  'readLogs returns at least the logs that it is asked for': async ({ store, key }) => {
+    if (!store.appendToLog || !store.readLogs) return;
+    const names = [key, `${key} "with", {signs}\\ é`];
+    for (const name of names) await store.appendToLog(name, ENTRY, LONG_MS);
+    const logs = await store.readLogs([...names, `${key}/missing`]);
+    for (const name of names) assert.deepEqual(logs.get(name), [ENTRY]);
+    assert.equal(logs.get(`${key}/missing`), undefined);
+  },
   'appendToLog keeps the last entries': async ({ store, key }) => {
     if (!store.appendToLog || !store.readLogs) return;
     const entries = Array.from({ length: 2 * MAX_LOG_ENTRIES }, (_, index) => `${index}`);

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { JobEventType } from '../../../lib/jobs/job-events.js';
+import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { TestBrowser } from '../../support/browser.js';

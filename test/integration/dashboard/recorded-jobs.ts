@@ -1,5 +1,5 @@
 import type { LockManager } from 'nestjs-fenced-lock';
-import type { JobEventType } from '../../../lib/jobs/job-events.js';
+import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
 
 const MINUTE_MS = 60_000;
 const PODS = ['billing-7c9f8d5b6-x2x9k', 'billing-7c9f8d5b6-qq7wn', 'billing-7c9f8d5b6-m4t2p'];

@@ -27,7 +27,7 @@ it('`catchUp` starts a missed run through the job of the scheduler', async () =>
   await store.appendToLog('Jobs.bill scheduled', JSON.stringify(deployed), DAY_MS);
   const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })];
   const app = await Test.createTestingModule({ imports, providers: [Jobs] }).compile();
-  await app.init();
+  await app.enableShutdownHooks().init();
   try {
     expect([midnight, midnight + DAY_MS]).toContain(Number(await started.promise));
     expect((await app.get(LockManager).jobs()).map(({ name }) => name)).toEqual(['Jobs.bill', 'Jobs.sync']);

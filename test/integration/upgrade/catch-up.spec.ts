@@ -25,7 +25,7 @@ it.concurrent.each(stores)('`catchUp` completes a run that a deployment has inte
       ScheduleModule.forRoot(),
       DistributedLockModule.forRoot({ ...deployment.options(today), shutdownTimeout: 2 }),
     ];
-    return (await Test.createTestingModule({ imports, providers: [Billing] }).compile()).init();
+    return (await Test.createTestingModule({ imports, providers: [Billing] }).compile()).enableShutdownHooks().init();
   };
   let app = await start();
   try {

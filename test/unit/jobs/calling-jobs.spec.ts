@@ -85,7 +85,7 @@ describe('A loop over a method with `oncePerTick`', () => {
     await pass(12_500);
     crash();
     await startLoop();
-    await pass(15_000);
+    await pass(31_000);
     expect(linesWith('No run of')).toEqual([
       expect.stringContaining('its call with the key "tenant:2" was interrupted'),
     ]);
@@ -119,7 +119,7 @@ describe('A loop over a method with `oncePerTick`', () => {
     // The process ends after its shutdown.
     setTimeout(crash, 900);
     await stop();
-    await pass(5000);
+    await pass(30_000);
     expect([linesWith('shutdown interrupts').length, linesWith('only some').length]).toEqual([1, 1]);
   });
 
@@ -142,13 +142,17 @@ describe('A loop over a method with `oncePerTick`', () => {
     expect([billed.length, linesWith('No run of'), await incomplete()]).toEqual([TENANTS, [], undefined]);
   });
 
-  it('is not reported while it prepares its first call, but if it stays away', async () => {
-    const { stop } = await startLoop({ lateMs: 20_000, schedule: '*/5 * * * *' });
-    await pass(400_000);
+  it('is not reported while it prepares its first call, however long that takes, but if it stays away', async () => {
+    const schedule = '*/5 * * * *';
+    const first = await startLoop({ schedule });
+    await pass(60_000);
+    await first.stop();
+    const { stop } = await startLoop({ lateMs: 200_000, schedule });
+    await pass(500_000);
     expect([billed.length, linesWith(NAME)]).toEqual([2 * TENANTS, []]);
     await stop();
     await start([]);
-    await pass(255_000);
+    await pass(50_000);
     expect(linesWith('03:10:00 UTC: it was missed')).toHaveLength(1);
   });
 });

@@ -80,13 +80,20 @@ describe('Without `catchUp`', () => {
   it.each([
     ['* * * * *', 60_000],
     ['*/20 * * * * *', 20_000],
-  ])('a job with %s that stops is reported seconds after its next time', async (schedule, periodMs) => {
-    const { app } = await start(billing({}, schedule));
-    await pass(25_000);
-    await app.get(SchedulerRegistry).getCronJob('billing').stop();
-    await pass(periodMs - 10_000);
-    expect(linesWith('it was missed')).toHaveLength(1);
-  });
+  ])(
+    'a job with %s whose ticks stop reaching it is reported seconds after its next time',
+    async (schedule, periodMs) => {
+      let isBlocked = false;
+      const Blocks = (_: object, __: string, descriptor: PropertyDescriptor) => {
+        descriptor.value = new Proxy(descriptor.value, { apply: (...call) => isBlocked || Reflect.apply(...call) });
+      };
+      await start(billing({}, schedule, Blocks));
+      await pass(25_000);
+      isBlocked = true;
+      await pass(periodMs - 10_000);
+      expect(linesWith('it was missed')).toHaveLength(1);
+    },
+  );
 
   it('an instance without the job follows each minute with one read', async () => {
     const worker = await start(jobClass(NAME, [Cron('* * * * *'), WithLock('a')], () => 0));

@@ -35,6 +35,8 @@ export function jobClass(
 interface InstanceOptions {
   readonly cronJobs?: boolean;
   readonly defaults?: LockDefaults;
+  /** Without them, the process may be a script. */
+  readonly hasShutdownHooks?: boolean;
   readonly namespace?: string;
   readonly shutdownTimeout?: number;
   readonly store?: LockStore;
@@ -63,6 +65,7 @@ export function setUpApplications() {
       {
         cronJobs = true,
         defaults = {},
+        hasShutdownHooks = true,
         shutdownTimeout = 1,
         namespace,
         store: inner = shared,
@@ -79,12 +82,14 @@ export function setUpApplications() {
         }),
       ];
       const app = await (await Test.createTestingModule({ imports, providers: [providers].flat() }).compile()).init();
+      if (hasShutdownHooks) app.enableShutdownHooks(['SIGTERM']);
       apps.add(app);
       const crash = () => Object.keys(store.calls).forEach((method) => store.fail(method as StoreMethod, 'hang'));
       return { app, store, crash, stop: () => stop(app), health: () => app.get(LockManager).health() };
     },
   };
   beforeEach(() => {
+    process.setMaxListeners(0);
     jest.useFakeTimers({
       now: Number(DUE) - 10_000,
       doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],

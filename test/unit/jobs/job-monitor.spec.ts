@@ -139,13 +139,13 @@ describe('Scheduled jobs with a lock', () => {
     expect((await readJobs())['Slow.run']!.missed).toEqual([{ ...missed, until: minute(80) }, skipped]);
   });
 
-  it('cost two writes for each run, however many instances there are, and one read a minute for each instance', async () => {
+  it('cost four writes and one read for each run, however many instances there are, and one read a minute for each instance', async () => {
     for (let index = 0; index < 10; index++) await start(Jobs);
     await pass(5000);
     Object.assign(store.calls, { appendToLog: 0, readLogs: 0 });
     await pass(10 * MINUTE_MS);
-    // One run of the cron job, and two of the interval.
-    expect(store.calls).toMatchObject({ appendToLog: 2 * 3, readLogs: 10 * 10 });
+    // One run of the cron job, and two of the interval. Each failure is read once more, and the second run settles the first.
+    expect(store.calls).toMatchObject({ appendToLog: 4 * 3 + 1, readLogs: 10 * 10 + 3 + 2 });
   });
 
   it('record the class of an error, but not its message', async () => {

@@ -274,7 +274,7 @@ describe('A @Cron method with a lock', () => {
     expect(runs).toEqual(['run 0', 'run 10', 'run 20', 'run 30']);
     expect(lines.filter((line) => line.includes('not completed'))).toEqual([
       expect.stringMatching(
-        /^warn The run of Jobs\.run at 2030-01-01 00:00:00 UTC was not completed\. \S+ \(pid \d+\) had its lock ".+" since 2030-01-01 00:00:00 UTC\./,
+        /^warn The run of Jobs\.run at 2030-01-01 00:00:00 UTC was not completed\. \S+ \(pid \d+\) had its lock since 2030-01-01 00:00:00 UTC, and has crashed/,
       ),
     ]);
     await pass(60_000);

@@ -137,11 +137,11 @@ describe('A method with `oncePerTick`', () => {
 
   it('is reported if its instance crashes while its first call waits', async () => {
     const { crash } = await startCaller({ wait: 60 });
-    holdKey(12_000);
-    await pass(11_000);
+    holdKey(13_000);
+    await pass(12_000);
     crash();
     expect((await status()).incomplete).toBeUndefined();
-    await pass(3000);
+    await pass(30_000);
     expect((await status()).incomplete).toMatchObject({ scheduledAt: DUE, result: 'missed' });
   });
 

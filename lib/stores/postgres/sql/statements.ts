@@ -219,10 +219,13 @@ on conflict (name) do update set expires_at = excluded.expires_at,
     else log.entries[greatest(1, cardinality(log.entries) - ${MAX_LOG_ENTRIES - 2}):] || excluded.entries end`,
 };
 
+/** Reads the logs with the names $1, or all for null. */
 export const READ_LOGS: Statement = {
-  name: 'lock_read_logs',
+  name: 'lock_read_named_logs',
   lowPriority: true,
-  text: (names) => `select name, to_json(entries) as entries from ${names.logs} where expires_at > clock_timestamp()`,
+  text: (names) => `
+select name, to_json(entries) as entries from ${names.logs}
+where expires_at > clock_timestamp() and ($1::text[] is null or name = any($1::text[]))`,
 };
 
 /** Like `ACQUIRE`, for a lock that is a transaction. */

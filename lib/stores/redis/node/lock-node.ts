@@ -173,7 +173,7 @@ export interface BatchRenewalHandler extends Pick<ReplyHandler, 'onFailure'> {
 /** The logs on one node. Both methods reject if it does not answer. */
 export interface NodeLogs {
   append(log: string, entry: string, keepForMs: number): Promise<void>;
-  read(): Promise<SharedLogs>;
+  read(names?: readonly string[]): Promise<SharedLogs>;
 }
 
 /** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */

@@ -120,7 +120,7 @@ export class RedisNode implements LockNode {
     this.#subscriptions = new Subscriptions(client, (reason) => preflight?.cannotNotify(reason));
     this.#releaseNotifications = new ReleaseNotifications(this.#subscriptions, timers, root);
     this.handOffs = new HandOffs(this.#subscriptions, root);
-    this.logs = createNodeLogs(client, root, timers);
+    this.logs = createNodeLogs(client, root, timers, log);
     const disconnectReason = (): string => this.#connection.disconnectReason;
     if (client.scan) this.scan = createKeyScan(client, this.#subscriptions.prefix + root, timers, disconnectReason);
     this.#connection = new ConnectionState(name, client, own, timers, log, (resume) => {

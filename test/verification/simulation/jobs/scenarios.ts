@@ -1,39 +1,37 @@
+import { isRecordLog } from '../../../../lib/jobs/storage/record-format.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import type { MemoryStore } from '../../../../lib/stores/memory.store.js';
 
 export interface Scenario {
   readonly name: string;
   /** The fault of each night. Default: a random one. */
-  readonly night?: 'data loss';
+  readonly night?: 'visit' | 'deploy' | 'poison' | 'slow start';
   /** Replaces methods of the store, which takes a rule out of the code above it. */
   readonly mutate?: (store: MemoryStore) => Partial<LockStore>;
+  /** Each instance says that its application has started. */
+  readonly ignoresStartup?: true;
 }
 
 export const SCENARIOS: readonly Scenario[] = [{ name: 'a year of daily jobs' }];
 
-const rewriteEntries = (store: MemoryStore, change: (event: any) => object): Partial<LockStore> => ({
-  appendToLog: (log, entry, keepForMs) => store.appendToLog(log, JSON.stringify(change(JSON.parse(entry))), keepForMs),
+/** Changes one field of each item of this type that is written to a record. */
+const rewriteItems = (type: string, index: number, value: unknown) => (store: MemoryStore) => ({
+  appendToLog: (log: string, entry: string, keepForMs: number) => {
+    const rewrite = (item: unknown[]) => (item[0] === type ? Object.assign(item, { [index]: value }) : item);
+    const changed = isRecordLog(log) ? JSON.stringify((JSON.parse(entry) as unknown[][]).map(rewrite)) : entry;
+    return store.appendToLog(log, changed, keepForMs);
+  },
 });
+const [ATTEMPTS, HANDOVERS, LAST_RUN] = [5, 6, 7];
 
 export const MUTATIONS: readonly Scenario[] = [
+  { name: 'daily jobs, attempts are not counted', night: 'poison', mutate: rewriteItems('time', ATTEMPTS, 1) },
+  { name: 'daily jobs, a shutdown uses an attempt', night: 'deploy', mutate: rewriteItems('time', HANDOVERS, 0) },
   {
-    name: 'daily jobs, restored events count as evidence',
-    night: 'data loss',
-    mutate: (store) => rewriteEntries(store, (event) => ({ ...event, catchUpMs: 3_600_000 })),
+    name: 'daily jobs, runs of other schedules are unknown',
+    night: 'visit',
+    mutate: rewriteItems('schedule', LAST_RUN, null),
   },
-  {
-    name: 'daily jobs, attempts are not counted',
-    mutate: (store) => ({
-      ...rewriteEntries(store, (event) => ({ ...event, run: event.run && { ...event.run, attempt: 1 } })),
-      isDone: async (key, work) => !work.startsWith('attempt') && store.isDone(key, work),
-    }),
-  },
-  {
-    name: 'daily jobs, a crashed run counts as running',
-    mutate: () => ({ inspect: async () => ({ locked: true }) }),
-  },
-  {
-    name: 'daily jobs, marks have only the name of the method',
-    mutate: (store) => ({ isDone: async (key, work) => !/^[0-9a-f]{12} /.test(work) && store.isDone(key, work) }),
-  },
+  { name: 'daily jobs, a crashed run counts as running', mutate: () => ({ inspect: async () => ({ locked: true }) }) },
+  { name: 'daily jobs, `catchUp` does not wait for the startup', night: 'slow start', ignoresStartup: true },
 ];

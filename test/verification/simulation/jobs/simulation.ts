@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { formatTime } from '../../../../lib/common/errors.js';
-import type { JobCall, Tick } from '../../../../lib/jobs/job.js';
-import type { HeldLock } from '../../../../lib/locks/held-lock.js';
+import type { Job, JobCall, RegisteredJob, Tick } from '../../../../lib/jobs/job.js';
+import { leaveUndone, type HeldLock } from '../../../../lib/locks/held-lock.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
@@ -16,8 +16,15 @@ const DAY_MS = 86_400_000;
 /** Each day begins this long before the jobs are due. After `AWAKE_MS`, all processes sleep until the next one. */
 const DUE_MS = 30_000;
 const AWAKE_MS = 170_000;
-const timeAfter = (time: number) => (Math.floor((time - EPOCH_MS - DUE_MS) / DAY_MS) + 1) * DAY_MS + EPOCH_MS + DUE_MS;
-const schedule = { text: 'daily', timeAfter };
+const daily = (text: string, zone: string, shiftMs: number) => {
+  const first = EPOCH_MS + DUE_MS + shiftMs;
+  return { text, zone, timeAfter: (time: number) => (Math.floor((time - first) / DAY_MS) + 1) * DAY_MS + first };
+};
+const USUAL = daily('daily', 'UTC', 0);
+/** That of a deployment that is undone before its time comes. */
+const WITHDRAWN = daily('later', 'UTC', 120_000);
+/** A visitor comes after its own time, or leaves before it. */
+const VISITORS = [daily('daily', 'East', -25_000), daily('daily', 'West', 60_000), daily('canary', 'UTC', -20_000)];
 const CATCH_UP_MS = { billing: 3_600_000, report: undefined };
 const METHODS = ['acquire', 'renew', 'release', 'markDone', 'isDone', 'inspect', 'appendToLog', 'readLogs'] as const;
 const NIGHTS = {
@@ -30,12 +37,36 @@ const NIGHTS = {
   poison: 1,
   error: 1,
   'data loss': 2,
+  snapshot: 2,
+  visit: 3,
+  rollback: 2,
+  'slow start': 2,
 };
 
+const RECOVERABLE = ['calm', 'crash', 'deploy', 'downtime', 'visit', 'rollback', 'slow start'];
+
+type Night = keyof typeof NIGHTS;
 type Key = keyof typeof CATCH_UP_MS;
 interface Instance {
   readonly process: SimulatedProcess;
   readonly locks: LockManager;
+  readonly isVisitor: boolean;
+  isReady: boolean;
+  isStopping?: true;
+  /** Its attempt of the job with `catchUp`. */
+  billing?: Run | undefined;
+}
+interface StartOptions {
+  readonly schedule?: typeof USUAL;
+  readonly startupMs?: number;
+  readonly isVisitor?: boolean;
+}
+interface Run {
+  time?: number;
+  starts: number;
+  handovers: number;
+  isCompleted?: true;
+  isMarked?: true;
 }
 
 /** Three instances with real lock managers run two daily jobs, one of them with `catchUp`. Their clocks are up to 16 s apart. */
@@ -45,11 +76,14 @@ class Simulation {
   readonly #timeline = new Timeline();
   readonly #server: SimulatedProcess;
   readonly #instances = new Set<Instance>();
-  readonly #runs = new Map<string, { starts: number; isCompleted?: true; isMarked?: true }>();
+  /** By the job and the day. */
+  readonly #runs = new Map<string, Run>();
   #store: MemoryStore;
-  #night: keyof typeof NIGHTS = 'calm';
+  #night: Night = 'calm';
   #isDown = false;
   #warnings: string[] = [];
+  /** The jobs whose last run is not completed. A new instance reports that again. */
+  readonly #hadProblem = new Set<Key>();
   #processes = 0;
 
   constructor(
@@ -78,17 +112,18 @@ class Simulation {
     }
   }
 
-  #check(key: Key, time: number) {
-    const { starts, isCompleted } = this.#runOf(key, time);
+  #check(key: Key, dueAt: number) {
+    const { time = dueAt, starts, handovers, isCompleted } = this.#runOf(key, dueAt);
+    const reports = this.#warnings.filter((line) => line.includes(`.${key} `) && !line.includes('time zone'));
+    if (['calm', 'visit'].includes(this.#night) && reports.length > 0 && !this.#hadProblem.has(key))
+      this.violations.push(`report without a problem: ${key}`);
+    this.#hadProblem[isCompleted ? 'delete' : 'add'](key);
     if (isCompleted) return;
-    const isReported = this.#warnings.some((line) =>
-      line.includes(`.${key} (daily) is completed for ${formatTime(new Date(time))}`),
-    );
-    if (!isReported) this.violations.push(`run is neither completed nor reported: ${key}`);
+    if (!reports.some((line) => line.includes(formatTime(new Date(time)))))
+      this.violations.push(`run is neither completed nor reported: ${key}`);
     // An outage can use up attempts that never start.
-    const mustComplete =
-      key === 'billing' && starts < 3 && ['calm', 'crash', 'deploy', 'downtime'].includes(this.#night);
-    if (mustComplete) this.violations.push(`run was not caught up: ${key}`);
+    if (key === 'billing' && starts - handovers < 3 && RECOVERABLE.includes(this.#night))
+      this.violations.push(`run was not caught up: ${key}`);
   }
 
   #planFaults() {
@@ -100,72 +135,146 @@ class Simulation {
       if (has('crash') && prng.chance(0.7)) at(-9000, 15_000, () => this.#replace(instance, 'crash', 3000));
       if (has('deploy')) at(-20_000, 15_000, () => this.#replace(instance, 'shutdown', 0));
       if (this.#night === 'downtime') at(-20_000, -10_000, () => this.#replace(instance, 'shutdown', 50_000));
+      if (this.#night === 'slow start')
+        at(-20_000, -10_000, () => this.#replace(instance, 'shutdown', 30_000, { startupMs: 40_000 }));
+      if (this.#night === 'rollback')
+        at(-20_000, -10_000, () => this.#replace(instance, 'shutdown', 0, { schedule: WITHDRAWN }));
     }
+    // Each instance that takes a run over is the next one that the deployment stops.
+    if (this.#night === 'deploy') for (const ms of [20_000, 28_000, 36_000]) at(ms, ms, () => this.#replaceAll());
+    if (this.#night === 'rollback') at(20_000, 50_000, () => this.#replaceAll());
+    if (has('visit')) at(-15_000, 90_000, () => this.#visit());
     if (has('outage')) {
       at(-15_000, 10_000, () => (this.#isDown = true));
       at(10_000, 40_000, () => (this.#isDown = false));
     }
     // After the last tick, because no mark can stop an instance whose scheduler is due after the loss.
     if (this.#night === 'data loss') at(10_000, 30_000, () => (this.#store = new MemoryStore(this.#server)));
+    if (this.#night === 'snapshot') at(-20_000, 8000, () => this.#restoreLater(prng.between(30_000, 50_000)));
   }
 
-  async #replace(instance: Instance, how: 'crash' | 'shutdown', afterMs: number) {
+  /** The marks and the locks since the snapshot are lost. */
+  async #restoreLater(ms: number) {
+    const logs = await this.#store.readLogs();
+    this.#timeline.schedule(ms, () => {
+      this.#log('the store goes back to a snapshot');
+      this.#store = new MemoryStore(this.#server);
+      for (const [log, entries] of logs)
+        for (const entry of entries) void this.#store.appendToLog(log, entry, 30 * DAY_MS);
+    });
+  }
+
+  #visit() {
+    const visitor = this.#start({ schedule: this.prng.pick(VISITORS), isVisitor: true });
+    this.#timeline.schedule(this.prng.between(2000, 20_000), () => void this.#stop(visitor, 'shutdown'));
+  }
+
+  #replaceAll() {
+    for (const instance of [...this.#instances]) void this.#replace(instance, 'shutdown', 0);
+  }
+
+  async #replace(instance: Instance, how: 'crash' | 'shutdown', afterMs: number, options?: StartOptions) {
     if (!this.#instances.delete(instance)) return;
+    this.#timeline.schedule(afterMs, () => this.#start(options));
+    await this.#stop(instance, how);
+  }
+
+  async #stop(instance: Instance, how: 'crash' | 'shutdown') {
     this.#log(`${instance.process.name} ends: ${how}`);
-    this.#timeline.schedule(afterMs, () => this.#start());
-    if (how === 'shutdown') await instance.locks.shutdown(3000);
+    if (how === 'shutdown') {
+      instance.isStopping = true;
+      if (instance.billing) instance.billing.handovers++;
+      await instance.locks.shutdown(3000);
+    }
     instance.process.alive = false;
   }
 
-  #start() {
+  #start({ schedule = USUAL, startupMs = 0, isVisitor = false }: StartOptions = {}): Instance {
     const process = new SimulatedProcess(`p${++this.#processes}`, 1, this.#timeline, this.prng);
     process.skewMs = Math.round(this.prng.between(-8000, 8000));
-    const warn = (line: string) => this.#log(`${process.name}: ${this.#warnings[this.#warnings.push(line) - 1]}`);
+    const warn = (line: string) => {
+      if (!isVisitor) this.#warnings.push(line);
+      this.#log(`${process.name}: ${line}`);
+    };
     const locks = new LockManager(this.#connect(process), { defaults: { ttl: 10 }, log: { warn } }, process);
-    const instance = { process, locks };
-    const jobs = locks.scheduledJobs;
-    this.#instances.add(instance);
-    const registered = (['billing', 'report'] as const).map((key) => {
-      // Deployments rename the class.
-      const method = `${this.prng.pick(['Jobs', 'Tasks'])}.${key}`;
-      const identity = jobs.identities.identify({ method, keys: [key], givenName: undefined, schedule: 'daily' });
-      const job = { ...identity, key, catchUpMs: CATCH_UP_MS[key], mode: undefined };
-      const fire = (tick: Tick) => {
-        const withLock: JobCall['withLock'] = (changes, run) =>
-          locks.withSettings([key], { ...locks.context.defaults, ...changes }, (lock) =>
-            run(lock as HeldLock, () => this.#work(instance, key, tick.time!, lock)),
-          );
-        jobs.run({ job, keys: [key], settings: {} as JobCall['settings'], withLock }, tick).catch(() => undefined);
-      };
-      const plan = (time: number) =>
-        process.timers.start(() => {
-          plan(timeAfter(time));
-          fire({ time, nextTime: timeAfter(time), schedule });
-        }, time - process.clock.wall());
-      plan(timeAfter(process.clock.wall()));
-      return { ...job, fire, schedule: () => schedule, isActive: () => true, hasOwnZone: true };
+    const instance: Instance = { process, locks, isVisitor, isReady: false };
+    this.#log(`${process.name} starts with the schedule ${schedule.text} ${schedule.zone}`);
+    process.timers.start(() => (instance.isReady = true), startupMs);
+    if (!isVisitor) this.#instances.add(instance);
+    locks.scheduledJobs.start({
+      jobs: (['billing', 'report'] as const).map((key) => this.#schedule(instance, key, schedule)),
+      findCaller: () => undefined,
+      isReady: () => instance.isReady || this.scenario.ignoresStartup === true,
     });
-    jobs.monitor.start(registered);
+    return instance;
   }
 
-  async #work(instance: Instance, key: Key, time: number, { signal }: Lock) {
-    const run = this.#runOf(key, time);
+  #schedule(instance: Instance, key: Key, schedule: typeof USUAL): RegisteredJob {
+    const { process, locks } = instance;
+    const { timeAfter } = schedule;
+    // Deployments rename the class.
+    const method = `${this.prng.pick(['Jobs', 'Tasks'])}.${key}`;
+    const identity = locks.scheduledJobs.identities.identify({
+      method,
+      keys: [key],
+      givenName: undefined,
+      schedule: schedule.text,
+    });
+    const job: Job = { ...identity, key, catchUpMs: CATCH_UP_MS[key], kind: 'cron' };
+    const fire = (tick: Tick) => {
+      const withLock: JobCall['withLock'] = (changes, run) =>
+        locks.withSettings([key], { ...locks.context.defaults, ...changes }, async (lock) => {
+          const { result, settled } = await run(lock as HeldLock, () => this.#work(instance, key, tick, lock));
+          if (result !== 'done') leaveUndone(lock);
+          if (settled?.status === 'rejected') throw settled.reason;
+        });
+      locks.scheduledJobs
+        .run({ job, keys: [key], settings: {} as JobCall['settings'], withLock }, tick)
+        .catch(() => undefined);
+    };
+    const plan = (time: number) =>
+      process.timers.start(() => {
+        plan(timeAfter(time));
+        fire({ time, nextTime: timeAfter(time), schedule });
+      }, time - process.clock.wall());
+    if (!instance.isVisitor) plan(timeAfter(process.clock.wall()));
+    const state = { isOn: true, since: process.clock.wall() };
+    return { describe: () => job, trigger: { fire, schedule: () => schedule, switch: () => state }, hasOwnZone: true };
+  }
+
+  async #work(instance: Instance, key: Key, { time, repeat }: Tick, { signal }: Lock) {
+    const run = this.#runOf(key, time!);
+    const violation = (text: string) => this.violations.push(`${text}: ${key}`);
     this.grants++;
-    this.#log(`${instance.process.name} starts ${key}`);
-    if (run.isMarked) this.violations.push(`run that is marked as done started again: ${key}`);
-    if (++run.starts > 3 && key === 'billing') this.violations.push(`more than three attempts: ${key}`);
+    this.#log(`${instance.process.name} starts ${key} for ${formatTime(new Date(time!))}`);
+    // No store can know what it has lost.
+    const mayRepeat = key === 'billing' && this.#night === 'snapshot';
+    if ((run.time ??= time!) !== time) violation('two scheduled times for one day');
+    if (run.isMarked && !mayRepeat) violation('run that is marked as done started again');
+    if (repeat && !instance.isReady) violation('run started during the startup');
+    if (++run.starts - run.handovers > (key === 'billing' ? 3 : 1)) violation('too many attempts');
+    if (key === 'billing') instance.billing = run;
+    if (key === 'billing' && instance.isStopping) run.handovers++;
+    try {
+      await this.#doSteps(instance, signal);
+      run.isCompleted = true;
+    } finally {
+      if (key === 'billing') instance.billing = undefined;
+    }
+  }
+
+  async #doSteps(instance: Instance, signal: AbortSignal) {
     for (let step = this.prng.below(12); step >= 0; step--) {
       await new Promise<void>((resolve) => instance.process.timers.start(resolve, 1000));
       signal.throwIfAborted();
       if (this.#night === 'error') throw new RangeError();
       if (this.#night === 'poison') await new Promise(() => void this.#replace(instance, 'crash', 3000));
     }
-    run.isCompleted = true;
   }
 
-  #runOf(key: string, time: number) {
-    const name = `${key} ${time}`;
-    return this.#runs.get(name) ?? this.#runs.set(name, { starts: 0 }).get(name)!;
+  #runOf(key: string, time: number): Run {
+    const name = `${key} ${Math.floor((time - EPOCH_MS) / DAY_MS)}`;
+    return this.#runs.get(name) ?? this.#runs.set(name, { starts: 0, handovers: 0 }).get(name)!;
   }
 
   /** Requests and replies take a few ms, and an outage can swallow either. */

@@ -1,0 +1,157 @@
+import { readOwner } from '../stores/owner.js';
+import { owedEntries } from './incomplete-run.js';
+import { holderOf, workName } from './job-identity.js';
+import { isSettled, type JobRecord, type TimeEntry } from './job-record.js';
+import type { JobState } from './job-status.js';
+import { lost, marked, observed, presumed } from './job-transitions.js';
+import { hasMark, type JobContext } from './job.js';
+import { JOB_KINDS } from './kinds/job-kind.js';
+import type { OwnJobs } from './own-jobs.js';
+import { keyOf, runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
+import type { JobHistory } from './storage/job-history.js';
+import type { JobRecords, KnownJob } from './storage/job-records.js';
+
+/** An attempt that holds a key, by the record or by the history. */
+type Holding = Pick<TimeEntry, 'token' | 'key' | 'holder' | 'at'>;
+
+/** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
+export class JobInspector {
+  constructor(
+    private readonly context: JobContext,
+    private readonly history: JobHistory,
+    private readonly records: JobRecords,
+    private readonly ownJobs: OwnJobs,
+  ) {}
+
+  /**
+   * Reads these jobs, or all, and returns their states by their ids.
+   * @throws LockUnavailableError
+   */
+  async inspect(wanted?: readonly KnownJob[]): Promise<Map<string, JobState>> {
+    this.ownJobs.refresh();
+    const jobs = await this.records.load(wanted);
+    this.ownJobs.refresh();
+    const gone = await Promise.all(jobs.map((job) => this.#findGoneTokens(job)));
+    const suspects = jobs.filter((_, index) => gone[index]!.size > 0);
+    // A run may have ended normally since the first read.
+    if (suspects.length > 0) await this.records.load(suspects);
+    return new Map(
+      await Promise.all(jobs.map(async (job, index) => [job.id, await this.#toState(job, gone[index]!)] as const)),
+    );
+  }
+
+  /** Returns the record with the times that have passed, without changing it. */
+  view(job: KnownJob): JobRecord {
+    const record = this.#observed(job);
+    return this.ownJobs.find(job.id)?.switch?.isOn ? record : presumed(record, job.readAt);
+  }
+
+  /** Whether the key of an attempt has another holder by now, or none. False if the store does not say. */
+  async hasLostKey({ record }: KnownJob, { token, key = record.label.key, holder, at }: Holding): Promise<boolean> {
+    const state = key && (await this.context.store.inspect?.(key).catch(() => undefined));
+    if (!state) return false;
+    // With several nodes, a failed attempt of another process can have left a higher token.
+    const { locked, fencingToken = token, owner = '' } = state;
+    const found = readOwner(owner);
+    const isSameHolder = found !== undefined && holderOf(found) === holder && found.since.getTime() <= at;
+    return !locked || (fencingToken !== token && !isSameHolder);
+  }
+
+  /** A job that an operator has removed stays away until it runs again, or an instance starts with it. */
+  #observed({ id, record, readAt }: KnownJob): JobRecord {
+    const own = this.ownJobs.find(id);
+    if (!own?.switch) return record;
+    // Only a call shows that a job still calls the method.
+    const atStart = own.job.kind === 'called' ? 0 : record.forgottenAt;
+    const { forgottenAt = atStart } = this.ownJobs.activityOf(own.job);
+    const isForgotten = record.schedules.length === 0 && record.forgottenAt > forgottenAt;
+    return isForgotten ? record : observed(record, own, own.switch, readAt);
+  }
+
+  async #findGoneTokens(job: KnownJob): Promise<Set<number>> {
+    const runs = runsOf(withRecordedEnds(job)).filter(({ type }) => type === 'running');
+    const entries = job.record.times.filter(({ state, aliveUntil }) => state === 'running' && aliveUntil === undefined);
+    const holdings = new Map([...runs.map(toHolding), ...entries].map((holding) => [holding.token, holding]));
+    const gone = [...holdings.values()].map(async (each) => ((await this.hasLostKey(job, each)) ? each.token : []));
+    return new Set((await Promise.all(gone)).flat());
+  }
+
+  async #toState(job: KnownJob, gone: ReadonlySet<number>): Promise<JobState> {
+    const { label } = job.record;
+    const now = job.readAt;
+    for (const entry of job.record.times) {
+      const isGone = entry.aliveUntil === undefined ? gone.has(entry.token) : entry.aliveUntil <= now;
+      if (entry.state === 'running' && isGone) this.records.change(label, (record, at) => lost(record, entry, at));
+    }
+    this.records.change(label, () => this.#observed(job));
+    const view = this.view(job);
+    const unsettled = owedEntries(view, now).filter((entry) => entry.state !== 'running' && !isSettled(view, entry));
+    const notes = await Promise.all(unsettled.map((entry) => this.#addMark(job, entry)));
+    const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
+      gone.has(token) ? 'lost' : undefined,
+    );
+    return { record: this.view(job), events, now };
+  }
+
+  /** A run only seems to be incomplete if its process could not record its end. Returns the note for the history. */
+  async #addMark(job: KnownJob, entry: TimeEntry): Promise<JobEvents> {
+    const { label } = job.record;
+    const key = entry.key ?? label.key;
+    const found =
+      key === undefined ? [] : marksOf(job, entry).map((mark) => hasMark(this.context, key, mark).catch(() => false));
+    if (!(await Promise.all(found)).includes(true)) return [];
+    this.records.change(label, (record, now) => marked(record, entry, now));
+    // A mark expires long before the record and the history.
+    await this.history.inBackground(() => this.records.save(label));
+    const last = job.events.at(-1);
+    if (!last || (entry.token === 0 && !entry.isCall)) return [];
+    const note: JobNote = {
+      kind: 'marked',
+      scheduledAt: entry.time,
+      ...(entry.isCall ? { mark: entry.mark } : { afterToken: entry.token }),
+    };
+    const event = toNoteEvent(last, note, this.history.now, key);
+    const { name, type, ...stored } = event;
+    await this.history.record(name, type, stored);
+    return [event];
+  }
+}
+
+/** Repeats the fields of the last event, because earlier releases take the schedule from it. */
+export function toNoteEvent(last: JobEvents[number], note: JobNote, now: number, key = keyOf(last)): JobEvents[number] {
+  return {
+    ...last,
+    type: 'note',
+    at: Math.max(last.at, now),
+    key,
+    recorded: true,
+    wasOff: undefined,
+    run: undefined,
+    note,
+  };
+}
+
+/** Returns the marks of which each shows that the work of the entry is done. A failed run leaves them too. */
+function marksOf({ record: { label }, events }: KnownJob, { time, state, hasFailed, mark }: TimeEntry): string[] {
+  if (mark !== undefined) return [mark];
+  if (!JOB_KINDS[label.kind].hasOneRun || state === 'failed' || hasFailed) return [];
+  const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
+  return [...names].map((name) => workName(name, time));
+}
+
+function toHolding({ run }: RunEvent): Holding {
+  return { token: run.token, key: run.key || undefined, holder: holderOf(run), at: run.startedAt };
+}
+
+function withRecordedEnds({ record, events }: KnownJob): JobEvents {
+  return withEnds(events, (token) => record.times.find((entry) => entry.token === token)?.state);
+}
+
+/** Adds the end of runs whose process could not write it to the history. */
+function withEnds(events: JobEvents, endOf: (token: number) => TimeEntry['state'] | undefined): JobEvents {
+  const open = new Set(runsOf(events).flatMap(({ type, run }) => (type === 'running' ? run : [])));
+  return events.flatMap((event) => {
+    const type = event.run && open.has(event.run) ? endOf(event.run.token) : undefined;
+    return type === 'lost' || type === 'done' || type === 'failed' ? [event, { ...event, type }] : event;
+  });
+}

@@ -1,0 +1,141 @@
+import { LockOptionsError } from '../common/errors.js';
+import { latestEntry, toIncompleteRun } from './incomplete-run.js';
+import { toNoteEvent, type JobInspector } from './job-inspector.js';
+import { RETRY_REMEDY } from './job-messages.js';
+import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './job-record.js';
+import { toStatus, toUniqueNames, type JobState, type JobStatus } from './job-status.js';
+import { decided, forgotten, withEntry } from './job-transitions.js';
+import type { JobContext } from './job.js';
+import type { JobHistory } from './storage/job-history.js';
+import type { JobRecords, KnownJob } from './storage/job-records.js';
+
+const MAX_AGE_MS = 55_000;
+
+export interface ListedJob extends JobState {
+  readonly id: string;
+  readonly status: JobStatus;
+}
+
+/** All jobs as operators see them, and their decisions. Methods that wait for the store throw `LockUnavailableError`. */
+export class JobOverview {
+  #states = new Map<string, JobState>();
+  /** Sorted by the names. */
+  #listed: readonly ListedJob[] = [];
+  #reading: Promise<unknown> = Promise.resolve();
+  #validUntil = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly context: JobContext,
+    private readonly history: JobHistory,
+    private readonly records: JobRecords,
+    private readonly inspector: JobInspector,
+  ) {}
+
+  /** Reads all jobs, which `recent` then returns for `validMs`. */
+  async readAll(validMs = MAX_AGE_MS): Promise<readonly ListedJob[]> {
+    this.#states = await this.inspector.inspect();
+    this.#validUntil = this.context.runtime.clock.monotonic() + validMs;
+    return this.#list();
+  }
+
+  /** Reads only these jobs. */
+  async read(jobs: readonly KnownJob[]): Promise<readonly ListedJob[]> {
+    const states = await this.inspector.inspect(jobs);
+    this.#states = new Map([...this.#states, ...states]);
+    return this.#list().filter(({ id }) => states.has(id));
+  }
+
+  /** Returns the jobs as they were up to a minute ago, so that frequent calls cost nothing. Never rejects. */
+  async recent(): Promise<readonly JobStatus[]> {
+    const now = this.context.runtime.clock.monotonic();
+    if (now >= this.#validUntil && !this.history.isPaused) {
+      this.#validUntil = now + MAX_AGE_MS;
+      this.#reading = this.readAll().catch(() => undefined);
+    }
+    await this.#reading;
+    return this.#listed.map(({ status }) => status);
+  }
+
+  /** Removes a job until it runs again. Returns false if there is no job with this name. */
+  async forget(name: string): Promise<boolean> {
+    const job = await this.#find(name);
+    if (!job) return false;
+    const { label } = job.record;
+    const { id, variant } = label;
+    const at = Math.max(job.events.at(-1)?.at ?? 0, this.history.now);
+    await this.history.append(label.name, 'forgotten', { at, schedule: '', id, variant, recorded: true });
+    this.records.change(label, forgotten);
+    await this.#save(job);
+    return true;
+  }
+
+  /** Records the decision of an operator. Returns undefined if the job has no incomplete run, or one for another time. */
+  async decide(name: string, kind: Decision['kind'], expected: Date | undefined): Promise<JobRecord | undefined> {
+    if (expected !== undefined && !(Number(expected) > 0)) {
+      throw new LockOptionsError('scheduledAt', expected, 'give the Date in `incomplete.scheduledAt` of the job.');
+    }
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    // A run that was resolved by mistake can still be repeated.
+    const undecided = { ...job.record, decision: undefined };
+    const entry = latestEntry(undecided, job.now);
+    const incomplete = entry && toIncompleteRun(undecided, entry, job.now);
+    if (!incomplete || entry.time !== Number(expected ?? entry.time)) return undefined;
+    if (kind === 'retry' && incomplete.resolveOnly) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
+    const { time, token: afterToken } = entry;
+    const last = job.events.at(-1);
+    if (last) {
+      const {
+        name: log,
+        type,
+        ...event
+      } = toNoteEvent(last, { kind, scheduledAt: time, afterToken }, this.history.now);
+      await this.history.append(log, type, event);
+    }
+    // The record lacks the entry if no instance has the job.
+    this.records.change(job.record.label, (record, now) =>
+      decided(withEntry(record, entry, now), { kind, time, afterToken }, now),
+    );
+    await this.#save(job);
+    return job.record;
+  }
+
+  async #find(name: string): Promise<ListedJob | undefined> {
+    return (await this.readAll()).find(({ status }) => status.name === name);
+  }
+
+  async #save({ record }: ListedJob): Promise<void> {
+    await this.records.save(record.label);
+    // Without this, the change is only visible in a minute.
+    this.#validUntil = Number.NEGATIVE_INFINITY;
+  }
+
+  #list(): readonly ListedJob[] {
+    const registered = [...this.#states].filter(([, { record }]) => record.schedules.length > 0);
+    const records = registered.map(([, { record }]) => record);
+    const jobs = registered.filter(([, { record }]) => !hasSuccessor(record, records));
+    const names = toUniqueNames(jobs.map(([, { record }]) => record));
+    const before = new Map(this.#listed.map((job) => [job.id, job]));
+    const listed = jobs.map(([id, state], index) => {
+      const last = before.get(id);
+      const isSame = last?.record === state.record && last.now === state.now && last.status.name === names[index];
+      return isSame ? last : { id, ...state, status: toStatus(names[index]!, state) };
+    });
+    return (this.#listed = listed.sort((one, other) => (one.status.name < other.status.name ? -1 : 1)));
+  }
+}
+
+/** Whether a calling job has another name now: another caller with its schedule has first appeared at its next time. */
+function hasSuccessor({ label, schedules: [current], times }: JobRecord, others: readonly JobRecord[]): boolean {
+  const { text, nextAt = Infinity } = current!;
+  if (label.kind !== 'called' || times.some(({ time, attempts }) => attempts > 0 && time >= nextAt)) return false;
+  return others.some(
+    ({ label: { id, variant }, schedules: [other] }) =>
+      id === label.id &&
+      variant !== label.variant &&
+      other!.text === text &&
+      other!.since > current!.seenAt &&
+      other!.since >= nextAt - CLOCK_TOLERANCE_MS &&
+      (other!.lastRun ?? 0) >= nextAt,
+  );
+}

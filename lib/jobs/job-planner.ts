@@ -1,0 +1,120 @@
+import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
+import { findTime, isSettled, START_GRACE_MS, type JobRecord, type TimeEntry } from './job-record.js';
+import { hasCommonTimes } from './job-transitions.js';
+import type { JobSchedule, TimedTick } from './job.js';
+import { JOB_KINDS } from './kinds/job-kind.js';
+
+/** How often all jobs are read. */
+export const IDLE_CHECK_MS = 60_000;
+/** How often a record is read while its job may have to start at any moment. */
+export const URGENT_CHECK_MS = 3000;
+/** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
+const RECONSIDER_MS = 900_000;
+
+/** A job whose scheduler runs on this instance. */
+export interface ActiveJob {
+  readonly schedule: JobSchedule;
+  readonly lagMs: number;
+  /** This instance has seen that the times before this one are done. */
+  readonly doneBefore: number;
+}
+
+export interface Plan {
+  /** The attempt that this instance can start. */
+  readonly start: TimedTick | undefined;
+  /** The problem of the latest scheduled time. */
+  readonly incomplete: IncompleteRun | undefined;
+  /** The problems of earlier times. After their report, the times before `settledBefore` are settled. */
+  readonly earlier: readonly IncompleteRun[];
+  readonly settledBefore: number;
+  /** The attempts that are lost if their lock ends. */
+  readonly running: readonly TimeEntry[];
+  /** When to read the record again. Infinity if the next read of all jobs is enough. */
+  readonly checkAt: number;
+}
+
+/** @param active undefined if this instance does not have the job, or has stopped it */
+export function planJob(record: JobRecord, active: ActiveJob | undefined, now: number): Plan {
+  const entries = owedEntries(record, now);
+  const latest = latestEntry(record, now);
+  const incomplete = latest && toIncompleteRun(record, latest, now);
+  const running = entries.filter(({ state }) => state === 'running');
+  const settledBefore = findSettledTime(entries, now);
+  const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
+  const checks = [
+    nextDueCheck(record, active),
+    ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
+    // A tick has found no way to start, but another instance still can.
+    ...record.times.map(({ time, attempts }) => (attempts === 0 ? time + START_GRACE_MS : Infinity)),
+    active && latest && awaitsOperator(record, latest, now) ? now + URGENT_CHECK_MS : Infinity,
+  ];
+  return {
+    start: active && incomplete && toRepeat(incomplete, latest, active.schedule, now),
+    incomplete,
+    earlier: [...earlierTimes].flatMap((time) => toIncompleteRun(record, decidingEntry(entries, time), now) ?? []),
+    settledBefore,
+    running: running.filter(({ aliveUntil }) => aliveUntil === undefined),
+    checkAt: Math.min(...checks.filter((at) => at > now)),
+  };
+}
+
+/**
+ * Decides under the lock whether an attempt can start, because another instance or an operator may have acted since the
+ * tick. An attempt that is still running in the record has lost its lock.
+ * @param mayRerun whether the method asks for another attempt after a crash, with `onBusy: 'rerun'`
+ */
+export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, now: number): boolean {
+  const found = findTime(record, tick.time);
+  const reason = tick.repeat?.reason;
+  if (!JOB_KINDS[record.label.kind].hasOneRun || tick.isSimulated) return true;
+  if (!found) return reason === undefined || reason === 'decorator';
+  const entry: TimeEntry = found.state === 'running' ? { ...found, state: 'lost' } : found;
+  const incomplete = toIncompleteRun(record, entry, now);
+  if (reason === 'decorator') return !isSettled(record, entry);
+  if (!incomplete) return false;
+  // A run for a later time may have covered the work, for example in another time zone.
+  if (reason === 'catchUp' && latestEntry(record, now)?.time !== tick.time) return false;
+  if (reason !== undefined) return incomplete.retry === reason && entry.token === tick.repeat!.afterToken;
+  if (entry.attempts === 0 || incomplete.retry === 'catchUp') return true;
+  return mayRerun && entry.state === 'lost' && entry.catchUpUntil === undefined;
+}
+
+function toRepeat(
+  { retry: reason }: IncompleteRun,
+  { time, token }: TimeEntry,
+  schedule: JobSchedule,
+  now: number,
+): TimedTick | undefined {
+  if (!reason || !schedule.timeAfter || now < time) return undefined;
+  const nextTime = schedule.timeAfter(time);
+  // A request can be for a run of an earlier schedule, whose next time says nothing.
+  if (reason === 'catchUp' && now >= nextTime) return undefined;
+  return { time, nextTime, schedule, repeat: { reason, afterToken: token } };
+}
+
+/** Only a time with a run settles earlier ones, because a time without one can be that of a visitor. */
+function findSettledTime(entries: readonly TimeEntry[], now: number): number {
+  const past = entries.filter(({ time }) => time <= now);
+  const lastStart = past.findLast(({ attempts }) => attempts > 0);
+  if (!lastStart) return 0;
+  const firstRunning = past.find(({ state }) => state === 'running');
+  return Math.min(lastStart.time + 1, past.at(-1)!.time, firstRunning?.time ?? Infinity);
+}
+
+/** Returns when the next scheduled time is missed if no run has started. */
+function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number {
+  const [current] = record.schedules;
+  if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return Infinity;
+  if (active) return Math.max(current.nextAt, active.doneBefore) + START_GRACE_MS + active.lagMs;
+  // Instances without the job don't read the record for each time of a frequent one.
+  const isFrequent = current.lastRun !== undefined && current.nextAt - current.lastRun < IDLE_CHECK_MS;
+  return isFrequent ? Infinity : current.nextAt + START_GRACE_MS;
+}
+
+/** Whether an operator is likely to ask for another attempt. */
+function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): boolean {
+  if (!JOB_KINDS[record.label.kind].hasOneRun || latest.state === 'done' || latest.state === 'running') return false;
+  if (!isSettled(record, latest)) return true;
+  const { nextAt = Infinity } = record.schedules[0]!;
+  return Math.min(now - record.decision!.at, nextAt - now) < RECONSIDER_MS;
+}

@@ -1,0 +1,261 @@
+import { shortHash } from './job-identity.js';
+import type { JobKind } from './kinds/job-kind.js';
+
+/*
+ * The record says what a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
+ * and readers merge all copies. The merge gives the same result in any order, so it also combines the nodes of a quorum,
+ * the history of an earlier release, and what an instance knows after the store has gone back to a snapshot.
+ *
+ * All times are in ms since 1970. `at`, `since` and `seenAt` are on the clock of the store.
+ */
+
+/** How late a run can start before its time counts as missed. */
+export const START_GRACE_MS = 3000;
+/** A fact from further in the future comes from a wrong clock, and must not replace present ones. */
+export const CLOCK_TOLERANCE_MS = 60_000;
+const MOST_SCHEDULES = 4;
+const MOST_PAST_TIMES = 5;
+const MOST_FUTURE_TIMES = 3;
+const MOST_CALLS = 5;
+/** Stands for the calls for which the record has no room. */
+export const FURTHER_CALLS = '…';
+
+/** Of two states of one attempt, the later one in this list counts. */
+export const RUN_STATES = ['missed', 'skipped', 'running', 'lost', 'done', 'failed'] as const;
+export type RunState = (typeof RUN_STATES)[number];
+
+export interface JobLabel {
+  /** The id in marks and events. */
+  readonly id: string;
+  /** Separates the records of one id: the result of a key function, or the name of the calling job. */
+  readonly variant?: string | undefined;
+  readonly name: string;
+  readonly kind: JobKind;
+  /** The first key of its lock. Undefined if only a call reveals it. */
+  readonly key?: string | undefined;
+  /** The key function returns other keys over time, so all of them have this record. */
+  readonly hasChangingKey?: boolean | undefined;
+}
+
+export interface RecordedSchedule {
+  readonly text: string;
+  readonly zone?: string | undefined;
+  /** When it was registered, or switched on again. */
+  readonly since: number;
+  /** When an instance has last confirmed it. 0 if its next time can't be trusted. */
+  readonly seenAt: number;
+  /** The first time that the record does not cover yet. Undefined while the job is off, and for a date. */
+  readonly nextAt?: number | undefined;
+  /** The job is overdue after this time, unless a run succeeds. */
+  readonly overdueAt?: number | undefined;
+  readonly catchUpMs?: number | undefined;
+  /** The scheduled time of its latest run. */
+  readonly lastRun?: number | undefined;
+  /** The application has disabled or stopped the job. */
+  readonly isOff?: boolean | undefined;
+}
+
+/** The latest attempt for a scheduled time, or the fact that there is none. */
+export interface TimeEntry {
+  /** For an interval, the start of the run. */
+  readonly time: number;
+  readonly state: RunState;
+  readonly at: number;
+  /** The id of the schedule that has this time. */
+  readonly schedule: string;
+  /** How often the job has started for this time. */
+  readonly attempts: number;
+  /** How many of these attempts a shutdown has handed over. */
+  readonly handovers: number;
+  /** The fencing token of the attempt, or 0. */
+  readonly token: number;
+  /** The end of the window that `catchUp` had at this time. */
+  readonly catchUpUntil?: number | undefined;
+  /** An attempt has failed and left the marks of this time, so they say nothing about later attempts. */
+  readonly hasFailed?: boolean | undefined;
+  readonly key?: string | undefined;
+  /** Identifies the process of a running attempt. */
+  readonly holder?: string | undefined;
+  /**
+   * Until this time, code that holds no lock can still complete the run: a calling job, or a decorator that repeats a
+   * failed method.
+   */
+  readonly aliveUntil?: number | undefined;
+  /** The entry is about one call of a calling job, with `key`. */
+  readonly isCall?: boolean | undefined;
+  /** The mark that shows that this call was completed after all. */
+  readonly mark?: string | undefined;
+}
+
+export interface Decision {
+  readonly kind: 'retry' | 'resolved';
+  readonly time: number;
+  /** The token of the last attempt at that moment, or 0. */
+  readonly afterToken: number;
+  readonly at: number;
+}
+
+export interface JobRecord {
+  readonly label: JobLabel & { readonly at: number };
+  /** The one that was confirmed last comes first. Empty if the job is not registered. */
+  readonly schedules: readonly RecordedSchedule[];
+  /** Oldest first. */
+  readonly times: readonly TimeEntry[];
+  /** All earlier times are completed or reported. */
+  readonly settledBefore: number;
+  /** Earlier facts don't count any more. */
+  readonly forgottenAt: number;
+  readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
+  /** The last one of an operator. */
+  readonly decision?: Decision | undefined;
+}
+
+export type RecordPart = Partial<JobRecord>;
+export type ScheduleName = Pick<RecordedSchedule, 'text' | 'zone'>;
+
+export function recordIdOf({ id, variant }: Pick<JobLabel, 'id' | 'variant'>): string {
+  return variant === undefined ? id : shortHash([id, variant]);
+}
+
+export function scheduleIdOf({ text, zone }: ScheduleName): string {
+  return shortHash([text, zone]).slice(0, 6);
+}
+
+export function isSameSchedule(one: ScheduleName, other: ScheduleName): boolean {
+  return one.text === other.text && one.zone === other.zone;
+}
+
+export function emptyRecord({ id, variant, name, kind, key, hasChangingKey }: JobLabel): JobRecord {
+  const label = { id, variant, name, kind, key, hasChangingKey, at: 0 };
+  return { label, schedules: [], times: [], settledBefore: 0, forgottenAt: 0 };
+}
+
+/** Returns the entry of a scheduled time itself, and not of one of its calls. */
+export function findTime({ times }: JobRecord, time: number): TimeEntry | undefined {
+  return times.find((entry) => entry.time === time && !entry.isCall);
+}
+
+export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
+  return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
+}
+
+/** Returns the record with the facts of all parts. It keeps the id of `record`. */
+export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
+  const all = [record, ...parts];
+  const present = (at = 0): number => (at > now + CLOCK_TOLERANCE_MS ? 0 : at);
+  const forgottenAt = Math.max(...all.map((part) => present(part.forgottenAt)));
+  const latest = <T extends { readonly at: number }>(facts: readonly (T | undefined)[], from: number): T | undefined =>
+    highest(
+      facts.flatMap((fact) => (fact && present(fact.at) >= from ? { ...fact, at: present(fact.at) } : [])),
+      ({ at }) => [at],
+    );
+  const labels = all.map((part) => part.label);
+  const schedules = all
+    .flatMap((part) => part.schedules ?? [])
+    .map((schedule) => ({ ...schedule, seenAt: present(schedule.seenAt) }));
+  const times = all.flatMap((part) => part.times ?? []);
+  const firstFact = Math.max(forgottenAt, 1);
+  const merged: JobRecord = {
+    label: {
+      ...latest(labels, 0)!,
+      id: record.label.id,
+      variant: record.label.variant,
+      hasChangingKey: labels.some((label) => label?.hasChangingKey) || undefined,
+    },
+    schedules: mergeSchedules(schedules.filter(({ seenAt }) => seenAt >= forgottenAt)),
+    times: mergeTimes(times.filter(({ at }) => at >= forgottenAt)),
+    settledBefore: Math.max(...all.map((part) => present(part.settledBefore))),
+    forgottenAt,
+    success: latest(
+      all.map((part) => part.success),
+      firstFact,
+    ),
+    decision: latest(
+      all.map((part) => part.decision),
+      firstFact,
+    ),
+  };
+  return compact(merged, now);
+}
+
+function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[] {
+  const schedules = groupBy(copies, ({ text, zone }) => `${text}\n${zone}`).map((same) => ({
+    ...highest(same, ({ seenAt }) => [seenAt])!,
+    lastRun: Math.max(...same.map(({ lastRun = 0 }) => lastRun)) || undefined,
+  }));
+  schedules.sort((one, other) => other.seenAt - one.seenAt || compareText(one, other));
+  // Visitors must not push out the schedule that does the work.
+  const working = highest(schedules, ({ lastRun = 0, seenAt }) => [lastRun, seenAt]);
+  return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
+}
+
+function mergeTimes(copies: readonly TimeEntry[]): TimeEntry[] {
+  return groupBy(copies, ({ time, isCall, key }) => (isCall ? `${time} ${key}` : String(time)))
+    .map((same) => highest(same, ({ token, state, attempts, at }) => [token, RUN_STATES.indexOf(state), attempts, at])!)
+    .sort((one, other) => one.time - other.time || one.at - other.at || compareText(one, other));
+}
+
+/** Keeps the record small, however long the job runs or fails. */
+function compact(record: JobRecord, now: number): JobRecord {
+  const entries = withFewCalls(record.times.filter(({ time }) => time >= record.settledBefore));
+  const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
+  const future = entries.filter(({ time }) => time > now);
+  const lastStart = past.findLast(({ attempts }) => attempts > 0);
+  const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
+  const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, MOST_PAST_TIMES));
+  const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
+  const times = [
+    ...past.filter(({ time }) => time >= settledBefore),
+    ...future.filter(({ time }) => time >= firstFuture),
+  ];
+  return { ...record, times, settledBefore };
+}
+
+/** Returns 0 unless there are more times than `count`. */
+function nthLastTime(entries: readonly TimeEntry[], count: number): number {
+  const times = [...new Set(entries.map(({ time }) => time))];
+  return times.length > count ? times.at(-count)! : 0;
+}
+
+/** The first and the last of successive times without a run stand for all of them. */
+function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
+  return entries.filter((entry, index) => {
+    const isMiss = (other: TimeEntry | undefined): boolean =>
+      other?.attempts === 0 && other.schedule === entry.schedule;
+    return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
+  });
+}
+
+function withFewCalls(entries: readonly TimeEntry[]): TimeEntry[] {
+  return groupBy(entries, ({ time }) => String(time)).flatMap((ofTime) => {
+    const further = ofTime.filter(({ isCall, key }) => isCall && key !== FURTHER_CALLS).slice(MOST_CALLS);
+    const kept = ofTime.filter((entry) => !further.includes(entry));
+    const unsettled = further.find(({ state }) => state !== 'done');
+    if (!unsettled || kept.some(({ key }) => key === FURTHER_CALLS)) return kept;
+    return [...kept, { ...unsettled, key: FURTHER_CALLS, mark: undefined }];
+  });
+}
+
+/** Compares the numbers in turn. All instances must also agree about a tie. */
+function highest<T extends object>(items: readonly T[], rankOf: (item: T) => readonly number[]): T | undefined {
+  const compare = (one: T, other: T): number => {
+    const otherRank = rankOf(other);
+    const differences = rankOf(one).map((value, index) => value - otherRank[index]!);
+    return differences.find((difference) => difference !== 0) ?? compareText(one, other);
+  };
+  return items.reduce<T | undefined>((best, item) => (best && compare(item, best) <= 0 ? best : item), undefined);
+}
+
+function compareText(one: object, other: object): number {
+  const [first, second] = [one, other].map((each) => JSON.stringify(each, Object.keys(each).sort())) as [
+    string,
+    string,
+  ];
+  return Number(first > second) - Number(first < second);
+}
+
+function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
+  const groups = new Map<string, T[]>();
+  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item]);
+  return [...groups.values()];
+}

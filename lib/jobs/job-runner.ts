@@ -1,0 +1,242 @@
+import { toUnavailableError } from '../common/errors.js';
+import { waitAtMost } from '../common/promises.js';
+import { podName } from '../stores/owner.js';
+import { holderOf, workName } from './job-identity.js';
+import { describeCompletion, describeHandover } from './job-messages.js';
+import type { JobMonitor, MonitorContext } from './job-monitor.js';
+import { mayStart } from './job-planner.js';
+import { START_GRACE_MS, type TimeEntry } from './job-record.js';
+import {
+  ended,
+  handedOver,
+  nextAttempt,
+  started,
+  succeeded,
+  withEntry,
+  type ScheduledJob,
+  type Transition,
+} from './job-transitions.js';
+import {
+  currentTick,
+  type JobCall,
+  type JobLock,
+  type Repeat,
+  type RunOutcome,
+  type Tick,
+  type TickScope,
+} from './job.js';
+import type { CallingJobs } from './kinds/calling-jobs.js';
+import { CALLER_LEASE_MS } from './kinds/job-kind.js';
+import type { OverlappingRuns } from './overlapping-runs.js';
+import type { RecordedRun } from './storage/job-events.js';
+import { toEvent } from './storage/job-history.js';
+
+/** How long a run waits for each read or write of its record. It also runs while nothing can be recorded. */
+const LONGEST_REQUEST_MS = 500;
+
+export interface RunnerContext extends MonitorContext {
+  readonly monitor: JobMonitor;
+  readonly callers: CallingJobs;
+  readonly overlappingRuns: OverlappingRuns;
+}
+
+/** Whether an attempt also starts if its time has marks, which a failed run leaves too. */
+export function ignoresMarks(repeat: Repeat | undefined): boolean {
+  return repeat?.reason === 'requested' || repeat?.reason === 'test' || repeat?.hasFailed === true;
+}
+
+/** One attempt of a job under its lock: asks the record, calls the method, and records the outcome. */
+export class JobRunner {
+  hasStarted = false;
+  /** The tick with which a decorator can call the method again. */
+  retryTick: Tick;
+  readonly #own: ScheduledJob;
+  /** Undefined for a call of a calling job, which has one entry for all its calls. */
+  #entry: TimeEntry | undefined;
+
+  constructor(
+    private readonly jobs: RunnerContext,
+    private readonly call: JobCall,
+    private readonly tick: Tick,
+    private readonly scope: TickScope | undefined,
+  ) {
+    this.#own = { job: call.job, schedule: tick.schedule };
+    this.retryTick = tick;
+  }
+
+  /**
+   * @param marks say that the scheduled time is done
+   * @throws LockUnavailableError if the start of a repeated run is not stored, because it would be repeated again
+   */
+  async run(lock: JobLock, work: () => Promise<unknown>, marks: readonly string[]): Promise<RunOutcome> {
+    const { context, ownJobs, monitor, overlappingRuns, stopped } = this.jobs;
+    const { job } = this.call;
+    overlappingRuns.ended(job.name, lock.key);
+    if (job.kind !== 'called' && !(await this.#claim(lock))) return { result: 'declined' };
+    const { tokens } = ownJobs.activityOf(job);
+    const handOver = (): void => this.#handOver();
+    tokens.add(lock.fencingToken);
+    try {
+      const run = await this.#recordStart(lock, marks);
+      const start = context.runtime.clock.monotonic();
+      if (stopped.aborted) handOver();
+      stopped.addEventListener('abort', handOver);
+      const outcome = await this.#work(lock, work);
+      stopped.removeEventListener('abort', handOver);
+      await this.#recordEnd(lock, marks, outcome, {
+        ...run,
+        durationMs: Math.round(context.runtime.clock.monotonic() - start),
+      });
+      return outcome;
+    } finally {
+      tokens.delete(lock.fencingToken);
+      if (job.kind !== 'called') monitor.changed(job);
+    }
+  }
+
+  get #isFromMonitor(): boolean {
+    return this.tick.repeat?.reason === 'catchUp' || this.tick.repeat?.reason === 'requested';
+  }
+
+  /** Returns false if the record allows no attempt. */
+  async #claim({ fencingToken: token, key }: JobLock): Promise<boolean> {
+    const { context, history, records, inspector } = this.jobs;
+    const { job, settings } = this.call;
+    const { time = history.now } = this.tick;
+    const known = [records.of(job)];
+    if (this.#isFromMonitor) await inspector.inspect(known);
+    else if (!history.isPaused) {
+      // Before a late start, an earlier release can have had an attempt, which only the history shows.
+      const isLate = history.now > time + START_GRACE_MS;
+      await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
+    }
+    const [{ record }, { now }] = [records.of(job), history];
+    if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
+    const holder = holderOf({ pod: podName(), pid: process.pid });
+    const entry = (this.#entry = nextAttempt(record, this.#own, { time, token, key, holder }, now));
+    records.change(job, (current) => started(current, this.#own, entry, now));
+    return true;
+  }
+
+  async #recordStart(lock: JobLock, marks: readonly string[]): Promise<RecordedRun> {
+    const { context, history, records, monitor } = this.jobs;
+    const { job } = this.call;
+    const { time, repeat } = this.tick;
+    const entry = this.#entry;
+    const isCounted = entry !== undefined && marks.length > 0 && (repeat !== undefined || job.catchUpMs !== undefined);
+    const run: RecordedRun = {
+      token: lock.fencingToken,
+      key: lock.key,
+      pod: podName(),
+      pid: process.pid,
+      startedAt: context.runtime.clock.wall(),
+      scheduledAt: time,
+      attempt: isCounted ? entry.attempts : undefined,
+    };
+    const write = async (): Promise<void> => {
+      const [isHeld] = await Promise.all([
+        // The release f16ca6f counts attempts by these marks.
+        !isCounted || lock.addMark(`attempt ${entry.attempts - entry.handovers} of ${workName(job.id, entry.time)}`),
+        entry && records.save(job),
+        history.append(job.name, 'running', toEvent(this.#own, run.startedAt, run)),
+      ]);
+      if (!isHeld) throw toUnavailableError(lock.key, 'the lock was lost before the attempt was counted');
+    };
+    try {
+      if (this.#isFromMonitor) await write();
+      else if (entry) await waitAtMost(context.runtime, LONGEST_REQUEST_MS, history.inBackground(write));
+      else void history.inBackground(write);
+      if (lock.loss) throw lock.loss;
+    } catch (error) {
+      // The method was not called, so the job has not used an attempt.
+      if (entry) void this.#update((record, now) => ended(record, handedOver(entry), 'lost', now));
+      throw error;
+    }
+    if (entry) monitor.changed(job);
+    return run;
+  }
+
+  async #work(lock: JobLock, work: () => Promise<unknown>): Promise<RunOutcome> {
+    const { callers, stopped } = this.jobs;
+    const { job, settings } = this.call;
+    const { tick, scope } = this;
+    this.hasStarted = true;
+    if (scope) scope.hasWorked = true;
+    if (job.kind === 'called') callers.working(this.#own, tick.time, scope!);
+    const inner: TickScope = { tick, calls: new Map(), isInRun: true, isRepeatable: job.kind === 'cron' };
+    const [settled] = await Promise.allSettled([
+      settings.oncePerTick === false ? work() : currentTick.run(inner, work),
+    ]);
+    // A shutdown may have closed what the job needs.
+    const isInterrupted =
+      lock.loss !== undefined || (settled.status === 'rejected' && stopped.aborted && !lock.isReleased);
+    if (isInterrupted) return { result: stopped.aborted ? 'handed over' : 'lost', settled };
+    return { result: settled.status === 'fulfilled' ? 'done' : 'failed', settled };
+  }
+
+  /** Recorded when the shutdown begins, because the process ends without another write if the method does not stop. */
+  #handOver(): void {
+    if (!this.#entry || !this.call.job.catchUpMs) return;
+    const entry = (this.#entry = handedOver(this.#entry));
+    void this.#update((record, now) => withEntry(record, entry, now));
+  }
+
+  async #recordEnd(
+    lock: JobLock,
+    marks: readonly string[],
+    { result, settled }: RunOutcome,
+    run: RecordedRun,
+  ): Promise<void> {
+    const { context, history, records, callers } = this.jobs;
+    const { job, settings } = this.call;
+    const { time = 0, repeat } = this.tick;
+    const type = result === 'done' || result === 'failed' ? result : 'lost';
+    // The message can contain data of customers.
+    const error =
+      settled?.status === 'rejected' ? (settled.reason as object | undefined)?.constructor?.name : undefined;
+    const end = { ...run, error, transferred: lock.isTransferred || undefined };
+    const event = toEvent(this.#own, run.startedAt + run.durationMs!, end);
+    records.remember(job, { ...event, type, name: job.name });
+    // A failed call is marked, unless the method names its work itself.
+    const mark = type === 'failed' ? settings.once : (settings.once ?? marks[0]);
+    const written = Promise.all([
+      history.record(job.name, type, event),
+      this.#entry
+        ? this.#endEntry(this.#entry, type, run.durationMs!)
+        : callers.ended(this.#own, this.scope!, { state: type, token: run.token, key: run.key, mark }),
+    ]);
+    // A free key without an end looks like a crash. But the mark of a success is more urgent, and shows the end too.
+    if (type !== 'done' || marks.length === 0 || ignoresMarks(repeat))
+      await waitAtMost(context.runtime, LONGEST_REQUEST_MS, written);
+    // At the level of the warning that it answers.
+    if (type === 'done' && this.#isFromMonitor) context.log.warn(describeCompletion(job.name, time));
+    if (result === 'handed over' && job.catchUpMs) context.log.warn(describeHandover(job.name, time));
+    const hasFailed = type === 'failed' || ignoresMarks(repeat);
+    this.retryTick = { ...this.tick, repeat: { reason: 'decorator', afterToken: run.token, hasFailed } };
+    if (type === 'lost' || marks.length === 0) return;
+    if (ignoresMarks(repeat)) await Promise.allSettled(marks.map((each) => lock.addMark(each)));
+    // Otherwise, each instance would repeat a failing job.
+    if (type === 'failed') await lock.complete().catch(() => undefined);
+  }
+
+  #endEntry(entry: TimeEntry, state: 'done' | 'failed' | 'lost', durationMs: number): Promise<void> {
+    const { history, monitor } = this.jobs;
+    const decoratorEnded = state === 'failed' && this.call.isWrapped ? this.scope?.ended : undefined;
+    const end: Transition = (record, now) => ended(record, entry, state, now);
+    if (state === 'done')
+      return this.#update((record, now) => succeeded(end(record, now), this.tick.schedule, durationMs, now));
+    if (!decoratorEnded) return this.#update(end);
+    // A failure is final only when the decorator has given up. Its next attempt has a higher token, and replaces both.
+    const pending = { ...entry, aliveUntil: history.now + CALLER_LEASE_MS };
+    const written = this.#update((record, now) => ended(record, pending, state, now));
+    void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(this.call.job));
+    return written;
+  }
+
+  /** The record was read before the start, so this takes one request. */
+  #update(transition: Transition): Promise<void> {
+    const { history, records } = this.jobs;
+    records.change(this.call.job, transition);
+    return history.inBackground(() => records.save(this.call.job));
+  }
+}

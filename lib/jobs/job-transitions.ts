@@ -1,0 +1,276 @@
+import {
+  CLOCK_TOLERANCE_MS,
+  emptyRecord,
+  findTime,
+  isSameSchedule,
+  merge,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type Decision,
+  type JobRecord,
+  type RecordedSchedule,
+  type RecordPart,
+  type TimeEntry,
+} from './job-record.js';
+import type { Job, JobSchedule, Switch } from './job.js';
+import { JOB_KINDS } from './kinds/job-kind.js';
+import { latestTime } from './scheduled-times.js';
+
+/* Each function takes a record and a fact, and returns the next record. `now` is the time of the store. */
+
+/** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
+export const OVERDUE_GRACE_MS = 60_000;
+/** Until then, an instance that still runs a job may be one that the deployment is about to replace. */
+export const LONGEST_DEPLOYMENT_MS = 900_000;
+
+export type Transition = (record: JobRecord, now: number) => JobRecord;
+
+/** A job as one instance has it. */
+export interface ScheduledJob {
+  readonly job: Job;
+  readonly schedule: JobSchedule;
+  /** How far the clock of the instance is behind that of the store. Its ticks come so much later. */
+  readonly lagMs?: number;
+}
+
+/** An instance has the job. Adds the times of its schedule that have passed without a run, and confirms the schedule. */
+export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: Switch, now: number): JobRecord {
+  const dueUntil = now - START_GRACE_MS - (own.lagMs ?? 0);
+  if (!isOn) {
+    const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
+    if (record.schedules.length === 0 || !isNews) return record;
+    const before = withPassedTimes(record, own, Math.min(since, dueUntil), now);
+    const { text, zone } = own.schedule;
+    const at = nextStamp(before, now);
+    return merge(before, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
+  }
+  // Another instance can have switched the job off, while this one has had it on all the time.
+  const stored = findSchedule(record, own);
+  const from = stored?.isOff ? Math.max(since, stored.since) : now;
+  const registered = stored && !stored.isOff ? record : confirmed(record, own, now, newSchedule(own, from, now));
+  const next = withoutCoveredTimes(withPassedTimes(registered, own, dueUntil, now), own, now);
+  const [current] = next.schedules;
+  const isCurrent = current === findSchedule(next, own) && current!.catchUpMs === own.job.catchUpMs;
+  return isCurrent ? next : confirmed(next, own, now, findSchedule(next, own)!);
+}
+
+/** No instance is known to have the job, so only its stored next time shows a missed run. */
+export function presumed(record: JobRecord, now: number): JobRecord {
+  const [current, ...others] = record.schedules;
+  if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return record;
+  const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
+  // Until a run decides between two schedules, either of them can be that of a visitor.
+  const rivals = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
+  if (![current, ...rivals].every(isDue)) return record;
+  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now) }], now);
+}
+
+/** What an instance knows when it holds the key of a job. */
+export interface Attempt {
+  readonly time: number;
+  readonly token: number;
+  readonly key: string;
+  readonly holder: string;
+}
+
+/** Returns the entry of the attempt that follows those in the record. */
+export function nextAttempt(record: JobRecord, own: ScheduledJob, attempt: Attempt, now: number): TimeEntry {
+  const last = findTime(record, attempt.time);
+  const hasFailed = last?.state === 'failed' || last?.hasFailed;
+  return {
+    ...newEntry(record, own, attempt.time, now),
+    ...attempt,
+    state: 'running',
+    attempts: (last?.attempts ?? 0) + 1,
+    handovers: last?.handovers ?? 0,
+    hasFailed,
+  };
+}
+
+/** Returns the entry of a time for which this instance has started nothing. */
+export function newEntry(record: JobRecord, { job, schedule }: ScheduledJob, time: number, now: number): TimeEntry {
+  return {
+    time,
+    state: 'missed',
+    at: nextStamp(record, now),
+    schedule: scheduleIdOf(schedule),
+    attempts: 0,
+    handovers: 0,
+    token: 0,
+    catchUpUntil: job.catchUpMs && time + job.catchUpMs,
+  };
+}
+
+/** An attempt has started, or a calling job shows that it still runs. */
+export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, now: number): JobRecord {
+  const { time, key } = entry;
+  const interrupted = record.times.filter((each) => each.state === 'running' && key !== undefined && each.key === key);
+  const before = withPassedTimes(
+    interrupted.reduce((each, run) => lost(each, run, now), record),
+    own,
+    Math.min(time - 1, now),
+    now,
+  );
+  const found = findSchedule(before, own);
+  const stored = found && !found.isOff ? found : newSchedule(own, now, now);
+  const isPresent = time <= now + CLOCK_TOLERANCE_MS;
+  const next = isPresent ? own.schedule.timeAfter?.(time) : undefined;
+  const schedule = isPresent
+    ? { ...stored, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
+    : stored;
+  return withEntry(confirmed(before, own, now, schedule), entry, now);
+}
+
+/** A shutdown has begun during the attempt. If it does not end in time, that is not the fault of the job. */
+export function handedOver(entry: TimeEntry): TimeEntry {
+  return { ...entry, handovers: entry.handovers + 1, at: entry.at + 1 };
+}
+
+export function ended(record: JobRecord, entry: TimeEntry, state: 'done' | 'failed' | 'lost', now: number): JobRecord {
+  const ending = { ...entry, state, at: Math.max(entry.at + 1, nextStamp(record, now)), holder: undefined };
+  return withEntry(record, ending, now);
+}
+
+/** The job has done its work, which postpones the time at which it is overdue. */
+export function succeeded(record: JobRecord, schedule: JobSchedule, durationMs: number, now: number): JobRecord {
+  const success = { at: nextStamp(record, now), overdueAt: overdueTime(schedule, now, durationMs) };
+  return merge(record, [{ success }], now);
+}
+
+/** The lock of a running attempt is gone, or a calling job is not heard of any more. */
+export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
+  return merge(record, [{ times: [{ ...entry, state: 'lost' }] }], now);
+}
+
+/** The work of this entry is done, although the record has no such run: its mark exists. */
+export function marked(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
+  // After a failure, only a later holder can have completed the work.
+  const token = entry.token + Number(entry.state === 'failed');
+  return merge(record, [{ times: [{ ...entry, token, state: 'done', attempts: entry.attempts || 1 }] }], now);
+}
+
+/** A tick has found the work that the job names with `once` done. */
+export function foundDone(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
+  const entry = findTime(record, time) ?? newEntry(record, own, time, now);
+  if (entry.state === 'done') return record;
+  return succeeded(marked(started(record, own, entry, now), entry, now), own.schedule, 0, now);
+}
+
+/** A time that is done stays done, also for a job that runs on each instance. */
+export function withEntry(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
+  const last = entry.isCall ? undefined : findTime(record, entry.time);
+  return last?.state === 'done' && last.token !== entry.token ? record : merge(record, [{ times: [entry] }], now);
+}
+
+export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: number): JobRecord {
+  return merge(record, [{ decision: { ...decision, at: nextStamp(record, now) } }], now);
+}
+
+/** The incomplete times before this one are reported. */
+export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
+  return merge(record, [{ settledBefore }], now);
+}
+
+export function forgotten(record: JobRecord, now: number): JobRecord {
+  const forgottenAt = Math.max(nextStamp(record, now), ...record.times.map(({ at }) => at + 1));
+  return merge(record, [{ forgottenAt }], now);
+}
+
+/** The store has lost the record. That is a new registration, so what the instance knows is only reported. */
+export function emptied(record: JobRecord): JobRecord {
+  return {
+    ...record,
+    schedules: record.schedules.map(({ text, zone, lastRun }) => ({ text, zone, lastRun, since: 0, seenAt: 0 })),
+    times: record.times.map((entry) => ({ ...entry, catchUpUntil: undefined })),
+  };
+}
+
+/** A calling job with an interval has no common times either. */
+export function hasCommonTimes({ label }: JobRecord, { text }: Pick<JobSchedule, 'text'>): boolean {
+  return JOB_KINDS[label.kind].hasCommonTimes && !text.startsWith('every ');
+}
+
+/** A schedule is not registered if the store has lost it, or if only a wrong clock has confirmed it. */
+function findSchedule({ schedules }: JobRecord, { schedule }: ScheduledJob): RecordedSchedule | undefined {
+  return schedules.find((each) => isSameSchedule(each, schedule) && each.seenAt > 0);
+}
+
+function newSchedule({ schedule }: ScheduledJob, from: number, now: number): RecordedSchedule {
+  const { text, zone, timeAfter } = schedule;
+  return { text, zone, since: now, seenAt: now, nextAt: timeAfter?.(from), overdueAt: overdueTime(schedule, now, 0) };
+}
+
+/** Makes this schedule the current one. */
+function confirmed(record: JobRecord, { job }: ScheduledJob, now: number, schedule: RecordedSchedule): JobRecord {
+  const at = nextStamp(record, now);
+  const part: RecordPart = {
+    label: { ...emptyRecord(job).label, at },
+    schedules: [{ ...schedule, seenAt: at, catchUpMs: job.catchUpMs }],
+  };
+  return merge(record, [part], now);
+}
+
+/** Adds the first and the last time of this schedule until `until` that the record does not cover. */
+function withPassedTimes(record: JobRecord, own: ScheduledJob, until: number, now: number): JobRecord {
+  const stored = findSchedule(record, own);
+  const { timeAfter } = own.schedule;
+  if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
+    return record;
+  const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
+  const times = toMissedEntries(record, stored, [stored.nextAt, last], now);
+  const schedule = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
+  return merge(record, [{ times, schedules: [schedule] }], now);
+}
+
+/** A run of another schedule since the previous time may have done the work of the same period, so `catchUp` must not. */
+function withoutCoveredTimes(record: JobRecord, { schedule }: ScheduledJob, now: number): JobRecord {
+  const otherRuns = record.schedules.flatMap((other) => (isSameSchedule(other, schedule) ? [] : (other.lastRun ?? [])));
+  const isCovered = ({ time, attempts, catchUpUntil, schedule: id }: TimeEntry): boolean =>
+    attempts === 0 &&
+    catchUpUntil !== undefined &&
+    id === scheduleIdOf(schedule) &&
+    otherRuns.some((lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= time);
+  const times = record.times
+    .filter(isCovered)
+    .map((entry) => ({ ...entry, at: entry.at + 1, catchUpUntil: undefined }));
+  return merge(record, [{ times }], now);
+}
+
+/** Leaves out times that the record has, or that a later one has replaced. */
+function toMissedEntries(
+  record: JobRecord,
+  stored: RecordedSchedule,
+  times: readonly number[],
+  now: number,
+): TimeEntry[] {
+  const schedule = scheduleIdOf(stored);
+  const known = record.times.filter(
+    (entry) => entry.time <= now && (entry.attempts > 0 || entry.schedule === schedule),
+  );
+  return times
+    .filter((time) => known.every((entry) => entry.time < time))
+    .map((time) => {
+      const overlaps = known.some(({ attempts, state, at }) => state === 'running' || (attempts > 0 && at > time));
+      return {
+        time,
+        state: overlaps ? 'skipped' : 'missed',
+        at: nextStamp(record, now),
+        schedule,
+        attempts: 0,
+        handovers: 0,
+        token: 0,
+        catchUpUntil: stored.catchUpMs && time + stored.catchUpMs,
+      };
+    });
+}
+
+/** The next runs may take as long as the last one. */
+function overdueTime({ timeAfter }: JobSchedule, now: number, durationMs: number): number | undefined {
+  return timeAfter && timeAfter(timeAfter(now)) + OVERDUE_GRACE_MS + durationMs;
+}
+
+/** Returns a time that makes a new fact replace those in the record, also if clocks differ a little. */
+function nextStamp({ label, schedules, success, decision, forgottenAt }: JobRecord, now: number): number {
+  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, forgottenAt];
+  return Math.max(now, ...stamps.map((stamp = 0) => stamp + 1));
+}

@@ -1,0 +1,228 @@
+import { toVariant } from '../job-identity.js';
+import { describeInterruptedCaller, describeOmittedCall } from '../job-messages.js';
+import type { JobMonitor, MonitorContext } from '../job-monitor.js';
+import { findTime, FURTHER_CALLS, recordIdOf, type JobRecord, type TimeEntry } from '../job-record.js';
+import {
+  ended,
+  newEntry,
+  started,
+  succeeded,
+  withEntry,
+  type ScheduledJob,
+  type Transition,
+} from '../job-transitions.js';
+import { QUIET_MS } from '../job-warnings.js';
+import type { TickScope } from '../job.js';
+import type { SkippedCall, SkippedCalls } from '../skipped-calls.js';
+import { ifShort } from '../storage/record-format.js';
+import { CALLER_LEASE_MS } from './job-kind.js';
+
+const HEARTBEAT_MS = CALLER_LEASE_MS / 3;
+/** A job that takes longer until its first call runs records that it has started. Otherwise its time would count as missed. */
+const PREPARATION_MS = 1000;
+
+interface CallersContext extends MonitorContext {
+  readonly monitor: JobMonitor;
+  readonly skippedCalls: SkippedCalls;
+}
+
+type CallResult = Pick<TimeEntry, 'state' | 'token' | 'key' | 'mark'>;
+
+/** The calls of one method that a job makes on this instance for one tick. */
+interface Loop {
+  readonly own: ScheduledJob;
+  readonly time: number;
+  /** How long after the scheduled time the first call came. Undefined until then. */
+  delayMs?: number;
+  hasWorked?: true;
+  hasSucceeded?: true;
+  hasSkipped?: true;
+  hasEnded?: true;
+  /** Whether the history says that the work of `once` was done already. */
+  hasNoted?: true;
+  readonly failedKeys: Set<string | undefined>;
+  cancelHeartbeat?: () => void;
+}
+
+/**
+ * Follows the jobs without a lock that call methods with `oncePerTick`. The record has one entry for the calling job, and
+ * one for each call that is not completed.
+ */
+export class CallingJobs {
+  /** For each tick, by the id of the record. */
+  readonly #loops = new WeakMap<TickScope, Map<string, Loop>>();
+  /** By the id of the record: the last scheduled time whose keys were logged. */
+  readonly #logged = new Map<string, number>();
+
+  constructor(private readonly jobs: CallersContext) {}
+
+  /** Must be called when the scheduler has started the code of a cron job. */
+  ticked(scope: TickScope): void {
+    const { time, caller, isFalseStart } = scope.tick;
+    if (time === undefined || caller === undefined || isFalseStart || !scope.ended) return;
+    const variant = toVariant(caller);
+    for (const own of this.jobs.ownJobs.all) {
+      if (own.job.kind === 'called' && own.job.variant === variant)
+        this.#loopOf({ job: own.job, schedule: scope.tick.schedule }, time, scope);
+    }
+  }
+
+  called(own: ScheduledJob, time: number, scope: TickScope): Loop {
+    const loop = this.#loopOf(own, time, scope);
+    loop.delayMs ??= this.jobs.context.runtime.clock.wall() - time;
+    return loop;
+  }
+
+  /** Makes a shutdown wait for the calling job, which holds no lock between its calls. */
+  working(own: ScheduledJob, time: number | undefined, scope: TickScope): void {
+    const { context, history } = this.jobs;
+    const loop = this.called(own, time ?? history.now, scope);
+    if (loop.hasWorked) return;
+    loop.hasWorked = true;
+    this.#beat(loop);
+    if (!scope.ended) return;
+    const { delayMs = 0 } = loop;
+    let end: (kind: 'finished' | 'interrupted') => void;
+    const noted = new Promise<'finished' | 'interrupted'>((resolve) => (end = resolve)).then((kind) => {
+      if (kind === 'interrupted') {
+        // Its entry expires, unless another instance renews or completes it.
+        loop.cancelHeartbeat?.();
+        context.log.warn(describeInterruptedCaller(own.job.name, loop.time));
+      }
+      return history.note(own, { kind, scheduledAt: loop.time, delayMs });
+    });
+    void scope.ended.then(() => end('finished'));
+    context.shutdown.waitFor(noted, undefined, () => end('interrupted'));
+  }
+
+  /** Must be called at the end of each call that has run on this instance. Never rejects. */
+  async ended(own: ScheduledJob, scope: TickScope, call: CallResult): Promise<void> {
+    const loop = this.#loops.get(scope)!.get(recordIdOf(own.job))!;
+    if (call.state !== 'done') loop.failedKeys.add(call.key);
+    else this.#succeed(loop);
+    // A decorator can repeat a call that has failed.
+    if (call.state !== 'done' || loop.failedKeys.delete(call.key)) await this.#recordCall(loop, call);
+  }
+
+  /** @param isNamed whether the method names its work with `once`, so that no instance may have to run it */
+  foundDone(own: ScheduledJob, time: number, scope: TickScope, isNamed: boolean): void {
+    const loop = this.called(own, time, scope);
+    if (!isNamed || loop.hasNoted) return;
+    loop.hasNoted = true;
+    this.#succeed(loop);
+    void this.jobs.history.note(own, { kind: 'unneeded', scheduledAt: time });
+  }
+
+  /** Reports the call if its key becomes free without its mark. */
+  skipped(own: ScheduledJob, time: number, scope: TickScope, call: SkippedCall | undefined): void {
+    const loop = this.called(own, time, scope);
+    if (loop.hasEnded && !loop.hasSkipped) this.#recordMiss(loop);
+    loop.hasSkipped = true;
+    if (!call) return;
+    const [[key], mark] = [call.keys, ifShort(call.mark)];
+    const onMissing = async (isHeld: boolean): Promise<void> => {
+      if (!isHeld) this.#warn(loop, key);
+      const noted = this.jobs.history.note(own, { kind: 'omitted', scheduledAt: time, mark }, key);
+      await Promise.all([noted, this.#recordCall(loop, { state: 'missed', token: 0, key, mark })]);
+    };
+    this.jobs.skippedCalls.follow({ ...call, onMissing });
+  }
+
+  #loopOf(own: ScheduledJob, time: number, scope: TickScope): Loop {
+    const loops = this.#loops.get(scope) ?? new Map<string, Loop>();
+    const found = loops.get(recordIdOf(own.job));
+    if (found) return found;
+    const loop: Loop = { own, time, failedKeys: new Set() };
+    this.#loops.set(scope, loops.set(recordIdOf(own.job), loop));
+    loop.cancelHeartbeat = this.jobs.context.runtime.timers.start(() => this.#beat(loop), PREPARATION_MS);
+    // The scheduled code returns its promise only after a call that it makes at once.
+    void Promise.resolve()
+      .then(() => scope.ended)
+      .then(() => this.#end(loop, scope.ended !== undefined));
+    return loop;
+  }
+
+  /** Shows that the calling job still runs, unless another instance has just done that. */
+  #beat(loop: Loop): void {
+    const { context, history } = this.jobs;
+    loop.cancelHeartbeat?.();
+    if (loop.hasEnded) return void this.#complete(loop);
+    loop.cancelHeartbeat = context.runtime.timers.start(() => this.#beat(loop), HEARTBEAT_MS);
+    if (loop.hasWorked) void history.note(loop.own, { kind: 'heartbeat', scheduledAt: loop.time });
+    void this.#update(loop, (record, now) => {
+      const entry = toRunningEntry(record, loop, now);
+      const { state, attempts = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
+      const isRecent = attempts >= entry.attempts && aliveUntil > entry.aliveUntil! - HEARTBEAT_MS / 2;
+      return state === 'done' || isRecent || loop.time < record.settledBefore
+        ? record
+        : started(record, loop.own, entry, now);
+    });
+  }
+
+  /**
+   * A job that has made no call, or has only skipped keys, completes nothing.
+   * @param isKnown false if the job has returned no promise, so that its calls can still follow
+   */
+  #end(loop: Loop, isKnown: boolean): void {
+    loop.cancelHeartbeat?.();
+    loop.hasEnded = true;
+    if (loop.hasWorked || (isKnown && loop.delayMs !== undefined && !loop.hasSkipped)) void this.#complete(loop);
+    else if (loop.hasSkipped) this.#recordMiss(loop);
+  }
+
+  /** Only a call reveals the schedule of the method, so the record may not know this time. Any run replaces the entry. */
+  #recordMiss(loop: Loop): void {
+    const { own, time } = loop;
+    void this.#update(loop, (record, now) =>
+      findTime(record, time) ? record : started(record, own, newEntry(record, own, time, now), now),
+    );
+  }
+
+  #succeed(loop: Loop): void {
+    const isFirst = !loop.hasSucceeded;
+    loop.hasSucceeded = true;
+    if (isFirst && loop.hasEnded) void this.#complete(loop);
+  }
+
+  #complete(loop: Loop): Promise<void> {
+    const { own, time } = loop;
+    return this.#update(loop, (record, now) => {
+      const entry = toRunningEntry(record, loop, now);
+      const isDone = findTime(record, time)?.state === 'done';
+      const next = isDone
+        ? record
+        : ended(started(record, own, entry, now), { ...entry, attempts: 1, aliveUntil: undefined }, 'done', now);
+      const isNews = loop.hasSucceeded && (next.success?.at ?? 0) < time;
+      return isNews ? succeeded(next, own.schedule, Math.max(0, now - time), now) : next;
+    });
+  }
+
+  async #recordCall(loop: Loop, { key, mark, ...call }: CallResult): Promise<void> {
+    const { own, time } = loop;
+    // Thousands of calls can fail for the same reason.
+    if (this.jobs.records.of(own.job).record.times.some((entry) => entry.time === time && entry.key === FURTHER_CALLS))
+      return;
+    const names = { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
+    await this.#update(loop, (record, now) =>
+      withEntry(record, { ...newEntry(record, own, time, now), ...call, ...names, attempts: 1, isCall: true }, now),
+    );
+  }
+
+  async #update({ own: { job } }: Loop, transition: Transition): Promise<void> {
+    const { history, records, monitor } = this.jobs;
+    await history.inBackground(() => records.update(job, transition));
+    monitor.changed(job);
+  }
+
+  #warn({ own: { job }, time }: Loop, key: string): void {
+    const last = this.#logged.get(recordIdOf(job)) ?? -Infinity;
+    if (time !== last && time - last < QUIET_MS) return;
+    this.#logged.set(recordIdOf(job), time);
+    this.jobs.context.log.warn(describeOmittedCall(job.name, key, time));
+  }
+}
+
+function toRunningEntry(record: JobRecord, { own, time, hasWorked }: Loop, now: number): TimeEntry {
+  const attempts = hasWorked ? 1 : 0;
+  return { ...newEntry(record, own, time, now), state: 'running', attempts, aliveUntil: now + CALLER_LEASE_MS };
+}

@@ -1,0 +1,29 @@
+/** What a kind of job promises. */
+interface KindTraits {
+  /** All instances have the same scheduled times, so a time without a run is missed. */
+  readonly hasCommonTimes: boolean;
+  /** One run does the work of a scheduled time. Only `catchUp`, `onBusy: 'rerun'` and a retry start another one. */
+  readonly hasOneRun: boolean;
+}
+
+export const JOB_KINDS = {
+  /** A `@Cron` method that runs once for each scheduled time. */
+  cron: { hasCommonTimes: true, hasOneRun: true },
+  /** An `@Interval` method. */
+  interval: { hasCommonTimes: false, hasOneRun: false },
+  /** A `@Cron` method that names its work with `once`. */
+  once: { hasCommonTimes: true, hasOneRun: false },
+  /** A `@Cron` method with `oncePerTick: false`, which runs on each instance. */
+  each: { hasCommonTimes: true, hasOneRun: false },
+  /** A method with `oncePerTick` that a job without a lock calls, usually with several keys. */
+  called: { hasCommonTimes: true, hasOneRun: false },
+} as const satisfies Record<string, KindTraits>;
+
+export type JobKind = keyof typeof JOB_KINDS;
+
+export function isJobKind(value: unknown): value is JobKind {
+  return typeof value === 'string' && Object.hasOwn(JOB_KINDS, value);
+}
+
+/** A calling job holds no lock that would show its crash. It is lost if it does not renew its entry within this time. */
+export const CALLER_LEASE_MS = 30_000;

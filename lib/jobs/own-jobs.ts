@@ -1,0 +1,107 @@
+import type { JobIdentities } from './job-identity.js';
+import { recordIdOf, type JobLabel } from './job-record.js';
+import type { ScheduledJob } from './job-transitions.js';
+import type { Job, JobContext, JobHost, JobTrigger, Switch } from './job.js';
+import type { JobRecords } from './storage/job-records.js';
+
+/** A job that the scheduler of this instance has, or a method that such a job calls. */
+export interface OwnJob extends ScheduledJob {
+  readonly lagMs: number;
+  readonly trigger: JobTrigger;
+  /** Has the time of the store. Undefined while it is not known whether the job is meant to run. */
+  readonly switch: Switch | undefined;
+  readonly hasOwnZone: boolean;
+}
+
+/** What this instance does with a job. */
+export interface Activity {
+  /** The tokens of its running attempts. */
+  readonly tokens: Set<number>;
+  /** A tick has found the times before this one done. */
+  doneBefore: number;
+  /** No further attempt is started until this time of the monotonic clock, unless the last one reaches the method. */
+  pausedUntil: number;
+  wasOn: boolean;
+  /** `forgottenAt` of the record when this instance last saw the job registered. */
+  forgottenAt?: number;
+}
+
+/** The jobs of this instance, by the ids of their records. */
+export class OwnJobs {
+  host: JobHost | undefined;
+  #jobs = new Map<string, OwnJob>();
+  readonly #activities = new Map<string, Activity>();
+
+  constructor(
+    private readonly context: JobContext,
+    private readonly identities: JobIdentities,
+    private readonly records: JobRecords,
+  ) {}
+
+  get all(): OwnJob[] {
+    return [...this.#jobs.values()];
+  }
+
+  find(id: string): OwnJob | undefined {
+    return this.#jobs.get(id);
+  }
+
+  /** Asks the scheduler again, because the application can stop jobs and change their times. */
+  refresh(): void {
+    const { host } = this;
+    if (!host) return;
+    const labels = this.records.all.map(({ record }) => record.label).filter(({ kind }) => kind === 'called');
+    const ids = labels.length > 0 ? this.identities.ids : undefined;
+    const called = labels.flatMap((label) => {
+      const trigger = label.variant !== undefined && ids!.has(label.id) && host.findCaller(label.variant);
+      return trigger ? this.#toOwnJob({ ...label, catchUpMs: undefined }, trigger, true) : [];
+    });
+    const scheduled = host.jobs.flatMap((each) =>
+      this.#toOwnJob(this.place(each.describe()), each.trigger, each.hasOwnZone),
+    );
+    // Of two registrations of one job, the one that runs counts.
+    const jobs = [...called, ...scheduled].sort(
+      (one, other) => Number(!!one.switch?.isOn) - Number(!!other.switch?.isOn),
+    );
+    this.#jobs = new Map(jobs.map((own) => [recordIdOf(own.job), own]));
+  }
+
+  /** Returns the job with the record that all its keys share, if any instance has seen its key change. */
+  place(job: Job): Job {
+    const hasChangingKey = job.variant !== undefined && this.records.find(job.id)?.record.label.hasChangingKey;
+    return hasChangingKey ? { ...job, variant: undefined, hasChangingKey } : job;
+  }
+
+  activityOf(job: JobLabel): Activity {
+    const id = recordIdOf(job);
+    const activity = this.#activities.get(id) ?? { tokens: new Set(), doneBefore: 0, pausedUntil: 0, wasOn: false };
+    this.#activities.set(id, activity);
+    return activity;
+  }
+
+  /** Returns the other names under which the release f471796 has run the job. Its marks have only the name. */
+  formerNames(id: string): string[] {
+    const names = new Set(this.records.find(id)?.events.flatMap((event) => (event.id ? [] : event.name)));
+    return [...names].filter((name) => !this.all.some(({ job }) => job.name === name));
+  }
+
+  #toOwnJob(job: Job, trigger: JobTrigger, hasOwnZone: boolean): OwnJob[] {
+    const [schedule, found] = [trigger.schedule(), trigger.switch()];
+    if (!schedule?.timeAfter) return [];
+    const activity = this.activityOf(job);
+    activity.wasOn ||= found?.isOn === true;
+    // A script that disables its jobs does not switch them off for the application.
+    const counts = found && (activity.wasOn || this.host!.isReady());
+    const correctionMs = Math.round(this.context.store.clockCorrection?.() ?? 0);
+    return [
+      {
+        job,
+        schedule,
+        trigger,
+        hasOwnZone,
+        lagMs: Math.max(0, correctionMs),
+        switch: counts ? { ...found, since: found.since + correctionMs } : undefined,
+      },
+    ];
+  }
+}

@@ -1,0 +1,53 @@
+import { pause } from '../common/promises.js';
+import { WATCH_MS, type JobMonitor } from './job-monitor.js';
+import { isWorkDone, type JobCall, type JobContext } from './job.js';
+
+/** A call that has not got its lock. Usually, another instance has it for the same work. */
+export interface SkippedCall {
+  readonly keys: JobCall['keys'];
+  readonly mark: string;
+  /** The next scheduled time. */
+  readonly until: number;
+  onDone?(): void;
+  /** @param isHeld whether the holder may still do the work, which this instance can't wait for because it shuts down */
+  onMissing?(isHeld: boolean): Promise<void>;
+}
+
+/** Waits until the keys of skipped calls are free, and looks for their marks. */
+export class SkippedCalls {
+  readonly #calls = new Set<SkippedCall>();
+
+  constructor(
+    private readonly context: JobContext,
+    private readonly monitor: JobMonitor,
+    private readonly stopped: AbortSignal,
+  ) {}
+
+  follow(call: SkippedCall): void {
+    if (!this.monitor.isRunning || !this.context.capabilities.find('inspect')) return;
+    if (this.#calls.add(call).size === 1) this.context.shutdown.waitFor(this.#followAll());
+  }
+
+  async #followAll(): Promise<void> {
+    const { context, stopped } = this;
+    while (this.#calls.size > 0) {
+      await pause(context.runtime, WATCH_MS, stopped, true);
+      let isAvailable = true;
+      for (const call of this.#calls) {
+        let isSettled = context.runtime.clock.wall() >= call.until;
+        if (!isSettled && isAvailable) isSettled = await this.#settle(call).catch(() => (isAvailable = false));
+        if (isSettled || stopped.aborted) this.#calls.delete(call);
+      }
+    }
+  }
+
+  /** Returns false if the holder of the key may still complete the call. */
+  async #settle(call: SkippedCall): Promise<boolean> {
+    const { locked, released } = await this.context.capabilities.require('inspect').inspect(call.keys[0]);
+    const isHeld = locked && !released;
+    if (await isWorkDone(this.context, call.keys, call.mark)) call.onDone?.();
+    else if (isHeld && !this.stopped.aborted) return false;
+    else await call.onMissing?.(isHeld);
+    return true;
+  }
+}

@@ -1,0 +1,170 @@
+import { MOST_ATTEMPTS } from '../incomplete-run.js';
+import { holderOf } from '../job-identity.js';
+import {
+  CLOCK_TOLERANCE_MS,
+  scheduleIdOf,
+  type JobRecord,
+  type RecordedSchedule,
+  type RecordPart,
+  type ScheduleName,
+  type TimeEntry,
+} from '../job-record.js';
+import { CALLER_LEASE_MS } from '../kinds/job-kind.js';
+import {
+  keyOf,
+  runsOf,
+  timeOf,
+  type JobEvent,
+  type JobEvents,
+  type JobNote,
+  type RunEvent,
+  type StoredEvent,
+} from './job-events.js';
+
+/* The releases f471796 and f16ca6f have no record. They can also run beside this one, or again after a rollback. */
+
+/**
+ * Returns what these events add to the record: the schedules, the last decision, the latest time, and the times that the
+ * record has.
+ * @param known schedules with their time zones, which f471796 does not record
+ */
+export function importHistory(
+  all: JobEvents,
+  record: JobRecord,
+  known: readonly ScheduleName[],
+  now: number,
+): RecordPart {
+  const zones = [...known, ...all.map(({ schedule, zone }) => ({ text: schedule, zone }))];
+  const events = all
+    .filter(({ type, at }) => type !== 'forgotten' && at <= now + CLOCK_TOLERANCE_MS)
+    .map((event) => ({
+      ...event,
+      zone: event.zone ?? zones.find(({ text, zone }) => text === event.schedule && zone)?.zone,
+    }));
+  const forgottenAt = all[0]?.type === 'forgotten' ? Math.min(all[0].at + 1, events[0]?.at ?? Infinity) : 0;
+  if (events.length === 0) return { forgottenAt };
+  const times = new Set([...findLatestTime(events), ...record.times.map(({ time }) => time)]);
+  const success = events.findLast(({ type, note }) => type === 'done' || note?.kind === 'unneeded');
+  const decision = events.findLast(({ note }) => note?.kind === 'retry' || note?.kind === 'resolved');
+  return {
+    forgottenAt,
+    schedules: importSchedules(events),
+    times: [...times].flatMap((time) =>
+      record.label.kind === 'called' ? importCalls(events, time, record) : importRun(events, time),
+    ),
+    success: success && { at: success.at, overdueAt: success.overdueAt },
+    decision: decision && {
+      kind: decision.note!.kind as 'retry' | 'resolved',
+      time: decision.note!.scheduledAt,
+      afterToken: decision.note!.afterToken ?? 0,
+      at: decision.at,
+    },
+  };
+}
+
+/** Whether the job has to start at `nextAt` of this event. Notes that don't come from a tick can be written at any time. */
+function announcesNextTime({ note }: JobEvent): boolean {
+  return !note || note.kind === 'called' || note.kind === 'unneeded';
+}
+
+function scheduleOf({ schedule: text, zone }: JobEvent): string {
+  return scheduleIdOf({ text, zone });
+}
+
+function importSchedules(events: JobEvents): RecordedSchedule[] {
+  const announcing = events.filter(announcesNextTime);
+  const lastEvents = new Map((announcing.length > 0 ? announcing : events).map((event) => [scheduleOf(event), event]));
+  return [...lastEvents].map(([id, { schedule: text, zone, at, nextAt, catchUpMs }]) => {
+    const own = events.filter((event) => scheduleOf(event) === id);
+    const registration = own.findLast(({ type }) => type === 'scheduled') ?? own[0]!;
+    const lastRun = own.findLast(({ run }) => run)?.run;
+    const { at: since, overdueAt } = registration;
+    return { text, zone, since, seenAt: at, nextAt, overdueAt, catchUpMs, lastRun: lastRun && timeOf(lastRun) };
+  });
+}
+
+/** Returns the latest time that has a run or a note, or that a later event of its schedule has passed over. */
+function findLatestTime(events: JobEvents): number[] {
+  const last = events.findLast(announcesNextTime);
+  const times = events.flatMap((event) => {
+    const { run, note, nextAt = Infinity, schedule } = event;
+    const isPassed =
+      last && nextAt < last.at && scheduleOf(event) === scheduleOf(last) && !schedule.startsWith('every ');
+    return [
+      ...(run ? [timeOf(run)] : []),
+      ...(note ? [note.scheduledAt] : []),
+      ...(isPassed && announcesNextTime(event) ? [nextAt] : []),
+    ];
+  });
+  return times.length > 0 ? [Math.max(...times)] : [];
+}
+
+function notesOf(events: JobEvents, time: number, ...kinds: JobNote['kind'][]): StoredEvent[] {
+  return events.filter(({ note }) => note?.scheduledAt === time && kinds.includes(note.kind));
+}
+
+function importRun(events: JobEvents, time: number): TimeEntry[] {
+  const runs = runsOf(events).filter(({ run }) => timeOf(run) === time);
+  const last = runs.find(({ type }) => type === 'done') ?? runs.at(-1);
+  if (!last) return importTimeWithoutRun(events, time);
+  const entry = toEntry(last);
+  const isExhausted = notesOf(events, time, 'exhausted').length > 0;
+  const attempts = Math.max(entry.attempts, isExhausted ? MOST_ATTEMPTS : 0);
+  const hasFailed = runs.some((run) => run !== last && run.type === 'failed') || undefined;
+  return [{ ...entry, attempts, hasFailed }];
+}
+
+function toEntry(event: RunEvent): TimeEntry {
+  const { type, at, run, catchUpMs } = event;
+  return {
+    time: timeOf(run),
+    state: type as TimeEntry['state'],
+    at,
+    schedule: scheduleOf(event),
+    attempts: run.attempt ?? 1,
+    handovers: 0,
+    token: Number(run.token) || 0,
+    catchUpUntil: catchUpMs && timeOf(run) + catchUpMs,
+    key: run.key || undefined,
+    holder: type === 'running' ? holderOf(run) : undefined,
+  };
+}
+
+function importTimeWithoutRun(events: JobEvents, time: number): TimeEntry[] {
+  const note = events.findLast((event) => event.note?.scheduledAt === time);
+  const source = note ?? events.findLast((event) => event.nextAt === time && event.at < time);
+  // The schedule still has this time as its next one, or an instance of this release has taken over since.
+  if (!source || (!note && !events.some(({ at }) => at > time))) return [];
+  const entry = { time, at: source.at, schedule: scheduleOf(source), attempts: 0, handovers: 0, token: 0 };
+  if (notesOf(events, time, 'unneeded', 'marked').length > 0) return [{ ...entry, state: 'done', attempts: 1 }];
+  const overlaps = runsOf(events).some(
+    ({ type, at, run }) => run.startedAt < time && (type === 'running' || at > time),
+  );
+  const before = events.findLast((event) => event.at < time && !event.note && scheduleOf(event) === entry.schedule);
+  const catchUpMs = notesOf(events, time, 'unclear', 'exhausted').length > 0 ? undefined : before?.catchUpMs;
+  return [{ ...entry, state: overlaps ? 'skipped' : 'missed', catchUpUntil: catchUpMs && time + catchUpMs }];
+}
+
+/** Returns the entry of the calling job, and those of its calls that have, or have had, a problem. */
+function importCalls(events: JobEvents, time: number, record: JobRecord): TimeEntry[] {
+  const runs = runsOf(events).filter(({ run }) => timeOf(run) === time);
+  const [gaps, closings] = [notesOf(events, time, 'omitted'), notesOf(events, time, 'marked')];
+  const source = runs.at(-1) ?? gaps.at(-1);
+  if (!source) return importTimeWithoutRun(events, time);
+  const base = { time, at: source.at, schedule: scheduleOf(source), attempts: 1, handovers: 0, token: 0 };
+  const omitted = gaps.map((gap): TimeEntry => {
+    const { mark } = gap.note!;
+    const isClosed = closings.some((each) => each.note!.mark === mark && keyOf(each) === keyOf(gap));
+    return { ...base, at: gap.at, state: isClosed ? 'done' : 'missed', isCall: true, key: keyOf(gap), mark };
+  });
+  // The heartbeats cover a call that still runs.
+  const calls = runs.filter(({ type }) => type !== 'running').map((run) => ({ ...toEntry(run), isCall: true }));
+  const isDone = (key: string | undefined): boolean => calls.some((call) => call.key === key && call.state === 'done');
+  const problems = [...omitted, ...calls.filter(({ state }) => state !== 'done')].filter(({ key }) => !isDone(key));
+  const lastSign = notesOf(events, time, 'heartbeat', 'interrupted').at(-1);
+  const ends = calls.filter(({ key, state }) => state === 'done' && record.times.some((entry) => entry.key === key));
+  if (!lastSign || notesOf(events, time, 'finished').length > 0)
+    return [{ ...base, state: 'done' }, ...problems, ...ends];
+  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? CALLER_LEASE_MS : 0);
+  return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems, ...ends];
+}

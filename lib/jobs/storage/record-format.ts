@@ -1,0 +1,156 @@
+import {
+  RUN_STATES,
+  type Decision,
+  type JobLabel,
+  type JobRecord,
+  type RecordedSchedule,
+  type RecordPart,
+  type TimeEntry,
+} from '../job-record.js';
+import { isJobKind } from '../kinds/job-kind.js';
+import { isTime, LONGEST_ENTRY } from './job-events.js';
+
+/*
+ * A record is stored in the log `<record id> record`, which earlier releases skip. An entry is a JSON array of items, and
+ * an item is an array with its type and its fields, in the order of the tables below. A large record takes several
+ * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
+ */
+
+type Check = (value: unknown) => boolean;
+type Fields<T> = { readonly [Name in keyof T]-?: Check };
+
+const isText: Check = (value) => typeof value === 'string';
+const isFlag: Check = (value) => value === undefined || value === true;
+const optional =
+  (check: Check): Check =>
+  (value) =>
+    value === undefined || check(value);
+
+const ITEMS = {
+  job: {
+    id: isText,
+    name: isText,
+    kind: isJobKind,
+    at: isTime,
+    key: optional(isText),
+    variant: optional(isText),
+    hasChangingKey: isFlag,
+  } satisfies Fields<JobRecord['label']>,
+  time: {
+    time: isTime,
+    state: (value) => RUN_STATES.some((state) => state === value),
+    at: isTime,
+    schedule: isText,
+    attempts: Number.isInteger,
+    handovers: Number.isInteger,
+    token: Number.isFinite,
+    catchUpUntil: optional(isTime),
+    key: optional(isText),
+    holder: optional(isText),
+    hasFailed: isFlag,
+    aliveUntil: optional(isTime),
+    isCall: isFlag,
+    mark: optional(isText),
+  } satisfies Fields<TimeEntry>,
+  decision: {
+    kind: (value) => value === 'retry' || value === 'resolved',
+    time: isTime,
+    afterToken: Number.isFinite,
+    at: isTime,
+  } satisfies Fields<Decision>,
+  success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,
+  schedule: {
+    text: isText,
+    zone: optional(isText),
+    since: isTime,
+    seenAt: isTime,
+    nextAt: optional(isTime),
+    overdueAt: optional(isTime),
+    lastRun: optional(isTime),
+    catchUpMs: optional(isTime),
+    isOff: isFlag,
+  } satisfies Fields<RecordedSchedule>,
+  limits: { settledBefore: isTime, forgottenAt: isTime },
+};
+type ItemType = keyof typeof ITEMS;
+
+/** With a longer key or mark, an item may not fit into an entry. */
+const LONGEST_TEXT = 150;
+const LOG_NAME = /^([0-9a-f]{12}) record$/;
+
+export function recordLogOf(recordId: string): string {
+  return `${recordId} record`;
+}
+
+export function isRecordLog(log: string): boolean {
+  return LOG_NAME.test(log);
+}
+
+/** Returns undefined if the record has no room for the text. */
+export function ifShort(text: string | undefined): string | undefined {
+  return text !== undefined && JSON.stringify(text).length <= LONGEST_TEXT ? text : undefined;
+}
+
+/** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
+export function encodeRecord(record: JobRecord): string[] {
+  const { label, times, decision, success, schedules } = record;
+  const items = [
+    encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
+    ...times.map((entry) => encodeItem('time', { ...entry, key: ifShort(entry.key), mark: ifShort(entry.mark) })),
+    ...(decision ? [encodeItem('decision', decision)] : []),
+    ...(success ? [encodeItem('success', success)] : []),
+    ...schedules.map((schedule) => encodeItem('schedule', schedule)),
+    encodeItem('limits', record),
+  ];
+  const entries: string[][] = [];
+  for (const item of items) {
+    const last = entries.at(-1);
+    if (last && `[${[...last, item].join()}]`.length <= LONGEST_ENTRY) last.push(item);
+    else entries.push([item]);
+  }
+  return entries.map((entry) => `[${entry.join()}]`);
+}
+
+/** Skips what is not an item, because other programs can use the logs too. */
+export function decodeRecord(entries: readonly string[]): RecordPart[] {
+  return entries.flatMap(parseArray).flatMap((item) => {
+    const [type, ...values] = Array.isArray(item) ? (item as unknown[]) : [];
+    if (typeof type !== 'string' || !Object.hasOwn(ITEMS, type)) return [];
+    const checks = Object.entries<Check>(ITEMS[type as ItemType]);
+    if (!checks.every(([, check], index) => check(values[index] ?? undefined))) return [];
+    return toPart(
+      type as ItemType,
+      Object.fromEntries(checks.map(([name], index) => [name, values[index] ?? undefined])),
+    );
+  });
+}
+
+function toPart(type: ItemType, fields: object): RecordPart {
+  switch (type) {
+    case 'job':
+      return { label: fields as JobRecord['label'] };
+    case 'time':
+      return { times: [fields as TimeEntry] };
+    case 'schedule':
+      return { schedules: [fields as RecordedSchedule] };
+    case 'decision':
+    case 'success':
+      return { [type]: fields };
+    case 'limits':
+      return fields;
+  }
+}
+
+function encodeItem(type: ItemType, fields: object): string {
+  const values = Object.keys(ITEMS[type]).map((name): unknown => Reflect.get(fields, name));
+  return JSON.stringify([type, ...values.slice(0, values.findLastIndex((value) => value !== undefined) + 1)]);
+}
+
+function parseArray(entry: string): unknown[] {
+  try {
+    const value: unknown = JSON.parse(entry);
+    return Array.isArray(value) ? value : [];
+  } catch {
+    return [];
+  }
+}

@@ -1,0 +1,140 @@
+import type { SharedLogs } from '../../stores/shared-logs.js';
+import { shortHash } from '../job-identity.js';
+import { emptyRecord, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
+import { isJobKind } from '../kinds/job-kind.js';
+import { importHistory } from './earlier-releases.js';
+import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
+import { decodeRecord, isRecordLog } from './record-format.js';
+
+/** All that the logs say about one job. */
+export interface StoredJob {
+  /** Includes the records of its former ids, and the history of earlier releases. */
+  readonly record: JobRecord;
+  /** The records that the store has for it. */
+  readonly copies: readonly JobRecord[];
+  readonly events: JobEvents;
+}
+
+/** A job of this instance. */
+export interface ExpectedJob {
+  readonly label: JobLabel;
+  readonly schedule: { readonly text: string; readonly zone?: string | undefined };
+}
+
+/** An event, a record or a job of this instance, by what reveals its job. */
+type Trace = Pick<JobEvent, 'id' | 'key' | 'schedule' | 'mode' | 'run'> & {
+  readonly name: string;
+  readonly event?: StoredEvent;
+  readonly copy?: JobRecord;
+  readonly expected?: ExpectedJob;
+};
+
+/** Returns undefined if the entries have no record. */
+export function readRecord(entries: readonly string[], now: number): JobRecord | undefined {
+  const parts = decodeRecord(entries);
+  const label = parts.find((part) => part.label)?.label;
+  return label && merge(emptyRecord(label), parts, now);
+}
+
+/** Returns each job of the logs, and each expected one. */
+export function readJobs(logs: SharedLogs, expectedJobs: readonly ExpectedJob[], now: number): StoredJob[] {
+  const copies = [...logs].flatMap(([log, entries]) => (isRecordLog(log) ? (readRecord(entries, now) ?? []) : []));
+  const traceOf = ({ id, name, key, kind }: JobLabel, schedule = ''): Trace => ({
+    ...{ id, name, key, schedule },
+    mode: kind === 'cron' ? undefined : kind,
+  });
+  const traces = [
+    ...expectedJobs.map((expected) => ({ ...traceOf(expected.label, expected.schedule.text), expected })),
+    ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
+    ...readEvents(logs).map((event) => ({ ...event, event })),
+  ];
+  return groupById(traces).flatMap((family) => splitByVariant(family).map((job) => toStoredJob(job, now)));
+}
+
+function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
+  const expected = traces.find((trace) => trace.expected)?.expected;
+  const copies = traces.flatMap(({ copy }) => copy ?? []).sort((one, other) => other.label.at - one.label.at);
+  const all = traces.flatMap(({ event }) => event ?? []).sort(compareEvents);
+  const found = expected?.label ?? copies[0]?.label ?? labelOf(all);
+  const hasChangingKey = copies.some(({ label }) => label.hasChangingKey);
+  const stored = merge(emptyRecord(hasChangingKey ? { ...found, variant: undefined } : found), copies, now);
+  const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
+  const events = all.slice(forgetting + 1);
+  // Without a record, the history is all that is left, whoever has written it.
+  const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || copies.length === 0);
+  const schedules = [...(expected ? [expected.schedule] : []), ...stored.schedules];
+  const imported = unrecorded.length > 0 ? [importHistory(unrecorded, stored, schedules, now)] : [];
+  return { record: merge(stored, imported, now), copies, events };
+}
+
+function labelOf(events: JobEvents): JobLabel {
+  const { name, id = shortHash(name), variant, mode } = events.findLast((event) => event.id) ?? events.at(-1)!;
+  return { id, variant, name, kind: isJobKind(mode) ? mode : 'cron', key: events.map(keyOf).findLast(Boolean) };
+}
+
+/** Earlier releases know no variants, so the key or the schedule of an event shows to which one it belongs. */
+function splitByVariant(family: readonly Trace[]): Trace[][] {
+  if (family.some(({ copy, expected }) => (copy ?? expected)?.label.hasChangingKey)) return [[...family]];
+  const variantOf = ({ event, copy, expected }: Trace): string | undefined =>
+    (event ?? copy?.label ?? expected?.label)?.variant;
+  const byVariant = new Map<string | undefined, Trace[]>();
+  for (const trace of family) {
+    const same = byVariant.get(variantOf(trace)) ?? [];
+    same.push(trace);
+    byVariant.set(variantOf(trace), same);
+  }
+  const plain = byVariant.get(undefined) ?? [];
+  byVariant.delete(undefined);
+  if (byVariant.size === 0) return [plain];
+  const earlier = plain.filter(({ event }) => event && !event.recorded);
+  const keys = new Set(earlier.map(keyOf).filter(Boolean));
+  const assigned = new Set<Trace>();
+  const variants = [...byVariant.values()].map((traces) => {
+    const [{ mode, schedule }] = traces as [Trace];
+    const key = traces.map(keyOf).find(Boolean);
+    const hasAllKeys = [...keys].every((each) => each === key);
+    const own = earlier.filter((trace) =>
+      mode === 'called' ? trace.schedule === schedule : hasAllKeys || keyOf(trace) === key,
+    );
+    for (const trace of own) assigned.add(trace);
+    return [...traces, ...own];
+  });
+  const rest = plain.filter((trace) => !assigned.has(trace));
+  return rest.some(({ event }) => !event || event.run) ? [...variants, rest] : variants;
+}
+
+function groupById(traces: readonly Trace[]): Trace[][] {
+  const earlierIds = new Map<string, string>();
+  const firstId = (id: string): string => (earlierIds.has(id) ? firstId(earlierIds.get(id)!) : id);
+  const idsByTrait = new Map<string, string>();
+  const found: [id: string, trace: Trace][] = [];
+  // Runs come before other events without an id, because only their key reveals a job that has another name now.
+  const rank = ({ id, run }: Trace): number => (id ? 0 : run ? 1 : 2);
+  for (const trace of traces.toSorted((one, other) => rank(one) - rank(other))) {
+    const { name, schedule, mode } = trace;
+    const key = keyOf(trace);
+    const [exact, ...withKey] = [
+      [name, key, schedule],
+      [name, key, ''],
+      ['', key, schedule],
+    ].map((trait) => trait.join('\n')) as [string, ...string[]];
+    const [withoutKey, anyKey] = [[`${name}\n\n${schedule}`, name], `${name}\n*`];
+    const traits = key === '' ? withoutKey : [exact, ...withKey, anyKey];
+    const id = trace.id ?? traits.map((trait) => idsByTrait.get(trait)).find(Boolean);
+    // The id changes if the job gets a name in `@Cron`, or another job gets its key.
+    const sameJob = trace.id && key !== '' ? idsByTrait.get(exact) : undefined;
+    if (sameJob && firstId(sameJob) !== firstId(id!)) earlierIds.set(firstId(id!), firstId(sameJob));
+    for (const trait of id ? [exact, ...withKey, ...withoutKey, ...(mode === 'called' ? [anyKey] : [])] : []) {
+      if (!idsByTrait.has(trait)) idsByTrait.set(trait, id!);
+    }
+    found.push([id ?? shortHash(name), trace]);
+  }
+  const jobs = new Map<string, Trace[]>(found.map(([id]) => [firstId(id), []]));
+  for (const [id, trace] of found) jobs.get(firstId(id))!.push(trace);
+  return [...jobs.values()];
+}
+
+/** Returns the ids of all records that a job has in the store, and the one that it has now. */
+export function recordIdsOf({ record, copies }: StoredJob): string[] {
+  return [...new Set([record, ...copies].map(({ label }) => recordIdOf(label)))];
+}

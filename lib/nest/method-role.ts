@@ -1,0 +1,55 @@
+import type { JobKind } from '../jobs/kinds/job-kind.js';
+import {
+  cronOptionsOf,
+  intervalOf,
+  isBackgroundHandler,
+  isScheduled,
+  schedulerNameOf,
+} from './internals/handler-metadata.js';
+import { decoratedMethod, type LockedMethod } from './locked-method.js';
+
+/** What the other decorators of a `@WithLock` method make of it. */
+export interface MethodRole {
+  /** Undefined if the method is no job. */
+  readonly kind: JobKind | undefined;
+  /** The expression or the date of `@Cron`, or the time of `@Interval`. */
+  readonly schedule: string | Date | number | undefined;
+  /** The `name` in `@Cron` or `@Interval`. */
+  readonly givenName: string | undefined;
+  readonly hasOwnZone: boolean;
+  /** It has `@Cron`, `@Interval` or `@Timeout`. */
+  readonly isScheduled: boolean;
+  /** It is scheduled or has `@OnEvent`, so no caller uses its result. */
+  readonly isBackground: boolean;
+  /** A decorator above `@WithLock` has replaced the method. */
+  readonly isWrapped: boolean;
+}
+
+const roles = new WeakMap<LockedMethod, MethodRole>();
+
+/** Decides at the first use, because the decorators above `@WithLock` run after it. */
+export function roleOf(method: LockedMethod): MethodRole {
+  const role = roles.get(method) ?? findRole(method);
+  roles.set(method, role);
+  return role;
+}
+
+function findRole(method: LockedMethod): MethodRole {
+  const handler = decoratedMethod(method.prototype, method.name);
+  const [cron, intervalMs] = [cronOptionsOf(handler), intervalOf(handler)];
+  return {
+    kind: intervalMs === undefined ? kindOf(method, cron !== undefined) : 'interval',
+    schedule: cron?.cronTime ?? intervalMs,
+    givenName: schedulerNameOf(handler),
+    hasOwnZone: (cron?.timeZone ?? cron?.utcOffset) !== undefined,
+    isScheduled: isScheduled(handler),
+    isBackground: isBackgroundHandler(handler),
+    isWrapped: handler !== method.wrapper,
+  };
+}
+
+function kindOf({ workOf, oncePerTick }: LockedMethod, hasCron: boolean): JobKind | undefined {
+  if (!hasCron) return oncePerTick ? 'called' : undefined;
+  if (workOf) return 'once';
+  return oncePerTick === false ? 'each' : 'cron';
+}
