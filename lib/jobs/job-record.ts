@@ -143,37 +143,33 @@ export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): 
 export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
   const all = [record, ...parts];
   const present = (at = 0): number => (at > now + CLOCK_TOLERANCE_MS ? 0 : at);
-  const forgottenAt = Math.max(...all.map((part) => present(part.forgottenAt)));
-  const latest = <T extends { readonly at: number }>(facts: readonly (T | undefined)[], from: number): T | undefined =>
-    highest(
-      facts.flatMap((fact) => (fact && present(fact.at) >= from ? { ...fact, at: present(fact.at) } : [])),
-      ({ at }) => [at],
-    );
-  const labels = all.map((part) => part.label);
+  const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
+    Math.max(...all.map((part) => present(part[field])));
+  const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
+  const latestFact = <Name extends 'success' | 'decision'>(name: Name): JobRecord[Name] => {
+    const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
+    return highest(facts, ({ at }) => [at]) as JobRecord[Name];
+  };
+  const labels = all.flatMap((part) => part.label ?? []);
+  const label = highest(labels, ({ at }) => [present(at)])!;
   const schedules = all
     .flatMap((part) => part.schedules ?? [])
-    .map((schedule) => ({ ...schedule, seenAt: present(schedule.seenAt) }));
+    .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
   const times = all.flatMap((part) => part.times ?? []);
-  const firstFact = Math.max(forgottenAt, 1);
   const merged: JobRecord = {
     label: {
-      ...latest(labels, 0)!,
+      ...label,
+      at: present(label.at),
       id: record.label.id,
       variant: record.label.variant,
-      hasChangingKey: labels.some((label) => label?.hasChangingKey) || undefined,
+      hasChangingKey: labels.some((each) => each.hasChangingKey) || undefined,
     },
     schedules: mergeSchedules(schedules.filter(({ seenAt }) => seenAt >= forgottenAt)),
-    times: mergeTimes(times.filter(({ at }) => at >= forgottenAt)),
-    settledBefore: Math.max(...all.map((part) => present(part.settledBefore))),
+    times: mergeTimes(times.filter(({ time, at }) => time >= settledBefore && at >= forgottenAt)),
+    settledBefore,
     forgottenAt,
-    success: latest(
-      all.map((part) => part.success),
-      firstFact,
-    ),
-    decision: latest(
-      all.map((part) => part.decision),
-      firstFact,
-    ),
+    success: latestFact('success'),
+    decision: latestFact('decision'),
   };
   return compact(merged, now);
 }
@@ -183,7 +179,7 @@ function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[]
     ...highest(same, ({ seenAt }) => [seenAt])!,
     lastRun: Math.max(...same.map(({ lastRun = 0 }) => lastRun)) || undefined,
   }));
-  schedules.sort((one, other) => other.seenAt - one.seenAt || compareText(one, other));
+  schedules.sort((one, other) => other.seenAt - one.seenAt || compareFields(one, other));
   // Visitors must not push out the schedule that does the work.
   const working = highest(schedules, ({ lastRun = 0, seenAt }) => [lastRun, seenAt]);
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
@@ -192,12 +188,12 @@ function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[]
 function mergeTimes(copies: readonly TimeEntry[]): TimeEntry[] {
   return groupBy(copies, ({ time, isCall, key }) => (isCall ? `${time} ${key}` : String(time)))
     .map((same) => highest(same, ({ token, state, attempts, at }) => [token, RUN_STATES.indexOf(state), attempts, at])!)
-    .sort((one, other) => one.time - other.time || one.at - other.at || compareText(one, other));
+    .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
 }
 
 /** Keeps the record small, however long the job runs or fails. */
 function compact(record: JobRecord, now: number): JobRecord {
-  const entries = withFewCalls(record.times.filter(({ time }) => time >= record.settledBefore));
+  const entries = withFewCalls(record.times);
   const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ attempts }) => attempts > 0);
@@ -238,24 +234,30 @@ function withFewCalls(entries: readonly TimeEntry[]): TimeEntry[] {
 
 /** Compares the numbers in turn. All instances must also agree about a tie. */
 function highest<T extends object>(items: readonly T[], rankOf: (item: T) => readonly number[]): T | undefined {
-  const compare = (one: T, other: T): number => {
-    const otherRank = rankOf(other);
-    const differences = rankOf(one).map((value, index) => value - otherRank[index]!);
-    return differences.find((difference) => difference !== 0) ?? compareText(one, other);
+  const ranked = items.map((item) => ({ item, rank: rankOf(item) }));
+  const compare = (one: (typeof ranked)[number], other: typeof one): number => {
+    const index = one.rank.findIndex((value, position) => value !== other.rank[position]);
+    return index < 0 ? compareFields(one.item, other.item) : one.rank[index]! - other.rank[index]!;
   };
-  return items.reduce<T | undefined>((best, item) => (best && compare(item, best) <= 0 ? best : item), undefined);
+  return ranked.length === 0 ? undefined : ranked.reduce((best, each) => (compare(each, best) > 0 ? each : best)).item;
 }
 
-function compareText(one: object, other: object): number {
-  const [first, second] = [one, other].map((each) => JSON.stringify(each, Object.keys(each).sort())) as [
-    string,
-    string,
-  ];
-  return Number(first > second) - Number(first < second);
+/** Any order will do, if it does not depend on the order of the fields. */
+function compareFields(one: object, other: object): number {
+  const differing = [...Object.keys(one), ...Object.keys(other)].filter(
+    (name) => Reflect.get(one, name) !== Reflect.get(other, name),
+  );
+  const [name] = differing.sort();
+  if (name === undefined) return 0;
+  return String(Reflect.get(one, name)) > String(Reflect.get(other, name)) ? 1 : -1;
 }
 
 function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
   const groups = new Map<string, T[]>();
-  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item]);
+  for (const item of items) {
+    const group = groups.get(keyOf(item));
+    if (group) group.push(item);
+    else groups.set(keyOf(item), [item]);
+  }
   return [...groups.values()];
 }

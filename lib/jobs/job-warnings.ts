@@ -21,7 +21,7 @@ interface Logged {
   hasZones: boolean;
   /** The last report for each scheduled time. */
   readonly times: Map<number, string>;
-  /** For each kind of report, when it was last logged. */
+  /** For each kind of report, the scheduled time that was logged last. */
   readonly kinds: Map<string, number>;
 }
 
@@ -68,11 +68,13 @@ export class JobWarnings {
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
   }
 
-  /** Another state of a reported time is news. Another time is, unless the same happened to one within the last hour. */
+  /** Another state of a reported time is news. Another time is, unless the same happened to one within an hour of it. */
   #isNews({ times, kinds }: Logged, { scheduledAt }: IncompleteRun, kind: string, state: string): boolean {
-    const [time, now] = [Number(scheduledAt), this.context.runtime.clock.monotonic()];
-    const isNews = times.has(time) ? times.get(time) !== state : now - (kinds.get(kind) ?? -Infinity) >= QUIET_MS;
-    if (isNews) kinds.set(kind, now);
+    const time = Number(scheduledAt);
+    const isNews = times.has(time)
+      ? times.get(time) !== state
+      : Math.abs(time - (kinds.get(kind) ?? Infinity)) >= QUIET_MS;
+    if (isNews) kinds.set(kind, time);
     times.set(time, state);
     if (times.size > REMEMBERED_TIMES) times.delete(Math.min(...times.keys()));
     return isNews;

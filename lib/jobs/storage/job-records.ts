@@ -28,6 +28,8 @@ interface Slot {
   /** Counts the writes that have ended. A read says nothing about those that end after it was sent. */
   writes: number;
   saving: Promise<void>;
+  /** A record that is read every few seconds has rarely changed. */
+  lastRead?: { readonly text: string; readonly record: JobRecord | undefined };
   lastEnd?: StoredEvent | undefined;
 }
 
@@ -103,7 +105,10 @@ export class JobRecords {
     const writes = slots.map((slot) => slot.writes);
     const logs = await this.history.readLogs(slots.map(({ id }) => recordLogOf(id)));
     for (const [index, slot] of slots.entries()) {
-      const stored = readRecord(logs.get(recordLogOf(slot.id)) ?? [], this.history.now);
+      const entries = logs.get(recordLogOf(slot.id)) ?? [];
+      const text = entries.join('\n');
+      if (slot.lastRead?.text !== text) slot.lastRead = { text, record: readRecord(entries, this.history.now) };
+      const stored = slot.lastRead.record;
       this.#absorb(slot, stored, stored, slot.writes === writes[index], readAt);
     }
   }

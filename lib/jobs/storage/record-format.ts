@@ -73,6 +73,9 @@ const ITEMS = {
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
 type ItemType = keyof typeof ITEMS;
+const CHECKS = new Map<unknown, [string, Check][]>(
+  Object.entries(ITEMS).map(([type, fields]) => [type, Object.entries<Check>(fields)]),
+);
 
 /** With a longer key or mark, an item may not fit into an entry. */
 const LONGEST_TEXT = 150;
@@ -113,16 +116,18 @@ export function encodeRecord(record: JobRecord): string[] {
 
 /** Skips what is not an item, because other programs can use the logs too. */
 export function decodeRecord(entries: readonly string[]): RecordPart[] {
-  return entries.flatMap(parseArray).flatMap((item) => {
-    const [type, ...values] = Array.isArray(item) ? (item as unknown[]) : [];
-    if (typeof type !== 'string' || !Object.hasOwn(ITEMS, type)) return [];
-    const checks = Object.entries<Check>(ITEMS[type as ItemType]);
-    if (!checks.every(([, check], index) => check(values[index] ?? undefined))) return [];
-    return toPart(
-      type as ItemType,
-      Object.fromEntries(checks.map(([name], index) => [name, values[index] ?? undefined])),
-    );
-  });
+  return [...new Set(entries)].flatMap(parseArray).flatMap((item) => (Array.isArray(item) && decodeItem(item)) || []);
+}
+
+function decodeItem(item: readonly unknown[]): RecordPart | undefined {
+  const checks = CHECKS.get(item[0]);
+  if (!checks) return undefined;
+  const fields: Record<string, unknown> = {};
+  for (const [index, [name, check]] of checks.entries()) {
+    fields[name] = item[index + 1] ?? undefined;
+    if (!check(fields[name])) return undefined;
+  }
+  return toPart(item[0] as ItemType, fields);
 }
 
 function toPart(type: ItemType, fields: object): RecordPart {
