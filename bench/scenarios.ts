@@ -34,6 +34,10 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/heap.js')).measureHeap(settings),
   },
   {
+    name: 'jobs',
+    run: async (settings) => (await import('./scenarios/jobs.js')).measureJobs(settings),
+  },
+  {
     name: 'outage',
     run: async (settings) => (await import('./scenarios/outage.js')).measureOutage(settings),
   },

@@ -122,6 +122,7 @@ export class JobRecords {
     const found = new Set<Slot>();
     for (const job of readJobs(logs, this.expectedJobs(), this.history.now)) {
       const id = recordIdOf(job.record.label);
+      if (job.record.label.hasChangingKey) this.#clearVariants(job.record.label.id);
       if (wanted && !wanted.some((slot) => slot.id === id)) continue;
       const slot = Object.assign(this.#slotOf(job.record.label), { events: job.events, recordIds: recordIdsOf(job) });
       const stored = job.copies.find(({ label }) => recordIdOf(label) === id);
@@ -157,10 +158,18 @@ export class JobRecords {
     if (isCurrent) slot.stored = stored && encodeRecord(stored).join('\n');
   }
 
+  /** The record without a variant has taken over from them. */
+  #clearVariants(id: string): void {
+    for (const slot of this.#slots.values()) {
+      const { label } = slot.record;
+      if (label.id === id && label.variant !== undefined) slot.record = emptyRecord(label);
+    }
+  }
+
   #logsOf({ record, events, recordIds }: Slot): string[] {
     const names = new Set([record.label.name, ...events.map(({ name }) => name)]);
     const ids = [...new Set([...recordIds, record.label.id])];
-    return [...recordIds.map(recordLogOf), ...[...names].flatMap((name) => this.history.logsOf(name, ids))];
+    return [...ids.map(recordLogOf), ...[...names].flatMap((name) => this.history.logsOf(name, ids))];
   }
 
   #slotOf(label: JobLabel): Slot {

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { WithLock } from 'nestjs-fenced-lock';
-import { loadRelease } from '../../support/releases.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
+import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { loadRelease, type Release } from '../../support/releases.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
 const world = setUpApplications();
 const { start } = world;
@@ -47,5 +47,85 @@ describe('A job runs once', () => {
     await start(job('Billing.bill', Cron(MONTHLY, UTC), WithLock('billing', { minHold: 20, catchUp: '1h' })));
     await pass(200_000);
     expect([runs.length, await rows()]).toEqual([1, [['Billing.bill', 0, 'missed']]]);
+  });
+});
+
+/** Starts an instance with a job of 5 s, in a release or in today's code. */
+async function startBilling(name: Release | 'today', schedule: string, work: () => unknown = () => undefined) {
+  const release = name === 'today' ? undefined : await loadRelease(name);
+  const lock = (release?.WithLock ?? WithLock)('billing', name === 'f471796' ? {} : { catchUp: '1h' });
+  const Billing = jobClass('Billing.bill', [Cron(schedule, UTC), lock], async () => {
+    runs.push(`${name} ${new Date().toISOString().slice(14, 16)}`);
+    await sleep(5000);
+    await work();
+  });
+  const instance = await start(Billing, release && { module: release.DistributedLockModule });
+  return { ...instance, locks: instance.app.get(release?.LockManager ?? LockManager) };
+}
+
+const fail = () => Promise.reject(new RangeError());
+
+describe.each(['f471796', 'f16ca6f'] as const)('The history of %s', (release) => {
+  it.each(['done', 'failed', 'lost', 'missed'])('opens with a run that is %s', async (result) => {
+    const old = await startBilling(release, MONTHLY, result === 'failed' ? fail : undefined);
+    await pass(result === 'missed' ? 2000 : 12_000);
+    if (result === 'lost') old.crash();
+    if (result === 'missed') await old.stop();
+    await pass(20_000);
+    await old.stop();
+    const expected = [['Billing.bill', result === 'missed' ? 0 : 1, result === 'done' ? undefined : result]];
+    expect(await rows()).toEqual(expected);
+    runs = [];
+    await startBilling('today', MONTHLY);
+    await pass(120_000);
+    const isCaughtUp = release === 'f16ca6f' && (result === 'lost' || result === 'missed');
+    expect([runs.length, (await rows())[0]![2]]).toEqual(isCaughtUp ? [1, undefined] : [0, expected[0]![2]]);
+  });
+});
+
+describe('With the release f16ca6f', () => {
+  const DIRECTIONS = [
+    ['f16ca6f', 'today'],
+    ['today', 'f16ca6f'],
+  ] as const;
+
+  describe.each(DIRECTIONS)('from %s to %s', (from, to) => {
+    it.each([
+      ['retryJob', 2, {}],
+      ['resolveJob', 1, { resolved: true }],
+    ] as const)('%s keeps its effect', async (decide, count, status) => {
+      const first = await startBilling(from, MONTHLY, fail);
+      await pass(20_000);
+      await first.stop();
+      expect(await first.locks[decide]('Billing.bill', DUE)).toBe(true);
+      const { locks } = await startBilling(to, MONTHLY);
+      await pass(120_000);
+      const [job] = await locks.jobs();
+      expect([runs.length, job!.incomplete, job]).toMatchObject([count, undefined, status]);
+    });
+
+    it('an interrupted run is completed once beside both', async () => {
+      const { crash } = await startBilling(from, MONTHLY);
+      for (const name of [to, from]) await startBilling(name, MONTHLY);
+      await pass(12_000);
+      crash();
+      await pass(120_000);
+      expect([runs.length, await rows()]).toEqual([2, [['Billing.bill', 2, undefined]]]);
+    });
+  });
+
+  it('no time runs twice or is reported during a deployment, a rollback and another deployment', async () => {
+    let last = await startBilling('f16ca6f', EACH_MINUTE);
+    await pass(20_000);
+    for (const name of ['today', 'f16ca6f', 'today'] as const) {
+      const next = await startBilling(name, EACH_MINUTE);
+      await pass(117_000);
+      await last.stop();
+      await pass(120_000);
+      last = next;
+    }
+    const minutes = runs.map((run) => Number(run.slice(-2)));
+    expect([minutes, world.linesWith('Billing.bill')]).toEqual([Array.from({ length: 13 }, (_, minute) => minute), []]);
+    expect(await rows()).toEqual([['Billing.bill', 13, undefined]]);
   });
 });

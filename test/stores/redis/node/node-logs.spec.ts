@@ -11,6 +11,8 @@ const HOUR_MS = 3_600_000;
 describe('Logs on Redis', () => {
   const { lab, servers } = setUpRedisNodes();
 
+  const lines: string[] = [];
+
   async function open(count: number, namespace?: string): Promise<RedlockStore> {
     const store = await connectRedis({
       nodes: urls(servers.slice(0, count)),
@@ -18,6 +20,7 @@ describe('Logs on Redis', () => {
       nodeTimeout: '2s',
       quarantine: 0,
       namespace,
+      log: (line) => void lines.push(line),
     });
     lab.closeAfterTest({ disconnect: () => void store.close() });
     return store;
@@ -65,7 +68,7 @@ describe('Logs on Redis', () => {
     expect((await store.readLogs!()).size).toBe(3000);
   });
 
-  it('are limited in number, and expire in Redis', async () => {
+  it('are limited in number, which is logged once, and expire in Redis', async () => {
     const store = await open(1);
     // These names are all in one of the 64 parts.
     const names = Array.from({ length: 30_000 }, (_, index) => `many ${index}`).filter(
@@ -73,6 +76,8 @@ describe('Logs on Redis', () => {
     );
     for (const [index, name] of names.entries()) await store.appendToLog!(name, 'entry', HOUR_MS + index);
     expect([...(await store.readLogs!()).keys()].filter((name) => name.startsWith('many'))).toHaveLength(320);
+    expect(lines.filter((line) => line.includes('no room for more scheduled jobs'))).toHaveLength(1);
+    expect([...(await store.readLogs!([names.at(-1)!, 'unknown']))]).toEqual([[names.at(-1), ['entry']]]);
     const keys = await on(servers[0], (redis) => redis.keys('lock:{%log}:*'));
     const ttls = await Promise.all(keys.map((key) => on(servers[0], (redis) => redis.pttl(key))));
     expect(Math.min(...ttls)).toBeGreaterThan(HOUR_MS / 2);
