@@ -21,7 +21,7 @@ interface Traffic {
 export async function measureJobs(settings: ScenarioSettings): Promise<Table> {
   // Hours pass in seconds, and the counts are the same on each machine.
   mock.timers.enable({ apis: ['setTimeout', 'Date'], now: START });
-  mock.method(performance, 'now', () => Date.now());
+  performance.now = () => Date.now();
   const rows: Row[] = [];
   for (const count of [20, 200]) {
     for (const fails of [false, true]) rows.push(await measureInstance(scaleOperations(count, settings), fails));

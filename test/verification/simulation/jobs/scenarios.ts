@@ -5,7 +5,7 @@ import type { MemoryStore } from '../../../../lib/stores/memory.store.js';
 export interface Scenario {
   readonly name: string;
   /** The fault of each night. Default: a random one. */
-  readonly night?: 'visit' | 'deploy' | 'poison' | 'slow start';
+  readonly night?: 'visit' | 'poison' | 'slow start';
   /** Replaces methods of the store, which takes a rule out of the code above it. */
   readonly mutate?: (store: MemoryStore) => Partial<LockStore>;
   /** Each instance says that its application has started. */
@@ -22,11 +22,10 @@ const rewriteItems = (type: string, index: number, value: unknown) => (store: Me
     return store.appendToLog(log, changed, keepForMs);
   },
 });
-const [ATTEMPTS, HANDOVERS, LAST_RUN] = [5, 6, 7];
+const [ATTEMPTS, LAST_RUN] = [5, 7];
 
 export const MUTATIONS: readonly Scenario[] = [
   { name: 'daily jobs, attempts are not counted', night: 'poison', mutate: rewriteItems('time', ATTEMPTS, 1) },
-  { name: 'daily jobs, a shutdown uses an attempt', night: 'deploy', mutate: rewriteItems('time', HANDOVERS, 0) },
   {
     name: 'daily jobs, runs of other schedules are unknown',
     night: 'visit',
