@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { findIncompleteRun } from '../../../lib/jobs/incomplete-run.js';
 import { mayStart, planJob } from '../../../lib/jobs/job-planner.js';
 import type { Decision, JobRecord, TimeEntry } from '../../../lib/jobs/job-record.js';
 import type { Repeat } from '../../../lib/jobs/job.js';
@@ -57,6 +58,7 @@ describe('The plan for the latest time', () => {
   ])('with %s', (...[, job, result, reason]) => {
     const { incomplete, start } = planJob(job, ACTIVE, NOW);
     expect([incomplete?.result, incomplete?.retry, start?.repeat?.reason]).toEqual([result, reason, reason]);
+    expect(findIncompleteRun(job, NOW)).toEqual(incomplete);
     expect(planJob(job, undefined, NOW)).toMatchObject({ incomplete, start: undefined });
   });
 
@@ -84,6 +86,11 @@ describe('The plan for the latest time', () => {
       (ms) => planJob(after([entry('missed')]), ACTIVE, T + ms).incomplete?.result,
     );
     expect(results).toEqual([undefined, 'missed']);
+  });
+
+  it('says that no call has run if all were omitted', () => {
+    const job = called(entry('missed'), { ...call('missed'), attempts: 1 });
+    expect(planJob(job, ACTIVE, NOW).incomplete?.attempts).toBe(0);
   });
 
   it('has the latest of two failures at the moment of its time', () => {

@@ -34,6 +34,11 @@ describe('Of two copies of a time', () => {
       entry('lost', { key: 'a', holder: 'a' }),
       entry('lost', { key: 'b', holder: 'b' }),
     ],
+    [
+      'they agree in any order of the fields',
+      entry('lost', { key: 'b', holder: 'a' }),
+      entry('lost', { holder: 'b', key: 'a' }),
+    ],
     ['they agree if one copy lacks a field', entry('lost', { key: 'a' }), entry('lost')],
   ])('%s', (_, loser, winner) => {
     expect(merged({ times: [loser, winner] }).times).toEqual([winner]);

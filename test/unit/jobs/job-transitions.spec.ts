@@ -124,6 +124,11 @@ describe('An instance that has the job', () => {
     expect([days(result), nextDay(result), result.schedules[0]!.isOff]).toEqual([times, next, undefined]);
   });
 
+  it('gives no window to a miss that a tick has recorded without one', () => {
+    const times = [entry('missed', { catchUpUntil: undefined })];
+    expect(observed(record({ times }), OWN, ON, NOW).times).toEqual(times);
+  });
+
   it('registers it with the time at which it is overdue', () => {
     const { label, schedules } = observed(EMPTY, OWN, ON, NOW);
     expect(schedules).toEqual([
