@@ -32,7 +32,10 @@ export class OverlappingRuns {
    */
   warnOf(job: string, tick: Tick, { key, holder, heldByThisProcess, released, situation }: LockBusyError): boolean {
     if (!holder || released) return false;
-    const { time = this.context.runtime.clock.wall() - CLOCK_TOLERANCE_MS } = tick;
+    const { intervalMs } = tick.schedule;
+    // The tick of an interval counts from its start, however long the store takes to refuse it.
+    const startedAt = intervalMs === undefined ? this.context.runtime.clock.wall() : tick.nextTime - intervalMs;
+    const { time = startedAt - CLOCK_TOLERANCE_MS } = tick;
     const name = `${job} ${key}`;
     let run = this.#runs.get(name);
     if (!run || !isSame(run.holder, holder)) {
@@ -41,7 +44,7 @@ export class OverlappingRuns {
     }
     // Another process may have started its run for this same time, and its clock may differ.
     // An interval that is registered twice has two ticks at almost the same time.
-    const sameTickMs = (tick.schedule.intervalMs ?? 0) / 2;
+    const sameTickMs = (intervalMs ?? 0) / 2;
     const isEarlier = run.firstSkipped + sameTickMs < time || (run.isOwn && holder.since.getTime() < time);
     if (!isEarlier || run.isReported) return false;
     this.context.log.warn(describeOverlap(job, situation));
