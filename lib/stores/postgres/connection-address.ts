@@ -1,6 +1,7 @@
 import { LockOptionsError, refuseUrls } from '../../common/errors.js';
 import { isAddress } from '../../common/redact.js';
 import { parseServerUrl, unquote, urlText, type UrlFormat } from '../support/server-url.js';
+import { refuseIgnoredAddress } from './ignored-options.js';
 
 /** The most common connection options of `pg`. All other options of its `ClientConfig` are accepted as well. */
 export interface PostgresConnectionOptions {
@@ -23,6 +24,12 @@ const FORMAT: UrlFormat = {
 
 /** Returns the option `connection` as options of `pg`. @throws LockOptionsError */
 export function parseConnection(connection: unknown): PostgresConnectionOptions {
+  const options = toOptionsOfPg(connection);
+  refuseIgnoredAddress({ ...options });
+  return options;
+}
+
+function toOptionsOfPg(connection: unknown): PostgresConnectionOptions {
   if (typeof connection === 'string' || connection instanceof URL)
     return { connectionString: parseUrl(urlText(connection)) };
   if (typeof connection !== 'object' || connection === null || Array.isArray(connection)) {

@@ -53,6 +53,7 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
   const quarantineMs = options.quarantine === undefined ? defaultQuarantineMs : toMs('quarantine', options.quarantine);
   const log = options.log ?? ((): void => undefined);
   for (const node of options.nodes) if (isClusterClient(node)) checkCluster(node, quarantineMs);
+  options.nodes.forEach(refuseMock);
   if (replicas > 0) options.nodes.forEach(requireSecondConnection);
   const connectionRuntime = realTime(runtime);
   const connections = await Promise.all(
@@ -84,6 +85,14 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     throw error;
   }
   return new RedlockStore(nodes, { nodeTimeoutMs, quarantineMs, log, root, waitsForReplicas: replicas > 0 }, runtime);
+}
+
+/** ioredis-mock can't run the lock scripts. It keeps its data in `context`, which no real client has. */
+function refuseMock(node: RedisNodeEntry): void {
+  if (!isRedisClient(node) || !('context' in node && 'customCommands' in node)) return;
+  const remedy =
+    "it can't run the scripts of the locks. In tests, import LockingTestingModule of nestjs-fenced-lock/testing instead.";
+  throw new LockOptionsError('client in `nodes`', 'ioredis-mock', remedy);
 }
 
 function requireSecondConnection(node: RedisNodeEntry): void {

@@ -178,6 +178,8 @@ export class ConnectionState {
 
   readonly #onClose = (): void => {
     this.#onBreak();
+    // The application has closed its own client, as it does in a shutdown. A later request fails with that reason.
+    if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     // An earlier error says more, such as a refused connection or a wrong password.
     this.#setDown(this.#downReason ?? this.#lastError ?? 'connection closed');
     if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);

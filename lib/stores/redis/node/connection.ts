@@ -42,6 +42,8 @@ export const DEFAULTS = {
   maxLoadingRetryTime: RECONNECT_BACKOFF.longestMs,
 };
 
+const LACKS_INFO = /unknown command [`'"]?info\b/i;
+
 /** A connection that breaks again within this time is not replaced at once, so that no busy loop arises. */
 const STABLE_MS = 1000;
 
@@ -73,7 +75,10 @@ export async function connect(entry: RedisNodeEntry, index: number): Promise<Con
   const options = { ...DEFAULTS, retryStrategy: createRetryStrategy(), ...given, ...REQUIRED };
   const client = url ? new Redis(String(url), options) : new Redis(options);
   // The client may emit an error before RedisNode listens to it.
-  client.on('error', () => undefined);
+  client.on('error', (error: unknown) => {
+    // The client never gets ready on a server without INFO. Without that check, requests report a server that is loading.
+    if (LACKS_INFO.test(reasonOf(error))) Object.assign(client.options!, { enableReadyCheck: false });
+  });
   // The client listens only to the first error of a socket. A TLS socket can emit another, which would end the process.
   client.on(
     'connect' as 'ready',

@@ -326,7 +326,7 @@ export class RedisNode implements LockNode {
   }
 
   /** Runs a script that the server does not know yet, and keeps for EVALSHA. */
-  #evaluateAndLoad({ text, keyCount, args }: ScriptCall): Promise<unknown> {
+  async #evaluateAndLoad({ text, keyCount, args }: ScriptCall): Promise<unknown> {
     return this.client.eval(text, keyCount, ...args);
   }
 
@@ -397,7 +397,9 @@ export class RedisNode implements LockNode {
   /** Loads the scripts and sets the marker before the first lock. If this fails, requests for locks report it. */
   #loadScripts(): void {
     if (this.client.isCluster) return;
-    for (const text of this.#scripts.texts) this.client.script('LOAD', text).catch(() => undefined);
+    // An imitation of a client throws instead of rejecting.
+    const load = async (text: string): Promise<unknown> => this.client.script('LOAD', text);
+    for (const text of this.#scripts.texts) load(text).catch(() => undefined);
     const compareClock = this.clock?.requestSent();
     this.#firstPing = this.#evaluateAndLoad(this.#scripts.buildCall(PING)).then(
       (answer) => {
