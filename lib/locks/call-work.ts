@@ -1,5 +1,5 @@
 import type { HeldLock } from './held-lock.js';
-import type { Work, WorkGroup } from './work-group.js';
+import type { AwaitedRequest, Work, WorkGroup } from './work-group.js';
 
 type PendingCall = Required<Pick<Work, 'isNested' | 'refuse'>>;
 
@@ -7,6 +7,7 @@ type PendingCall = Required<Pick<Work, 'isNested' | 'refuse'>>;
 export class CallWork implements Work {
   lock: HeldLock | undefined = undefined;
   group: WorkGroup | undefined = undefined;
+  request: AwaitedRequest | undefined = undefined;
   indexInSet = 0;
   /** The call ends with the last of its parts: acquiring, holding the lock, and running the work. */
   #openParts = 0;

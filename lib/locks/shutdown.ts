@@ -5,13 +5,13 @@ import type { LockStore } from '../stores/lock-store.js';
 import type { HeldLock } from './held-lock.js';
 import { IndexedSet } from './indexed-set.js';
 import { describeLocks, type LockLog } from './lock-warnings.js';
-import { WorkGroup, workingMs, type Work } from './work-group.js';
+import { WorkGroup, workingMs, type AwaitedRequest, type TimeoutEffect, type Work } from './work-group.js';
 
-/**
- * A shorter time cuts off long jobs, a longer one delays deployments. Kubernetes kills a process after 30 s by default.
- */
+/** For `LockManager.shutdown()`. A shorter time cuts off long jobs, a longer one delays deployments. */
 export const DEFAULT_SHUTDOWN_TIMEOUT_MS = 10_000;
 const LONGEST_CLOSING_MS = 1000;
+/** For work that has outlasted the timeout in a request, which has now ended. */
+const AFTER_REQUEST_MS = 1000;
 
 /**
  * The shutdown of a manager, in three steps. An application runs its own hooks between them.
@@ -20,6 +20,9 @@ const LONGEST_CLOSING_MS = 1000;
  * 2. `drain` waits for the work that has started since. Consumers such as microservices still deliver work after the
  *    first step, and it would be lost without its lock. Each of these calls has the whole timeout.
  * 3. `close` grants locks only to running work, waits for it, and closes the store.
+ *
+ * Between the first two steps, the application waits for its open requests anyway. So their work keeps its locks beyond
+ * the timeout, and their clients get the answer that they would get without a lock.
  */
 export class Shutdown {
   readonly heldLocks = new IndexedSet<HeldLock>();
@@ -30,6 +33,10 @@ export class Shutdown {
    * so the first step does not wait for it.
    */
   isStartingUp = false;
+  /** Returns the open request of the running code. Undefined without an HTTP server. */
+  findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
+  /** What the timeout does to the work of open requests, until the second step. */
+  effectOnRequests: TimeoutEffect = 'spares';
   readonly #running = new WorkGroup();
   readonly #sinceStartup = new WorkGroup();
   readonly #groups = new Set([this.#running, this.#sinceStartup]);
@@ -52,13 +59,15 @@ export class Shutdown {
 
   /** Whether a call can still get a lock. `outer` is the group of the running work that makes the call. */
   admits(outer: WorkGroup | undefined): boolean {
-    return outer ? !outer.isAborted : this.#closed === undefined;
+    if (!outer) return this.#closed === undefined;
+    return !outer.isAborted || (this.effectOnRequests !== 'ends' && this.findRequest?.() !== undefined);
   }
 
   /** Returns the group that the work must be removed from when it ends. */
   add(work: Work, outer: WorkGroup | undefined, mayEndInHook: boolean): WorkGroup {
     const existing = outer ?? (this.hasStarted ? undefined : mayEndInHook ? this.#sinceStartup : this.#running);
     const group = existing ?? new WorkGroup();
+    work.request = this.findRequest?.();
     group.members.add(work);
     if (!existing) this.#limit(group);
     return group;
@@ -90,6 +99,7 @@ export class Shutdown {
   }
 
   drain(): Promise<unknown> {
+    this.#stopSparingRequests();
     // A call that has waited since the startup is a standby, not work.
     refuseOutermostCalls(this.#sinceStartup);
     return Promise.all([...this.#groups].map(({ ended }) => ended));
@@ -101,8 +111,19 @@ export class Shutdown {
 
   #limit(group: WorkGroup): void {
     this.#groups.add(group);
-    group.limit(this.runtime, this.#timeoutMs!);
+    group.limit(this.runtime, this.#timeoutMs!, this.#effectOn);
     void group.emptied.then(() => this.#groups.delete(group));
+  }
+
+  readonly #effectOn = ({ request }: Work): TimeoutEffect => (request?.isOpen() ? this.effectOnRequests : 'ends');
+
+  #stopSparingRequests(): void {
+    if (this.effectOnRequests === 'ends') return;
+    this.effectOnRequests = 'ends';
+    for (const group of this.#groups) {
+      const hasSparedWork = group.isAborted && [...group.members].some(({ request, lock }) => request && !lock?.loss);
+      if (hasSparedWork) group.limit(this.runtime, Math.min(AFTER_REQUEST_MS, this.#timeoutMs!), this.#effectOn);
+    }
   }
 
   async #close(timeoutMs: number): Promise<void> {

@@ -2,17 +2,32 @@ import { startPause, type Runtime } from '../common/runtime.js';
 import type { HeldLock } from './held-lock.js';
 import { IndexedSet, type Indexed } from './indexed-set.js';
 
+/** A request that the application waits for before it exits. */
+export interface AwaitedRequest {
+  isOpen(): boolean;
+}
+
 /** Something that a shutdown waits for: a call from its first attempt to its release, or a write in the background. */
 export interface Work extends Indexed {
   /** Undefined until the call has its lock. */
   readonly lock?: HeldLock | undefined;
   /** Whether running work has started it. Only needed until it has its lock. */
   readonly isNested?: boolean;
+  /** The request that has made the call, if any. */
+  request?: AwaitedRequest | undefined;
   /** Makes the call fail with `LockShutdownError`, unless it has its lock already. */
   refuse?(): void;
 }
 
-/** The end of the timeout is reserved for work to stop: a tenth of it, but a second if that is at most a fifth. */
+/**
+ * What the end of the timeout does to a held lock.
+ * - `ends`: the work is interrupted, and then loses its lock.
+ * - `interrupts`: only work that watches its lock is stopped.
+ * - `spares`: the work continues.
+ */
+export type TimeoutEffect = 'ends' | 'interrupts' | 'spares';
+
+/** Work gets 10 % of the timeout to stop. Below 10 s, it gets one second or 20 %, whichever is less. */
 function stoppingMs(timeoutMs: number): number {
   return Math.max(timeoutMs / 10, Math.min(1000, timeoutMs / 5));
 }
@@ -50,7 +65,7 @@ export class WorkGroup {
 
   /** The locks whose work has not stopped. */
   get locks(): HeldLock[] {
-    return [...this.members].flatMap(({ lock }) => (lock && !lock.isReleased ? lock : []));
+    return [...this.members].flatMap((work) => heldLockOf(work) ?? []);
   }
 
   remove(work: Work): void {
@@ -58,14 +73,14 @@ export class WorkGroup {
     if (this.members.size === 0) this.#onEmpty?.();
   }
 
-  /** Starts the countdown. It releases no lock: only the work knows when it has stopped. */
-  limit(runtime: Runtime, timeoutMs: number): void {
+  /** Starts the countdown, or another one for spared work. It releases no lock: only the work knows when it has stopped. */
+  limit(runtime: Runtime, timeoutMs: number, effectOn: (work: Work) => TimeoutEffect): void {
     if (this.members.size === 0) return;
-    this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
+    if (!this.#onEmpty) this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
     this.#ended = new Promise((resolve) => {
-      const cancelAbort = startPause(runtime, () => this.#abort(), workingMs(timeoutMs));
+      const cancelAbort = startPause(runtime, () => this.#abort(effectOn), workingMs(timeoutMs));
       const end = (): void => {
-        for (const lock of this.locks) lock.abort('shutdown');
+        for (const work of [...this.members]) if (effectOn(work) === 'ends') heldLockOf(work)?.abort('shutdown');
         resolve();
       };
       const cancelEnd = startPause(runtime, end, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
@@ -77,9 +92,13 @@ export class WorkGroup {
     });
   }
 
-  #abort(): void {
+  #abort(effectOn: (work: Work) => TimeoutEffect): void {
     this.#isAborted = true;
     for (const work of [...this.members]) work.refuse?.();
-    for (const lock of this.locks) lock.interrupt();
+    for (const work of [...this.members]) if (effectOn(work) !== 'spares') heldLockOf(work)?.interrupt();
   }
+}
+
+function heldLockOf({ lock }: Work): HeldLock | undefined {
+  return lock && !lock.isReleased ? lock : undefined;
 }

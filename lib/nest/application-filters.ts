@@ -1,6 +1,6 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
 import { LockError } from '../common/errors.js';
-import { toSafeError } from './error-response.js';
+import { toResponse, toSafeError } from './error-response.js';
 import { prependFilter, type FilterEntry } from './internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 
@@ -32,11 +32,13 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry | undefi
   const func = (exception: unknown, host: ArgumentsHost): unknown => {
     const error = exception as LockError;
     const type = host.getType<string>();
-    // Most filters can only respond to HTTP requests, so other transports keep the order of Nest.
-    const first = findFilter(type === 'http' ? others : filters, error);
+    // Most filters can only respond to HTTP requests, so other transports keep the order of Nest. But a failure, such as
+    // a lost lock, takes the way of the handler's own errors, where error monitoring sees it.
+    const prefersApplication = type === 'http' || toResponse(error).status === 500;
+    const first = findFilter(prefersApplication ? others : filters, error);
     if (first && namesLockError(first, error)) return first.func(error, host);
     const safeError = toSafeError(error);
-    const filter = type === 'http' ? findFilter(others, safeError) : first;
+    const filter = prefersApplication ? findFilter(others, safeError) : first;
     if (!filter) return fallback.func(error, host);
     fallback.func(new DelegatedError(error), host);
     const result = filter.func(safeError, host);

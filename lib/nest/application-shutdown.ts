@@ -4,10 +4,14 @@ import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
 import type { Shutdown } from '../locks/shutdown.js';
+import { trackRequests } from './calls/open-requests.js';
 import { instancesOf } from './internals/container.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
-import { isOrchestrator } from './internals/scheduler.js';
+import { isStartedInWatchMode } from './internals/watch-mode.js';
 import { lockedMethodsOf } from './lock-explorer.js';
+
+/** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
+const DEFAULT_TIMEOUT_MS = 7000;
 
 /**
  * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:
@@ -19,6 +23,9 @@ import { lockedMethodsOf } from './lock-explorer.js';
 @Injectable()
 export class ApplicationShutdown {
   private readonly timeouts = new Map<Shutdown, number>();
+  /** How long the first step may delay the hooks. A `shutdownTimeout` instead gives each call its own time. */
+  private longestDelayMs: number | undefined = DEFAULT_TIMEOUT_MS;
+  private readonly isInWatchMode = isStartedInWatchMode();
   private hasBegun = false;
   private hasDrained = false;
 
@@ -28,8 +35,21 @@ export class ApplicationShutdown {
   ) {}
 
   /** Two lock modules of a test can share a manager. Then the shorter timeout counts. */
-  add(shutdown: Shutdown, timeoutMs: number): void {
-    this.timeouts.set(shutdown, Math.min(timeoutMs, this.timeouts.get(shutdown) ?? Infinity));
+  add(shutdown: Shutdown, timeoutMs: number | undefined): void {
+    this.timeouts.set(shutdown, Math.min(timeoutMs ?? DEFAULT_TIMEOUT_MS, this.timeouts.get(shutdown) ?? Infinity));
+    if (timeoutMs === undefined) return;
+    this.longestDelayMs = undefined;
+    // The option promises that the signal of each call aborts.
+    shutdown.effectOnRequests = 'interrupts';
+  }
+
+  /** Call this when the HTTP server exists, before it listens. */
+  watchRequests(): void {
+    const { server } = this;
+    // A test can replace the adapter, and a serverless one has no such server.
+    if (typeof server?.prependListener !== 'function') return;
+    const findRequest = trackRequests(server);
+    for (const shutdown of this.timeouts.keys()) shutdown.findRequest = findRequest;
   }
 
   setStartingUp(isStartingUp: boolean): void {
@@ -40,9 +60,11 @@ export class ApplicationShutdown {
     if (this.hasBegun) return;
     this.hasBegun = true;
     const { hasWork } = this;
-    if (hasWork) this.freePort();
+    // The next process needs the port already.
+    if (hasWork && this.isInWatchMode) this.server?.close();
     const ended = [...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs));
-    await Promise.all([...ended, this.closeQueueWorkers(hasWork)]);
+    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasWork)]);
+    await (this.longestDelayMs === undefined ? allEnded : waitAtMost(systemRuntime, this.longestDelayMs, allEnded));
   }
 
   /** The first call runs the second step, and the next one the third. */
@@ -54,6 +76,10 @@ export class ApplicationShutdown {
       const workers = this.hasWork ? this.closeQueueWorkers(true) : undefined;
       await Promise.all([workers, ...[...this.timeouts.keys()].map((shutdown) => shutdown.drain())]);
     }
+  }
+
+  private get server(): Server | undefined {
+    return this.http.httpAdapter?.getHttpServer() as Server | undefined;
   }
 
   private get hasWork(): boolean {
@@ -71,16 +97,5 @@ export class ApplicationShutdown {
     await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
     // A job that arrived in the last moment may have started further work, such as an event handler.
     await Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentWork()));
-  }
-
-  /**
-   * `nest start --watch` starts the next process at once. But an application with `beforeApplicationShutdown`, as Terminus
-   * has it, may want to serve requests until its load balancer has noticed the shutdown.
-   */
-  private freePort(): void {
-    const mayKeepServing = (instance: object): boolean =>
-      'beforeApplicationShutdown' in instance && !isOrchestrator(instance);
-    if (instancesOf(this.modules.values()).some(mayKeepServing)) return;
-    (this.http.httpAdapter?.getHttpServer() as Server | undefined)?.close();
   }
 }

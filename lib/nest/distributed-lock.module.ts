@@ -10,7 +10,6 @@ import {
 } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { LockManager } from '../locks/lock-manager.js';
-import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from '../locks/shutdown.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { hasHttpServer, setHttpAdapterHost } from './calls/http-response.js';
@@ -110,7 +109,7 @@ export class DistributedLockModule
     setHttpAdapterHost(manager, http);
     if (!(manager instanceof LockManager)) return;
     this.manager = manager;
-    shutdown.add(manager.context.shutdown, settings.shutdownTimeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
+    shutdown.add(manager.context.shutdown, settings.shutdownTimeoutMs);
   }
 
   /**

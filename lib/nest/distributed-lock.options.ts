@@ -75,7 +75,8 @@ export interface DistributedLockModuleOptions {
   /**
    * How long `app.close()` waits for each call under a lock. Its signal aborts shortly before. Calls can still arrive
    * during a shutdown, so keep it below half the time that your platform allows (Kubernetes: 30 s by default). Otherwise
-   * the process is killed and its keys stay busy until their ttl ends. Default: 10 s.
+   * the process is killed and its keys stay busy until their ttl ends. Default: the hooks of the application start
+   * after 7 s at the latest, and open HTTP requests are not aborted.
    */
   readonly shutdownTimeout?: Duration;
   /**

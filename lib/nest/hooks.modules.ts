@@ -30,6 +30,7 @@ abstract class ShutdownHooks {
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
     this.shutdown.setStartingUp(true);
+    this.shutdown.watchRequests();
   }
 }
 

@@ -17,12 +17,12 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
       let removeLimits = response.isSentByHandler ? limitResponse(call, response, lock) : undefined;
       try {
         const result = await call.invokeAsync(lock);
-        if (response.hasFailed(result)) leaveUndone(lock);
+        if (response.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
         // Nest sends the response only when it has the result.
         resolve(bindToContext(result));
-        return await waitUntilSent(response, result, lock);
+        return await waitUntilSent(response, lock);
       } finally {
         removeLimits?.();
       }
@@ -39,7 +39,10 @@ export function limitResponse(call: LockedCall, response: HttpResponse, lock: Lo
   const { streamTimeout: streamTimeoutMs } = call.method;
   const removeLossListener = call.onLoss(lock, () => response.destroy());
   // `streamTimeout` doesn't apply to event streams, which may stay open.
-  if (isServerSentEvents(call.handler)) return removeLossListener;
+  if (isServerSentEvents(call.handler)) {
+    response.markAsEndless();
+    return removeLossListener;
+  }
   const startTimer = (): (() => void) => systemRuntime.timers.start(onTimeout, streamTimeoutMs);
   const onTimeout = (): void => {
     // The client isn't slow if the handler is still working.
@@ -77,7 +80,7 @@ function bindToContext(result: unknown): unknown {
 }
 
 /** Work whose response reports an error or breaks off is not done, because the client sends its request again. */
-export async function waitUntilSent(response: HttpResponse, result: unknown, lock: Lock): Promise<void> {
+export async function waitUntilSent(response: HttpResponse, lock: Lock): Promise<void> {
   await response.waitForEnd();
-  if (response.hasFailed(result) || !response.isComplete) leaveUndone(lock);
+  if (response.hasErrorStatus || !response.isComplete) leaveUndone(lock);
 }

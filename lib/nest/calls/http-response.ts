@@ -4,6 +4,7 @@ import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { isObservable } from 'rxjs';
 import type { LockManager } from '../../locks/lock-manager.js';
+import { markAsEndless } from './open-requests.js';
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
@@ -15,6 +16,8 @@ export class HttpResponse {
     private readonly response: ServerResponse,
     /** Whether the handler sends the response through `@Res()` or `@Next()`. Otherwise Nest sends its result. */
     readonly isSentByHandler: boolean,
+    /** Whether the handler has the response as a parameter, and so can set its status. */
+    private readonly isKnownToHandler: boolean,
   ) {}
 
   /** Whether the body is still being sent after the handler has returned `result`. */
@@ -27,9 +30,22 @@ export class HttpResponse {
     return this.response.headersSent;
   }
 
-  /** Whether the status of the response, or of the `Response` that the handler has returned, reports an error. */
-  hasFailed(result: unknown): boolean {
-    return (isWebResponse(result) ? result.status : this.response.statusCode) >= FIRST_ERROR_STATUS;
+  /**
+   * Whether the handler itself reports an error, with its status or with the `Response` that it has returned. An
+   * interceptor can answer in its place, for example after a timeout, which says nothing about the work.
+   */
+  hasHandlerFailed(result: unknown): boolean {
+    if (isWebResponse(result)) return result.status >= FIRST_ERROR_STATUS;
+    const isOwnStatus = this.isSentByHandler || (this.isKnownToHandler && !this.hasStarted);
+    return isOwnStatus && this.hasErrorStatus;
+  }
+
+  get hasErrorStatus(): boolean {
+    return this.response.statusCode >= FIRST_ERROR_STATUS;
+  }
+
+  markAsEndless(): void {
+    markAsEndless(this.response);
   }
 
   /** Whether the whole body was written. */

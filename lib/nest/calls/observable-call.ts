@@ -23,12 +23,12 @@ function subscribe(call: LockedCall, subscriber: Subscriber<unknown>): void {
     if (subscriber.closed) return;
     const lastValue = await forwardValues(call, lock, subscriber);
     if (!response) return void call.refuseStream(lastValue);
-    if (response.hasFailed(lastValue)) leaveUndone(lock);
+    if (response.hasHandlerFailed(lastValue)) leaveUndone(lock);
     if (!response.isStreamed(lastValue)) return;
     const removeLimits = limitResponse(call, response, lock);
     // Nest sends the last value only when the Observable has completed.
     subscriber.complete();
-    await waitUntilSent(response, lastValue, lock);
+    await waitUntilSent(response, lock);
     removeLimits();
   };
   const onSkip = (): void => {

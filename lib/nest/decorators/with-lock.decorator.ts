@@ -1,8 +1,10 @@
 import { Inject } from '@nestjs/common';
+import { isAsyncFunction } from 'node:util/types';
 import { Observable } from 'rxjs';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
 import { refuseSeveralKeys } from '../../common/lock-key.js';
 import { LONGEST_LABEL } from '../../locks/lock.options.js';
+import { reportToBull, takeBullCallback } from '../calls/bull-call.js';
 import { callForRequest } from '../calls/http-call.js';
 import { LockedCall } from '../calls/locked-call.js';
 import { callAsObservable } from '../calls/observable-call.js';
@@ -88,15 +90,12 @@ export function WithLock<A extends any[], I extends object = object>(
           throw error instanceof KeyValueError ? toFieldError(error, prototype, name) : error;
         }
       };
-    const wrapper = function (this: unknown, ...args: unknown[]): unknown {
-      const call = new LockedCall(method, this, args);
-      if (returnsObservable) return callAsObservable(call);
-      return call.response ? callForRequest(call, call.response) : callAsPromise(call);
-    };
+    const original = descriptor.value as unknown as LockedMethod['original'];
+    const wrapper = createWrapper(original, (instance, args) => callLocked(method, instance, args));
     const method: LockedMethod = {
       prototype,
       name,
-      original: descriptor.value as unknown as LockedMethod['original'],
+      original,
       wrapper,
       returnsObservable,
       keysOf: valueOfCall(readKeys),
@@ -112,6 +111,29 @@ export function WithLock<A extends any[], I extends object = object>(
     injectManager(method);
     descriptor.value = wrapper as never;
   };
+}
+
+/** Other decorators may check that a method is an async function, so the wrapper is one if the method is. */
+function createWrapper(
+  original: object,
+  call: (instance: unknown, args: unknown[]) => unknown,
+): (...args: unknown[]) => unknown {
+  if (isAsyncFunction(original)) {
+    return async function (this: unknown, ...args: unknown[]): Promise<unknown> {
+      return await call(this, args);
+    };
+  }
+  return function (this: unknown, ...args: unknown[]): unknown {
+    return call(this, args);
+  };
+}
+
+function callLocked(method: LockedMethod, instance: unknown, args: unknown[]): unknown {
+  const call = new LockedCall(method, instance, args);
+  if (method.returnsObservable) return callAsObservable(call);
+  if (call.response) return callForRequest(call, call.response);
+  const done = takeBullCallback(method, args);
+  return done ? reportToBull(callAsPromise(call), done) : callAsPromise(call);
 }
 
 /** Returns the default label, which appears in metrics. Unlike keys, there are only a few, of limited length. */

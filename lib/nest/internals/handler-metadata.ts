@@ -7,6 +7,7 @@ const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
 const PATTERN_HANDLER_METADATA = 'microservices:handler_type';
 const MESSAGE_METADATA = 'message';
 const SSE_METADATA = '__sse__';
+const BULL_MODULE_QUEUE_PROCESS = 'bull:module_queue_process';
 const METHOD_METADATA = 'method';
 export const ROUTE_ARGS_METADATA = '__routeArguments__';
 
@@ -57,6 +58,11 @@ export function isBackgroundHandler(handler: object): boolean {
 
 export function isRouteHandler(handler: object): boolean {
   return Reflect.hasOwnMetadata(METHOD_METADATA, handler);
+}
+
+/** Whether the method has `@Process` of `@nestjs/bull`. */
+export function isBullHandler(handler: object): boolean {
+  return Reflect.hasOwnMetadata(BULL_MODULE_QUEUE_PROCESS, handler);
 }
 
 /** Whether the method has `@Sse`. */

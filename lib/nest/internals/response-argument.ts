@@ -53,7 +53,7 @@ export class ResponseArgument {
     const response = (argument?.raw ?? argument) as ServerResponse | undefined;
     if (typeof response?.writableEnded !== 'boolean' || !response.req) return undefined;
     if (this.#isAdded) args.length = this.#index;
-    return new HttpResponse(response, this.#isSentByHandler);
+    return new HttpResponse(response, this.#isSentByHandler, !this.#isAdded);
   }
 }
 

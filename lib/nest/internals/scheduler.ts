@@ -29,6 +29,10 @@ interface Orchestrator {
   readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
 }
 
+const UNKNOWN_SCHEDULER =
+  'This version of @nestjs/schedule is not supported. A locked `@Interval` method can run on each instance in turn, ' +
+  'and missed runs are neither reported nor caught up. Update nestjs-fenced-lock, or install an earlier version of the scheduler.';
+
 const MOST_CALLERS = 2000;
 
 /** A `@Cron` or `@Interval` method that the scheduler runs on this instance. */
@@ -36,11 +40,6 @@ export interface ScheduledMethod {
   readonly instance: object;
   readonly method: string;
   readonly trigger: JobTrigger;
-}
-
-/** Whether this provider only stops the timers of the scheduler at a shutdown. */
-export function isOrchestrator(instance: object): boolean {
-  return 'closeCronJobs' in instance && 'mountCron' in instance;
 }
 
 /**
@@ -70,8 +69,9 @@ export class SchedulerObserver {
       this.methods ??= [];
       this.observeRegistry(registry);
       const explorer = having('lookupSchedulers') as Explorer | undefined;
-      const orchestrator = instances.find(isOrchestrator) as Orchestrator | undefined;
+      const orchestrator = having('cronJobs', 'intervals', 'addInterval') as Orchestrator | undefined;
       if (explorer && orchestrator) this.observeDiscovery(explorer, orchestrator, registry);
+      else new Logger('WithLock').warn(UNKNOWN_SCHEDULER);
     }
   }
 
