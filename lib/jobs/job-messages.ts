@@ -114,8 +114,8 @@ export function describeOverlap(name: string, situation: string): string {
 
 export function describeZones(name: string, text: string, zone: string, otherZone: string): string {
   return (
-    `This instance schedules ${name} (${text}) in the time zone ${zone}, and another one in ${otherZone}, so the job runs once for each zone. ` +
-    `Add \`{ timeZone: '${otherZone}' }\` to its @Cron, or give all instances the same TZ.`
+    `This instance schedules ${name} (${text}) in the time zone ${zone}, and another process has done so in ${otherZone}. ` +
+    'If that process keeps running, the job runs once for each zone. Add the `timeZone` in which it is meant to run to its @Cron.'
   );
 }
 

@@ -197,7 +197,7 @@ export class DistributedLockModule
     applicationsWithWarning.add(this.modules);
     logger.warn(
       'This application does not release its locks when it is stopped, so they can stay taken until their ttl ends. ' +
-        'Call app.enableShutdownHooks() in main.ts, before app.listen().',
+        'Call app.enableShutdownHooks() in main.ts, before app.listen(). A script that ends with app.close() does not need that.',
     );
   }
 }

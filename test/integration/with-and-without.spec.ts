@@ -189,7 +189,7 @@ describe('The result of a locked method', () => {
         return token;
       }
     }
-    const bills = await withLocks(new Bills());
+    const bills = withLocks(new Bills());
     const outcomes: unknown[][] = [];
     await Promise.all([1, 2].map(() => bills.bill({}, (...outcome: unknown[]) => outcomes.push(outcome))));
     expect(outcomes).toEqual([[expect.objectContaining({ name: 'LockBusyError' })], [null, expect.any(Number)]]);
