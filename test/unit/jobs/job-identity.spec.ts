@@ -109,7 +109,7 @@ describe('A warning', () => {
       await pass(1500);
     }
     expect(linesWith('time zone')).toEqual([
-      expect.stringMatching(/zone UTC, and another one in Europe\/Berlin.*timeZone/),
+      expect.stringMatching(/zone UTC, and another process has done so in Europe\/Berlin.*timeZone/),
     ]);
   });
 });
