@@ -49,6 +49,7 @@ export type { StoreObserver } from './stores/lock-store.js';
 
 // Errors
 export {
+  FencedTransactionError,
   LockBusyError,
   LockDoneError,
   LockError,

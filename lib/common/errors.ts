@@ -1,4 +1,5 @@
 import { describeValue, messageOf, quote } from './redact.js';
+import { isFromFuture, timeOfToken } from './token-time.js';
 
 /** Why one node, or a whole store, failed. */
 export interface NodeFailure {
@@ -276,13 +277,54 @@ export class StaleTokenError extends LockError {
   override readonly name = 'StaleTokenError';
   readonly code = 'STALE_TOKEN';
 
+  /** @param stored the higher token, and where it is, such as `its row in fencing_tokens` */
   constructor(
     readonly resource: string,
     readonly token: number,
+    stored?: { readonly token: number; readonly place: string },
+  ) {
+    const refusal = `Write to ${quote(resource)} with fencing token ${token} was refused: `;
+    // The token of the write counts as a clock too, because a test can have its own clock.
+    super(
+      stored &&
+        Number.isSafeInteger(stored.token) &&
+        isFromFuture(stored.token, Math.max(Date.now(), timeOfToken(token)))
+        ? `${refusal}the stored token ${stored.token} lies in the future, at ${formatEnd(timeOfToken(stored.token))}. ` +
+            'This write was not saved. A clock was ahead, or a test with a manual clock has used this database. ' +
+            `Check the clocks of all instances, also of this one. Then, when no earlier holder can still be running, delete ${stored.place}.`
+        : `${refusal}a later holder has already claimed it. ` +
+            'This write was not saved. Stop the work, and repeat it under a new lock unless the later holder does the same work.',
+    );
+  }
+}
+
+const TRANSACTION_FAILURES: Record<FencedTransactionError['reason'], string> = {
+  'rolled-back':
+    'was rolled back instead of committed, because a statement or a nested call in it had failed. Nothing was saved. ' +
+    "Don't catch that error, or put the statement in a savepoint.",
+  ended:
+    'ended before its work did. Some of its statements may be saved, also without the guard, so check the data before you repeat the work. ' +
+    "Don't commit or roll back in the work, don't catch a deadlock, and on MySQL, don't run statements that commit, such as CREATE TABLE or TRUNCATE.",
+};
+
+/** The work of `fencedTransaction` was not committed together with its claim. */
+export class FencedTransactionError extends LockError {
+  override readonly name = 'FencedTransactionError';
+  readonly code = 'FENCED_TRANSACTION';
+
+  constructor(
+    readonly resources: readonly string[],
+    readonly token: number,
+    /**
+     * - `rolled-back`: the work has caught an error after which the transaction can't commit. Nothing was saved.
+     * - `ended`: the work or the server has ended the transaction early. A part of the work may be saved.
+     */
+    readonly reason: 'rolled-back' | 'ended',
+    cause?: unknown,
   ) {
     super(
-      `Write to ${quote(resource)} with fencing token ${token} was refused: a later holder has already claimed it. ` +
-        'This write was not saved. Stop the work, and repeat it under a new lock unless the later holder does the same work.',
+      `The transaction on ${quote(resources.join(', '))} with fencing token ${token} ${TRANSACTION_FAILURES[reason]}`,
+      cause === undefined ? undefined : { cause },
     );
   }
 }

@@ -1,12 +1,13 @@
 import { LockError, LockOptionsError } from '../common/errors.js';
-import { checkToken, TABLE, toResources, type Fence } from './fence.js';
+import { hasCode, hasMessage } from './database-errors.js';
+import { TABLE, toClaim, type Claim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
 import { claimInMongo, isMongoTransaction, type MongoTransaction } from './mongo-claim.js';
-import { DIALECTS } from './sql-dialects.js';
-import { toSession, type SqlDialect, type SqlTransaction } from './sql-session.js';
+import { DIALECTS, evaluate, tableIn } from './sql-dialects.js';
+import { requireTransaction, toSession, type SqlDialect, type SqlSession, type SqlTransaction } from './sql-session.js';
 
 /** Returns the SQL that creates the table for `claimFence` and `fencedTransaction`. Run it in a migration. */
-export function fencingSchemaSql(dialect: SqlDialect = 'postgres'): string {
-  if (Object.hasOwn(DIALECTS, dialect)) return DIALECTS[dialect].schema;
+export function fencingSchemaSql(dialect: SqlDialect = 'postgres', options?: FenceOptions): string {
+  if (Object.hasOwn(DIALECTS, dialect)) return DIALECTS[dialect].createTable(tableIn(options?.schema, dialect));
   throw new LockOptionsError(
     'dialect',
     dialect,
@@ -15,45 +16,71 @@ export function fencingSchemaSql(dialect: SqlDialect = 'postgres'): string {
 }
 
 /**
- * Claims a resource for the holder of a lock. After that, claims with lower tokens are refused, so an earlier holder
- * can't overwrite the changes. The same token can claim the resource again.
+ * Claims the keys of a lock, or the given resources, in a transaction that the application owns. After that, claims
+ * with lower tokens are refused, so an earlier holder can't overwrite the changes. The same token can claim again.
  *
  * ```ts
  * await dataSource.transaction(async (tx) => {
- *   await claimFence(tx, { resource: `invoice:${id}`, token });
+ *   await claimFence(tx, lock);
  *   // read and write
  * });
  * ```
  *
- * Call it at the start of a transaction, before the first read. No other transaction can claim the resource until this
- * one ends. Outside of a transaction, it doesn't protect the statements that follow.
+ * Call it at the start of the transaction, before the first read. No other transaction can claim the resource until this
+ * one ends. It can't notice that the transaction ends early, so prefer `fencedTransaction`.
  * @throws StaleTokenError if a later holder has claimed the resource. Roll the transaction back.
  * @throws LockOptionsError for invalid arguments, and if the table of `fencingSchemaSql()` is missing.
  */
-export async function claimFence(db: SqlTransaction | MongoTransaction, { resource, token }: Fence): Promise<void> {
-  const resources = toResources(resource);
-  checkToken(token);
-  if (isMongoTransaction(db)) return claimInMongo(db, resources, token);
-  const session = toSession(db);
-  try {
-    await DIALECTS[session.dialect].claim(session, resources, token);
-  } catch (error) {
-    if (error instanceof LockError || !isUndefinedTable(error)) throw error;
-    const argument = session.dialect === 'postgres' ? '' : `'${session.dialect}'`;
-    const remedy = `create it once, in a migration, with the SQL that \`fencingSchemaSql(${argument})\` returns.`;
-    throw Object.assign(new LockOptionsError('db', `without table ${TABLE}`, remedy), { cause: error });
-  }
+export async function claimFence(
+  db: SqlTransaction | MongoTransaction,
+  lock: FencingLock | Fence | undefined,
+  options?: FenceOptions,
+): Promise<void> {
+  const claim = toClaim(lock, options);
+  return isMongoTransaction(db) ? claimInMongo(db, claim) : claimInSql(toSession(db), claim);
 }
 
 /** The codes of PostgreSQL and MySQL. SQLite has only a message. */
-const UNDEFINED_TABLE: readonly unknown[] = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
-/** Where database libraries keep the error of the server, if they throw their own error. */
-const CAUSE_PROPERTIES = ['cause', 'driverError', 'meta', 'driverAdapterError', 'original'];
+const UNDEFINED_TABLE = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
+/** PostgreSQL has no transaction for a savepoint, or MySQL has not kept the savepoint. */
+const NO_TRANSACTION = ['25P01', '1305'];
 
-function isUndefinedTable(error: unknown, depth = 0): boolean {
-  if (typeof error !== 'object' || error === null || depth > 5) return false;
-  const fields = error as Record<string, unknown>;
-  if (UNDEFINED_TABLE.includes(fields['code']) || UNDEFINED_TABLE.includes(fields['originalCode'])) return true;
-  if (String(fields['message']).includes(`no such table: ${TABLE}`)) return true;
-  return CAUSE_PROPERTIES.some((name) => isUndefinedTable(fields[name], depth + 1));
+export async function claimInSql(session: SqlSession, claim: Claim): Promise<void> {
+  if (session.mayLackTransaction) requireTransaction(await isInTransaction(session), 'fencedTransaction()');
+  const schema = claim.schema ?? (await findSchema(session));
+  const table = tableIn(schema, session.dialect);
+  try {
+    await DIALECTS[session.dialect].claim(session, table, claim);
+  } catch (error) {
+    const isMissing = hasCode(error, ...UNDEFINED_TABLE) || hasMessage(error, 'no such table: ');
+    if (error instanceof LockError || !isMissing) throw error;
+    throw Object.assign(missingTable(session.dialect, schema), { cause: error });
+  }
+}
+
+async function isInTransaction(session: SqlSession): Promise<boolean> {
+  try {
+    await session.run('SAVEPOINT fence_probe', [], false);
+    await session.run('RELEASE SAVEPOINT fence_probe', [], false);
+    return true;
+  } catch (error) {
+    if (hasCode(error, ...NO_TRANSACTION)) return false;
+    throw error;
+  }
+}
+
+/** A table on the search path comes first, because it has the claims of earlier releases, which know no other one. */
+async function findSchema(session: SqlSession): Promise<string | undefined> {
+  if (session.dialect !== 'postgres' || !session.schema) return undefined;
+  const onSearchPath = await evaluate(session, `CAST(to_regclass('${TABLE}') AS text)`);
+  return onSearchPath ? undefined : session.schema;
+}
+
+function missingTable(dialect: SqlDialect, schema: string | undefined): LockOptionsError {
+  const withoutSchema = dialect === 'postgres' ? '' : `'${dialect}'`;
+  const argument = schema === undefined ? withoutSchema : `'${dialect}', { schema: '${schema}' }`;
+  const remedy =
+    `create it once, in a migration, with the SQL that \`fencingSchemaSql(${argument})\` returns. ` +
+    'If it is in another schema, give the option `schema`. If a schema tool has dropped it, see docs/guarded-writes.md.';
+  return new LockOptionsError('db', `without table ${schema === undefined ? '' : `${schema}.`}${TABLE}`, remedy);
 }

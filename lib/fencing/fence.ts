@@ -11,8 +11,54 @@ export interface Fence {
   readonly token: number;
 }
 
-/** Returns the resources sorted, because transactions that claim them in different orders could deadlock. */
-export function toResources(resource: Fence['resource']): readonly string[] {
+/** What a guard reads from a `Lock`. Its keys are the resources. */
+export interface FencingLock {
+  readonly keys: readonly string[];
+  readonly fencingToken: number;
+}
+
+/** Options of `fencedTransaction`, `claimFence` and `fencingSchemaSql`. */
+export interface FenceOptions {
+  /**
+   * The schema that has the table `fencing_tokens`, or on MySQL, the database. Default: the one that the connection
+   * finds. If PostgreSQL finds none on its `search_path`, the schema that the ORM is configured with.
+   */
+  readonly schema?: string | undefined;
+}
+
+/** A checked fence. */
+export interface Claim {
+  /** Sorted, because transactions that claim them in different orders could deadlock. */
+  readonly resources: readonly string[];
+  readonly token: number;
+  readonly schema: string | undefined;
+}
+
+export function toClaim(fence: FencingLock | Fence | undefined, options?: FenceOptions): Claim {
+  const token = tokenOf(fence);
+  const resources = toResources(isLock(fence) ? fence.keys : fence!.resource);
+  return { resources, token, schema: options?.schema };
+}
+
+/** @throws LockOptionsError if there is no lock or no token. A lock with parallel holders throws it itself. */
+export function tokenOf(fence: FencingLock | { readonly token: number } | undefined): number {
+  if (typeof fence !== 'object' || fence === null || !(isLock(fence) || 'token' in fence)) {
+    const remedy =
+      'give the lock that `@CurrentLock()` injects in a `@WithLock` method, or that `withLock()` or `acquire()` provides. ' +
+      'In a unit test, wrap the service with `withLocks()` from nestjs-fenced-lock/testing.';
+    throw new LockOptionsError('lock', fence, remedy);
+  }
+  const token = isLock(fence) ? fence.fencingToken : fence.token;
+  if (Number.isSafeInteger(token) && token > 0) return token;
+  const remedy = 'give `lock.fencingToken` or what `@FencingToken()` injects: a positive whole number, as a number.';
+  throw new LockOptionsError('token', token, remedy);
+}
+
+function isLock(fence: object | undefined): fence is FencingLock {
+  return fence !== undefined && 'fencingToken' in fence && !('resource' in fence);
+}
+
+function toResources(resource: Fence['resource']): readonly string[] {
   const resources: readonly unknown[] = Array.isArray(resource) ? resource : [resource];
   if (resources.length === 0) {
     throw new LockOptionsError('resource', resource, 'the list is empty; name at least one resource.');
@@ -24,21 +70,17 @@ export function toResources(resource: Fence['resource']): readonly string[] {
   return [...new Set(resources as readonly string[])].sort();
 }
 
-export function checkToken(token: number): void {
-  if (Number.isSafeInteger(token) && token > 0) return;
-  const remedy = 'give `lock.fencingToken` or what `@FencingToken()` injects: a positive whole number, as a number.';
-  throw new LockOptionsError('token', token, remedy);
-}
-
 /** The table or collection with the latest token of each resource. */
 export const TABLE = 'fencing_tokens';
 
 /**
  * Whether the database has stored this token. Libraries return it as text, a number or a BigInt.
+ * @param place where the token is stored, for the advice to delete a token from the future
  * @throws StaleTokenError if it has a higher one.
  */
-export function isClaimed(stored: unknown, resource: string, token: number): boolean {
-  if (Number(String(stored)) > token) throw new StaleTokenError(resource, token);
+export function isClaimed(stored: unknown, resource: string, token: number, place: string): boolean {
+  const latest = Number(String(stored));
+  if (latest > token) throw new StaleTokenError(resource, token, { token: latest, place });
   return String(stored) === String(token);
 }
 

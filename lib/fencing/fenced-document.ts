@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { checkToken, isClaimed } from './fence.js';
+import { isClaimed, tokenOf, type FencingLock } from './fence.js';
 
 /** A collection of the MongoDB driver, or a model of Mongoose whose schema has `fence: Number`. */
 export interface DocumentCollection {
@@ -17,11 +17,11 @@ type Fields = Record<string, any>;
 export async function fencedFindOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
-  { token }: { readonly token: number },
+  lock: FencingLock | { readonly token: number } | undefined,
 ): Promise<Document | null> {
   checkCollection(collection);
   checkFilter(filter);
-  checkToken(token);
+  const token = tokenOf(lock);
   // A condition on `fence` would skip a claimed document, and find another one.
   const document = await modify(collection, filter, { $max: { fence: token } }, token, { timestamps: false });
   return document as Document | null;
@@ -37,9 +37,10 @@ export async function fencedUpdateOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
   update: object,
-  { token }: { readonly token: number },
+  lock: FencingLock | { readonly token: number } | undefined,
 ): Promise<Document | null> {
   checkUpdate(update);
+  const token = tokenOf(lock);
   const claimed = await fencedFindOne(collection, filter, { token });
   if (!claimed) return null;
   const id = { _id: claimed['_id'] };
@@ -59,13 +60,19 @@ async function modify(
   const isModel = collection['schema'] !== undefined;
   // The default format of the reply depends on the version of the driver.
   const options = isModel ? { lean: true, ...modelOptions } : { includeResultMetadata: true };
+  const path = collection['schema']?.path('fence');
+  // With `select: false`, Mongoose returns the field only on request.
+  const isHidden = (path?.selected ?? path?.options?.select) === false;
+  if (isHidden) Object.assign(options, { projection: '+fence' });
   const reply = await collection['findOneAndUpdate'](filter, update, { returnDocument: 'after', ...options });
   const document = isModel ? reply : reply?.value;
   if (document === null) return null;
   const resource = `${collection['modelName'] ?? collection['collectionName']}:${document?._id}`;
-  if (document?._id !== undefined && isClaimed(document.fence, resource, token)) return document;
-  const remedy =
-    'its reply lacks `_id` or the token. The field `fence` must be a number, and neither hidden nor immutable.';
+  if (document?._id !== undefined && isClaimed(document.fence, resource, token, 'the field `fence` of the document')) {
+    if (isHidden) delete document.fence;
+    return document;
+  }
+  const remedy = 'its reply lacks `_id` or the token. The field `fence` must be a number, and not immutable.';
   throw new LockOptionsError('collection', collection, remedy);
 }
 

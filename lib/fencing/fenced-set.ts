@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { toMs, type Duration } from '../common/duration.js';
-import { LockOptionsError, StaleTokenError } from '../common/errors.js';
+import { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { checkToken, hasMethods } from './fence.js';
+import { hasMethods, isClaimed, tokenOf, type FencingLock } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
 export interface ScriptingClient {
@@ -27,11 +27,12 @@ export interface FencedValue {
 
 /** How much longer than its value a token is kept. */
 const TOKEN_EXTRA_TTL_MS = 86_400_000;
-const REFUSED = 0;
 
+/** The first item of each reply is the token that the key has afterwards. */
 const CHECK = `
 local token = ARGV[1]
-if tonumber(redis.call('GET', KEYS[2]) or 0) > tonumber(token) then return ${REFUSED} end`;
+local latest = redis.call('GET', KEYS[2])
+if tonumber(latest or 0) > tonumber(token) then return { latest } end`;
 
 const SET = script(`${CHECK}
 local ttl = ARGV[3]
@@ -58,8 +59,8 @@ return { token, redis.call('GET', KEYS[1]) }`);
  * the new value depends on the old one, read that with `fencedGet`.
  *
  * ```ts
- * const total = await fencedGet(redis, 'total', { token });
- * await fencedSet(redis, 'total', { value: String(Number(total) + 1), token });
+ * const total = await fencedGet(redis, 'total', lock);
+ * await fencedSet(redis, 'total', { value: String(Number(total) + 1), lock });
  * ```
  *
  * @throws StaleTokenError if a later holder has called `fencedSet` or `fencedGet` for this key. The key is unchanged.
@@ -68,12 +69,14 @@ return { token, redis.call('GET', KEYS[1]) }`);
 export async function fencedSet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  { value, token, ttl }: FencedValue,
+  fenced: FencedValue | (Omit<FencedValue, 'token'> & { readonly lock: FencingLock | undefined }),
 ): Promise<void> {
+  const { value, ttl } = fenced;
   if (typeof value !== 'string') {
     throw new LockOptionsError('value', value, 'give text, such as from JSON.stringify().');
   }
-  await run(redis, SET, key, token, value, ttl === undefined ? '' : String(toMs('ttl', ttl, 1)));
+  const lock = 'token' in fenced ? fenced : fenced.lock;
+  await run(redis, SET, key, lock, value, ttl === undefined ? '' : String(toMs('ttl', ttl, 1)));
 }
 
 /**
@@ -86,9 +89,9 @@ export async function fencedSet(
 export async function fencedGet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  { token }: { readonly token: number },
+  lock: FencingLock | { readonly token: number } | undefined,
 ): Promise<string | null> {
-  const reply = await run(redis, GET, key, token);
+  const reply = await run(redis, GET, key, lock);
   if (reply.length !== 2) throw unexpectedReply(key);
   return reply[1] as string | null;
 }
@@ -101,19 +104,19 @@ async function run(
   redis: ScriptingClient | NodeRedisScriptingClient,
   { sha, text }: typeof SET,
   key: string,
-  token: number,
+  lock: FencingLock | { readonly token: number } | undefined,
   ...args: string[]
 ) {
   const client = toScriptingClient(redis);
-  checkToken(token);
+  const token = tokenOf(lock);
   const call = [2, key, tokenKey(key), String(token), ...args] as const;
   const reply = await client.evalsha(sha, ...call).catch((error: unknown) => {
     if (!(error instanceof Error && error.message.startsWith('NOSCRIPT'))) throw error;
     return client.eval(text, ...call);
   });
-  if (isNumber(reply, REFUSED)) throw new StaleTokenError(key, token);
   // Only the token shows that this is the reply of the script.
-  if (!Array.isArray(reply) || !isNumber(reply[0], token)) throw unexpectedReply(key);
+  const place = `the key ${quote(tokenKey(key))}`;
+  if (!Array.isArray(reply) || !isClaimed(reply[0], key, token, place)) throw unexpectedReply(key);
   return reply as readonly unknown[];
 }
 
@@ -131,11 +134,6 @@ function toScriptingClient(redis: ScriptingClient | NodeRedisScriptingClient): S
       return Array.isArray(reply) ? reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each)) : reply;
     };
   return { evalsha: send('evalSha'), eval: send('eval') };
-}
-
-/** Some clients are configured to return numbers as text. */
-function isNumber(reply: unknown, number: number): boolean {
-  return reply === number || reply === String(number);
 }
 
 /** Doesn't contain the reply, which may be the result of another command, with secret data. */

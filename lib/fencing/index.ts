@@ -1,6 +1,6 @@
-export type { Fence } from './fence.js';
+export type { Fence, FenceOptions, FencingLock } from './fence.js';
 export { claimFence, fencingSchemaSql } from './claim-fence.js';
-export { fencedTransaction, type PooledClient, type SqlPool } from './fenced-transaction.js';
+export { fencedTransaction, type TransactionalDatabase, type TransactionOf } from './fenced-transaction.js';
 export {
   fencedGet,
   fencedSet,
@@ -10,5 +10,5 @@ export {
 } from './fenced-set.js';
 export { fencedFindOne, fencedUpdateOne, type DocumentCollection } from './fenced-document.js';
 export type { MongoTransaction } from './mongo-claim.js';
-export type { MysqlConnection, MysqlPool } from './mysql-transaction.js';
 export type { SqlClient, SqlDialect, SqliteDatabase, SqlTransaction } from './sql-session.js';
+export type { MysqlConnection, MysqlPool, PooledClient, SqlPool } from './transactions/drivers.js';

@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isClaimed, TABLE } from './fence.js';
+import { isClaimed, TABLE, type Claim } from './fence.js';
 
 /** A transaction of MongoDB. A session alone doesn't say which database has the tokens. */
 export interface MongoTransaction {
@@ -12,11 +12,7 @@ export function isMongoTransaction(value: unknown): value is MongoTransaction {
   return typeof (value as Partial<MongoTransaction> | undefined)?.db?.collection === 'function';
 }
 
-export async function claimInMongo(
-  { db, session }: MongoTransaction,
-  resources: readonly string[],
-  token: number,
-): Promise<void> {
+export async function claimInMongo({ db, session }: MongoTransaction, { resources, token }: Claim): Promise<void> {
   if (typeof session?.inTransaction !== 'function' || !session.inTransaction()) {
     const remedy =
       'give `{ db, session }` inside of `session.withTransaction()`. On a server without transactions, use `fencedFindOne` and `fencedUpdateOne`.';
@@ -27,7 +23,7 @@ export async function claimInMongo(
   const options = { session, upsert: true, returnDocument: 'after', includeResultMetadata: true };
   for (const name of resources) {
     const reply = await db.collection(TABLE).findOneAndUpdate({ _id: name }, update, options).catch(explainStandalone);
-    if (isClaimed(reply?.value?.token, name, token)) continue;
+    if (isClaimed(reply?.value?.token, name, token, `its document in ${TABLE}`)) continue;
     throw new LockOptionsError(
       'db',
       db,

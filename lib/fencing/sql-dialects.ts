@@ -1,39 +1,41 @@
-import { LockOptionsError, StaleTokenError } from '../common/errors.js';
-import { isClaimed, TABLE } from './fence.js';
+import { LockOptionsError } from '../common/errors.js';
+import { isClaimed, TABLE, type Claim } from './fence.js';
 import type { SqlDialect, SqlSession } from './sql-session.js';
 
 interface Dialect {
-  readonly schema: string;
+  /** The character around an identifier. */
+  readonly quote: string;
+  createTable(table: string): string;
   /** Locks the rows of the resources until the end of the transaction. */
-  claim(session: SqlSession, resources: readonly string[], token: number): Promise<void>;
+  claim(session: SqlSession, table: string, claim: Claim): Promise<void>;
 }
 
 const postgres: Dialect = {
-  schema: `CREATE TABLE IF NOT EXISTS ${TABLE} (resource text PRIMARY KEY, token bigint NOT NULL);`,
-  async claim(session, resources, token) {
+  quote: '"',
+  createTable: (table) => `CREATE TABLE IF NOT EXISTS ${table} (resource text PRIMARY KEY, token bigint NOT NULL);`,
+  async claim(session, table, { resources, token }) {
     // Adapters of applications expect each parameter once and in order. The statement starts with `INSERT`, because
     // TypeORM returns the rows of other statements in another format.
-    const upsert = `INSERT INTO ${TABLE} AS latest (resource, token) VALUES (?, ?)
-ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE latest.token <= excluded.token
+    const upsert = `INSERT INTO ${table} AS latest (resource, token) VALUES (?, ?)
+ON CONFLICT (resource) DO UPDATE SET token = GREATEST(latest.token, excluded.token)
 RETURNING token`;
     for (const name of resources) {
       const rows = await read(session, upsert, [name, token]);
-      if (rows.length === 0) throw new StaleTokenError(name, token);
-      checkClaim(rows, name, token);
+      checkClaim(rows, table, name, token);
     }
   },
 };
 
 const sqlite: Dialect = {
-  schema: postgres.schema,
-  async claim(session, resources, token) {
+  ...postgres,
+  async claim(session, table, { resources, token }) {
     // Several libraries drop the rows of `INSERT … RETURNING`.
-    const upsert = `INSERT INTO ${TABLE} (resource, token) VALUES (?, ?)
+    const upsert = `INSERT INTO ${table} (resource, token) VALUES (?, ?)
 ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE token < excluded.token`;
-    const select = `SELECT CAST(token AS text) AS token FROM ${TABLE} WHERE resource = ?`;
+    const select = `SELECT CAST(token AS text) AS token FROM ${table} WHERE resource = ?`;
     for (const name of resources) {
       await session.run(upsert, [name, token], false);
-      checkClaim(await read(session, select, [name]), name, token);
+      checkClaim(await read(session, select, [name]), table, name, token);
     }
   },
 };
@@ -42,12 +44,14 @@ ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE token < exclud
 const LONGEST_NAME_BYTES = 3072;
 
 const mysql: Dialect = {
+  quote: '`',
   // Collations of text would merge names that differ in case, accents or trailing spaces.
-  schema: `CREATE TABLE IF NOT EXISTS ${TABLE} (resource varbinary(${LONGEST_NAME_BYTES}) PRIMARY KEY, token bigint NOT NULL, claims bigint NOT NULL DEFAULT 0) ENGINE=InnoDB;`,
-  async claim(session, resources, token) {
-    const lock = `INSERT INTO ${TABLE} (resource, token) VALUES (UNHEX(?), 0) ON DUPLICATE KEY UPDATE token = token`;
-    const select = `SELECT token, claims FROM ${TABLE} WHERE resource = UNHEX(?)`;
-    const update = `UPDATE ${TABLE} SET token = ?, claims = claims + 1 WHERE resource = UNHEX(?) AND token <= ?`;
+  createTable: (table) =>
+    `CREATE TABLE IF NOT EXISTS ${table} (resource varbinary(${LONGEST_NAME_BYTES}) PRIMARY KEY, token bigint NOT NULL, claims bigint NOT NULL DEFAULT 0) ENGINE=InnoDB;`,
+  async claim(session, table, { resources, token }) {
+    const lock = `INSERT INTO ${table} (resource, token) VALUES (UNHEX(?), 0) ON DUPLICATE KEY UPDATE token = token`;
+    const select = `SELECT token, claims FROM ${table} WHERE resource = UNHEX(?)`;
+    const update = `UPDATE ${table} SET token = ?, claims = claims + 1 WHERE resource = UNHEX(?) AND token <= ?`;
     // The first read fixes the snapshot of the transaction, so all earlier holders must have committed by then.
     for (const hex of resources.map(toHex)) await session.run(lock, [hex], false);
     for (const name of resources) {
@@ -55,7 +59,7 @@ const mysql: Dialect = {
       const [inSnapshot] = await read(session, select, [hex]);
       await session.run(update, [token, hex, token], false);
       const rows = await read(session, `${select} FOR UPDATE`, [hex]);
-      checkClaim(rows, name, token);
+      checkClaim(rows, table, name, token);
       if (Number(column(inSnapshot, 'claims')) + 1 === Number(column(rows[0], 'claims'))) continue;
       const remedy =
         'another transaction has claimed the resource since the first read of this one, so an update could be lost. ' +
@@ -66,6 +70,23 @@ const mysql: Dialect = {
 };
 
 export const DIALECTS: Readonly<Record<SqlDialect, Dialect>> = { postgres, mysql, mariadb: mysql, sqlite };
+
+/** Returns the name of the table for a statement. */
+export function tableIn(schema: string | undefined, dialect: SqlDialect): string {
+  if (schema === undefined) return TABLE;
+  // Libraries would take `?` and `$` for parameters, also inside of quotes.
+  if (typeof schema !== 'string' || !/^[^"`?$\\\0]+$/.test(schema)) {
+    throw new LockOptionsError('schema', schema, 'give the name of a schema, without quotes, `?`, `$` or `\\`.');
+  }
+  const { quote } = DIALECTS[dialect];
+  return `${quote}${schema}${quote}.${TABLE}`;
+}
+
+/** Returns the result of an SQL expression. */
+export async function evaluate(session: SqlSession, expression: string): Promise<unknown> {
+  const [row] = await read(session, `SELECT ${expression} AS value`, []);
+  return column(row, 'value');
+}
 
 /** Hexadecimal text doesn't depend on the character set of the connection, or on how the client escapes text. */
 function toHex(name: string): string {
@@ -82,12 +103,13 @@ async function read(session: SqlSession, sql: string, params: unknown[]): Promis
 }
 
 /** Libraries return a row as an object or an array. */
-function column(row: unknown, name: 'token' | 'claims'): unknown {
-  return Array.isArray(row) ? row[name === 'token' ? 0 : 1] : (row as Record<string, unknown> | undefined)?.[name];
+function column(row: unknown, name: 'token' | 'claims' | 'value'): unknown {
+  return Array.isArray(row) ? row[name === 'claims' ? 1 : 0] : (row as Record<string, unknown> | undefined)?.[name];
 }
 
-function checkClaim(rows: readonly unknown[], name: string, token: number): void {
-  if (rows.length !== 1 || !isClaimed(column(rows[0], 'token'), name, token)) throw unknownResult(rows);
+function checkClaim(rows: readonly unknown[], table: string, name: string, token: number): void {
+  if (rows.length !== 1 || !isClaimed(column(rows[0], 'token'), name, token, `its row in ${table}`))
+    throw unknownResult(rows);
 }
 
 /** An unknown result must not count as a claim, because outdated writes would then succeed. */

@@ -15,7 +15,7 @@ export interface SqliteDatabase {
   exec(sql: string): unknown;
 }
 
-/** A transaction of pg, PGlite, mysql2, better-sqlite3, TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize or MikroORM. */
+/** A transaction of pg, PGlite, mysql2, better-sqlite3, TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM or postgres.js. */
 export type SqlTransaction =
   | SqlClient
   | (SqlClient & { readonly dialect: SqlDialect })
@@ -23,11 +23,16 @@ export type SqlTransaction =
   | { readonly $queryRawUnsafe: unknown }
   | { readonly executeQuery: unknown }
   | { readonly getPlatform: unknown }
+  | { readonly unsafe: unknown }
   | { readonly rollback: unknown };
 
 /** Runs statements in the transaction of any library. Each parameter is a `?`. */
 export interface SqlSession {
   readonly dialect: SqlDialect;
+  /** The schema in which the library keeps the tables of the application, if it is configured with one. */
+  readonly schema?: string | undefined;
+  /** The library has begun no transaction, but the application may have sent `BEGIN` itself. */
+  readonly mayLackTransaction?: boolean;
   /** `reads` says whether the statement returns rows, because some libraries have a method for each kind. */
   run(sql: string, params: unknown[], reads: boolean): unknown;
 }
@@ -39,11 +44,12 @@ export function toSession(db: any): SqlSession {
   if (hasMethods(db, 'raw', 'queryBuilder')) return fromKnex(db);
   if (hasMethods(db, 'executeQuery', 'selectFrom')) return fromKysely(db);
   if (hasMethods(db, 'getPlatform', 'execute')) return fromMikroOrm(db);
+  if (hasMethods(db, 'unsafe', 'json')) return fromPostgresJs(db);
   if (hasMethods(db?.dialect, 'sqlToQuery')) return fromDrizzle(db);
   if (hasMethods(db?.sequelize, 'getDialect')) return fromSequelize(db);
   if (hasMethods(db, 'prepare', 'exec')) return fromSqlite(db);
   const remedy =
-    'give an object with `query(sql, params)`, or a transaction of Prisma, Knex, Drizzle, Kysely, Sequelize or MikroORM. ' +
+    'give an object with `query(sql, params)`, or a transaction of Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM or postgres.js. ' +
     'For MongoDB, give `{ db, session }` (see docs/guarded-writes.md).';
   throw new LockOptionsError('db', db, remedy);
 }
@@ -55,18 +61,45 @@ function fromQueryMethod(db: any): SqlSession {
     const connection = hasMethods(db, 'promise') ? db.promise() : db;
     return { dialect: 'mysql', run: (sql, params) => connection.query(sql, params) };
   }
-  const typeOrmDriver = db.driver ?? db.dataSource?.driver ?? db.connection?.driver ?? db.manager?.connection?.driver;
-  const dialect = dialectOf(typeOrmDriver?.options?.type ?? (typeof db.dialect === 'string' ? db.dialect : 'postgres'));
-  const isPool = typeOrmDriver ? !(db.manager ?? db).queryRunner : 'idleCount' in db;
-  if (isPool && dialect === 'postgres') warnOfPool(db);
-  else requireTransaction(!isPool, 'dataSource.transaction()');
+  const dataSource = dataSourceOf(db);
+  if (dataSource) return fromTypeOrm(db, dataSource);
+  const dialect = dialectOf(typeof db.dialect === 'string' ? db.dialect : 'postgres');
+  if ('idleCount' in db) objectToPool(db, dialect);
   return { dialect, run: (sql, params) => db.query(forDriver(dialect, sql), params) };
+}
+
+/** Returns the `DataSource` of any object of TypeORM. */
+export function dataSourceOf(db: any): any {
+  return [db, db.dataSource, db.connection, db.manager?.connection].find((each) => each?.driver?.options?.type);
+}
+
+/** With typeorm-transactional, the manager of the data source is that of the current transaction, and all others use it. */
+export function queryRunnerOf(db: any, dataSource: any): any {
+  return (db.manager ?? db).queryRunner ?? dataSource.manager?.queryRunner;
+}
+
+function fromTypeOrm(db: any, dataSource: any): SqlSession {
+  const { options, databaseConnection } = dataSource.driver;
+  const dialect = dialectOf(options.type);
+  const runner = queryRunnerOf(db, dataSource);
+  if (!runner) objectToPool(db, dialect);
+  const mayLackTransaction = runner !== undefined && !runner.isTransactionActive;
+  if (mayLackTransaction && dialect === 'sqlite') {
+    requireTransaction(databaseConnection?.inTransaction, 'dataSource.transaction()');
+  }
+  return {
+    dialect,
+    schema: options.schema,
+    mayLackTransaction,
+    run: (sql, params) => db.query(forDriver(dialect, sql), params),
+  };
 }
 
 const poolsWithWarning = new WeakSet<object>();
 
 /** Earlier releases accept a pool of PostgreSQL, so it is not refused. */
-function warnOfPool(pool: object): void {
+function objectToPool(pool: object, dialect: SqlDialect): void {
+  requireTransaction(dialect === 'postgres', 'dataSource.transaction()');
   if (poolsWithWarning.has(pool)) return;
   poolsWithWarning.add(pool);
   process.emitWarning(
@@ -80,6 +113,7 @@ function fromPrisma(tx: any): SqlSession {
   const dialect = dialectOf(tx._activeProvider);
   return {
     dialect,
+    schema: tx._engineConfig?.adapter?.options?.schema,
     run: (sql, params, reads) =>
       tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
   };
@@ -99,13 +133,27 @@ function fromKysely(trx: any): SqlSession {
     const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
     return plain.executeQuery({ sql, parameters, query, queryId: { queryId: 'claimFence' } });
   };
-  return { dialect, run };
+  // `withSchema()` is a plugin, which adds the schema to each table.
+  const [table] = trx.selectFrom('t').selectAll().compile().query.from.froms;
+  return { dialect, schema: table.table?.schema?.name, run };
+}
+
+function fromPostgresJs(sql: any): SqlSession {
+  requireTransaction(hasMethods(sql, 'savepoint') || hasMethods(sql, 'release'), 'sql.begin()');
+  return {
+    dialect: 'postgres',
+    // A reserved connection has no `savepoint()`.
+    mayLackTransaction: !hasMethods(sql, 'savepoint'),
+    // `values()` returns arrays, so that a transformation of column names has no effect.
+    run: (text, params) => sql.unsafe(numberParameters(text), params).values(),
+  };
 }
 
 function fromMikroOrm(em: any): SqlSession {
   requireTransaction(em.isInTransaction(), 'em.transactional()');
   return {
     dialect: dialectOf(em.getConnection().getKnex?.().client.dialect ?? em.getPlatform().constructor.name),
+    schema: em.schema ?? em.config.get('schema'),
     run: (sql, params, reads) => em.execute(sql, params, reads ? 'all' : 'run'),
   };
 }
@@ -113,7 +161,7 @@ function fromMikroOrm(em: any): SqlSession {
 function fromDrizzle(tx: any): SqlSession {
   if (tx.resultKind === 'sync') {
     const remedy =
-      "a synchronous transaction can't await the claim. Use `fencedTransaction(db.$client, fence, work)` instead of `db.transaction()`.";
+      "a synchronous transaction can't await the claim. Use `fencedTransaction(db, lock, work)` instead of `db.transaction()`.";
     throw new LockOptionsError('db', tx, remedy);
   }
   requireTransaction(hasMethods(tx, 'rollback'), 'db.transaction()');
@@ -130,8 +178,12 @@ function fromSequelize(transaction: any): SqlSession {
   const { sequelize } = transaction;
   return {
     dialect: dialectOf(sequelize.getDialect()),
-    run: (sql, bind, reads) =>
-      sequelize.query(numberParameters(sql), { bind, transaction, type: reads ? 'SELECT' : 'RAW' }),
+    schema: sequelize.options.define?.schema ?? sequelize.options.schema,
+    run: (sql, params, reads) => {
+      // With `bind`, the statement is prepared, which MySQL can't do with all statements.
+      const bind = params.length > 0 ? { bind: params } : {};
+      return sequelize.query(numberParameters(sql), { ...bind, transaction, type: reads ? 'SELECT' : 'RAW' });
+    },
   };
 }
 
@@ -140,14 +192,14 @@ function fromSqlite(db: any): SqlSession {
   return { dialect: 'sqlite', run: (sql, params, reads) => db.prepare(sql)[reads ? 'all' : 'run'](...params) };
 }
 
-function requireTransaction(isTransaction: unknown, begin: string): void {
+export function requireTransaction(isTransaction: unknown, begin: string): void {
   if (isTransaction) return;
   const remedy = `the claim would not protect the statements after it. Use the transaction of \`${begin}\`.`;
   throw new LockOptionsError('db', 'without a transaction', remedy);
 }
 
 /** Each library has its own names for the databases. */
-function dialectOf(name: unknown): SqlDialect {
+export function dialectOf(name: unknown): SqlDialect {
   if (/postgres|cockroach|pglite|^pg$/i.test(String(name))) return 'postgres';
   if (/mysql|mariadb/i.test(String(name))) return 'mysql';
   if (/sqlite|libsql|sqljs/i.test(String(name))) return 'sqlite';

@@ -38,6 +38,7 @@ describe('The table of errors', () => {
     lockLostError(),
     new api.LockReentryError('a'),
     new api.StaleTokenError('a', 1),
+    new api.FencedTransactionError(['a'], 1, 'ended'),
     new api.LockTicketError('used', 'a'),
     new api.LockOptionsError('a', 1, 'b'),
     new api.LockFieldError('a', 'is missing', 'b'),

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
-import { claimFence, fencingSchemaSql, StaleTokenError } from 'nestjs-fenced-lock';
+import { claimFence, fencingSchemaSql, StaleTokenError, type FencingLock } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { Pool, type PoolClient } from 'pg';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
@@ -108,18 +108,19 @@ describe('The page on guarded writes', () => {
 
   it('shows a counter in Redis that rejects a stale token', async () => {
     const { countVisit } = await snippets.claim('function countVisit').load<{
-      countVisit(redis: Redis, page: string, token: number): Promise<void>;
+      countVisit(redis: Redis, page: string, lock: FencingLock): Promise<void>;
     }>();
     const server = await RedisServer.start();
     afterwards(() => server.stop());
     const redis = new Redis(server.url);
     afterwards(async () => redis.disconnect());
-    for (const token of [OLD, OLD, NEW]) await countVisit(redis, 'home', token);
-    await expect(countVisit(redis, 'home', OLD)).rejects.toThrow(StaleTokenError);
+    const lockWith = (fencingToken: number): FencingLock => ({ keys: ['visits'], fencingToken });
+    for (const token of [OLD, OLD, NEW]) await countVisit(redis, 'home', lockWith(token));
+    await expect(countVisit(redis, 'home', lockWith(OLD))).rejects.toThrow(StaleTokenError);
     expect(await redis.get('visits:home')).toBe('3');
     // The page documents these key names.
     await redis.set('{tag}', '');
-    await countVisit(redis, '{tag}', NEW);
+    await countVisit(redis, '{tag}', lockWith(NEW));
     expect((await redis.keys('*:fence')).concat(await redis.keys('fence:*')).sort()).toEqual([
       'fence:{visits:home}',
       'visits:{tag}:fence',
@@ -133,23 +134,25 @@ describe('The page on guarded writes', () => {
     await database.pool.query('DROP TABLE invoices');
   });
 
-  it('shows the current migration, and a statement that deletes claims older than a month', async () => {
-    const [schema, mysql, clear, another] = statements;
+  it('shows the current migration, and statements that delete claims from the future, and those older than a month', async () => {
+    const [schema, mysql, repair, clear, another] = statements;
     expect(mysql).toBe(fencingSchemaSql('mysql'));
     expect(schema).toBe(fencingSchemaSql());
     expect(another).toBeUndefined();
-    const ageing = { new: 29, old: 32 };
+    const ageing = { future: -1, new: 29, old: 32 };
     for (const [name, days] of Object.entries(ageing)) {
       const token = (Date.now() - days * 86_400_000) * 1000;
       await claimFence(database.pool, { resource: `${resource}:${name}`, token });
     }
+    await database.pool.query(repair!);
+    expect(await database.claimed(`${resource}:future`)).toBeUndefined();
     await database.pool.query(clear!);
     expect(await database.claimed(`${resource}:old`)).toBeUndefined();
     expect(await database.claimed(`${resource}:new`)).toBeGreaterThan(0);
   });
 
   it('has a test for each example', () => {
-    // libraries/sql-clients.spec.ts runs this one.
+    // libraries/transactional-decorator.spec.ts runs this one.
     snippets.claim("from 'typeorm'");
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
   });

@@ -21,7 +21,7 @@ describe('The TypeScript code of each page', () => {
     const mistake = `import { WithLock } from 'nestjs-fenced-lock';\nexport const x = WithLock('a', { tll: 30 });\n`;
     await writeFile(faulty, mistake);
     // All pages share one program, because the compiler spends most of its time on the imported packages.
-    // libraries/sql-clients.spec.ts checks the example that needs TypeORM.
+    // libraries/types.spec.ts checks the example that needs TypeORM.
     const files = withCode.flatMap(({ paths, blocks }) =>
       paths.filter((_, index) => !blocks[index]!.code.includes("from 'typeorm'")),
     );

@@ -7,13 +7,13 @@ import { removeFolder } from '../../support/managed-process.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
 /** Loads a library of the test application. */
-export type Load = (name: string) => any;
+export type Load = NodeJS.Require;
 
 /**
  * Installs the libraries of `application/package.json`, unless an earlier call has. Its better-sqlite3 is libsql, which
  * has the same API and needs no compiler.
  */
-export async function installLibraries(): Promise<NodeJS.Require> {
+export async function installLibraries(): Promise<Load> {
   const manifest = await readFile(new URL('application/package.json', import.meta.url));
   const cache = join(root, 'node_modules/.cache');
   const folder = join(cache, `libraries-${createHash('sha256').update(manifest).digest('hex').slice(0, 12)}`);

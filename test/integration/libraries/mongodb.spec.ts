@@ -1,10 +1,11 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { claimFence, fencedFindOne, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
+import { claimFence, fencedFindOne, fencedTransaction, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
+import { testGuardedTransaction } from './guarded-transaction.js';
 import { testPausedHolder } from './paused-holder.js';
 import { startMongo, type Database } from './servers.js';
 import { eventually } from '../../support/eventually.js';
@@ -87,11 +88,30 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
     });
 
     if (library === 'Mongoose') {
-      it.each(codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js'))(
+      beforeEach(async () => void (await db.collection('fencing_tokens').deleteMany({})));
+      const read = async (session?: unknown): Promise<number> =>
+        (await counters.findOne({ _id }, null, { session })).total;
+      testGuardedTransaction({
+        root: () => db,
+        read,
+        write: async (session, total) => counters.updateOne({ _id }, { $set: { total } }, { session }),
+        total: read,
+        unguarded: (work) => db.transaction(work),
+        endings: {
+          'commitTransaction()': (session) => session.commitTransaction(),
+          'abortTransaction()': (session) => session.abortTransaction(),
+        },
+        fail: (session) => counters.insertOne({ _id }, { session }),
+        survivesErrors: false,
+        blocksWriteAfter: () => true,
+      });
+
+      const examples = codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js');
+      it.each(examples.filter(({ code }) => code.includes('invoices')))(
         'runs the example of the docs in line $line',
         async ({ code }) => {
           const scope = {
-            claimFence,
+            fencedTransaction,
             fencedFindOne,
             fencedUpdateOne,
             connection: db,
@@ -100,9 +120,11 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
             amount: 5,
           };
           const AsyncFunction = guarded.constructor as FunctionConstructor;
-          const add = new AsyncFunction('token', ...Object.keys(scope), code);
-          await add(NEW, ...Object.values(scope));
-          await expect(add(OLD, ...Object.values(scope))).rejects.toThrow(StaleTokenError);
+          const add = new AsyncFunction('lock', ...Object.keys(scope), code);
+          await add({ keys: [_id], fencingToken: NEW }, ...Object.values(scope));
+          await expect(add({ keys: [_id], fencingToken: OLD }, ...Object.values(scope))).rejects.toThrow(
+            StaleTokenError,
+          );
           expect((await counters.findOne({ _id })).total).toBe(5);
         },
       );
@@ -142,6 +164,13 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
       expect(await set(1, OLD)).toBeNull();
     });
 
+    it('says how to repair a token from the future', async () => {
+      await set(1, Number.MAX_SAFE_INTEGER);
+      await expect(set(2, OLD)).rejects.toThrow(/lies in the future.*delete the field `fence`/);
+      await counters.updateOne({ _id }, { $unset: { fence: 1 } });
+      expect(await set(2, OLD)).toMatchObject({ total: 2 });
+    });
+
     it('refuses a holder that is overtaken between its claim and its update', async () => {
       const findOneAndUpdate = async (...args: any[]) => {
         if (args[1].$set) await set(5, NEW);
@@ -153,11 +182,17 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
 
     if (library !== 'Mongoose') return;
 
+    it('works with a hidden field, and returns no hidden field', async () => {
+      const hidden = model({ fence: { type: Number, select: false }, secret: { type: String, select: false } });
+      await hidden.updateOne({ _id }, { secret: 'a' });
+      expect(await set(1, NEW, hidden)).toEqual({ _id, total: 1, __v: 0 });
+      await expect(set(2, OLD, hidden)).rejects.toThrow(StaleTokenError);
+    });
+
     it.each([
       {},
       { fence: String },
       { fence: { type: Number, default: 0 } },
-      { fence: { type: Number, select: false } },
       { fence: { type: Number, immutable: true } },
     ])('refuses a schema that would defeat the guard (%#)', async (fields) => {
       await expect(set(1, OLD, model(fields))).rejects.toThrow(/^Invalid .*`fence/);

@@ -1,9 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { appendFile } from 'node:fs/promises';
-import { claimFence, fencingSchemaSql, LockOptionsError, StaleTokenError } from 'nestjs-fenced-lock';
+import type { PGlite } from '@electric-sql/pglite';
+import { claimFence, fencedTransaction, fencingSchemaSql, LockOptionsError, StaleTokenError } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { typeErrors } from '../docs/compiler.js';
-import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 import { SQL_CLIENTS, type SqlLibrary } from './sql-clients.js';
 
@@ -11,15 +9,13 @@ const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
 
 const load = await installLibraries();
-const snippets = new Snippets('docs/guarded-writes.md');
 let database: PostgresFixture;
 let resource: string;
 
 beforeAll(async () => {
-  await snippets.write();
   database = await PostgresFixture.start();
 });
-afterAll(() => Promise.all([database.stop(), snippets.remove()]));
+afterAll(() => database.stop());
 beforeEach(() => {
   resource = database.resource();
 });
@@ -28,7 +24,7 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
   let library: SqlLibrary;
 
   beforeAll(async () => {
-    library = await open(database.server.url, load, snippets);
+    library = await open(database.server.url, load);
   });
   afterAll(() => library.close());
   afterEach(async () => {
@@ -70,21 +66,6 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
     await expect(refusal).rejects.not.toThrow(LockOptionsError);
   });
 
-  if (name.startsWith('TypeORM, a data source')) {
-    it('shows an update of an invoice that rejects a stale token', async () => {
-      const { direct, addToInvoice } = library;
-      await direct.query('CREATE TABLE invoices (id int PRIMARY KEY, total int)', []);
-      await direct.query('INSERT INTO invoices VALUES (1, 100), (2, 100)', []);
-      await addToInvoice!(1, 5, NEW);
-      await expect(addToInvoice!(1, 5, OLD)).rejects.toThrow(StaleTokenError);
-      await addToInvoice!(2, 7, OLD);
-      const result: any = await direct.query('SELECT total FROM invoices ORDER BY id', []);
-      expect(result.rows ?? result).toEqual([{ total: 105 }, { total: 107 }]);
-      await direct.query('DROP TABLE invoices', []);
-      await direct.query("DELETE FROM fencing_tokens WHERE resource LIKE 'invoice:%'", []);
-    });
-  }
-
   // PGlite has a single session, so it cannot run two transactions at once.
   if (name === 'PGlite') return;
 
@@ -103,11 +84,13 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
   });
 });
 
-it('The types of TypeORM fit the example of the docs, and SqlClient', async () => {
-  const { path } = snippets.claim("from 'typeorm'");
-  await appendFile(
-    path,
-    "export const fit = (db: DataSource): import('nestjs-fenced-lock').SqlClient[] => [db, db.createQueryRunner()];",
-  );
-  expect(typeErrors([path], { typeorm: [load.resolve('typeorm').replace(/js$/, 'd.ts')] })).toEqual([]);
+it('fencedTransaction takes a database of PGlite', async () => {
+  const { direct, close } = await SQL_CLIENTS['PGlite']!('', load);
+  await direct.query(fencingSchemaSql(), []);
+  const fenced = (token: number, sql: string): Promise<unknown> =>
+    fencedTransaction(direct as PGlite, { resource, token }, (tx) => tx.query(sql));
+  await fenced(NEW, 'SELECT 1');
+  await expect(fenced(OLD, 'SELECT 1')).rejects.toThrow(StaleTokenError);
+  await expect(fenced(NEW, 'ROLLBACK')).rejects.toThrow('ended before its work did');
+  await close();
 });

@@ -1,23 +1,18 @@
 import { PGlite } from '@electric-sql/pglite';
 import type { SqlClient } from 'nestjs-fenced-lock';
 import pg from 'pg';
-import type { Snippets } from '../docs/snippets.js';
 import type { Load } from './application.js';
 import { LIBRARIES } from './sql-libraries.js';
-
-type AddToInvoice = (id: number, amount: number, token: number) => Promise<unknown>;
 
 /** Provides the clients that `claimFence` accepts: those of the library, or an adapter that an application has written. */
 export interface SqlLibrary {
   /** Runs queries outside a transaction. */
   readonly direct: SqlClient;
   transaction<T>(work: (db: SqlClient) => Promise<T>): Promise<T>;
-  /** The example of the page. Undefined if the page has none for this library. */
-  readonly addToInvoice?: AddToInvoice;
   close(): Promise<unknown>;
 }
 
-type Open = (url: string, load: Load, snippets: Snippets) => Promise<SqlLibrary>;
+type Open = (url: string, load: Load) => Promise<SqlLibrary>;
 
 async function byHand<T>(client: SqlClient, work: (db: SqlClient) => Promise<T>): Promise<T> {
   await client.query('BEGIN', []);
@@ -75,15 +70,11 @@ export const SQL_CLIENTS: Record<string, Open> = {
     };
   },
 
-  'TypeORM, a data source and its entity managers': async (url, load, snippets) => {
-    const { addToInvoice } = await snippets
-      .claim("from 'typeorm'")
-      .load<{ addToInvoice(source: unknown, ...args: Parameters<AddToInvoice>): Promise<unknown> }>();
+  'TypeORM, a data source and its entity managers': async (url, load) => {
     const source = await new (load('typeorm').DataSource)({ type: 'postgres', url }).initialize();
     return {
       direct: source,
       transaction: (work) => source.transaction(work),
-      addToInvoice: (...args) => addToInvoice(source, ...args),
       close: () => source.destroy(),
     };
   },
@@ -92,7 +83,7 @@ export const SQL_CLIENTS: Record<string, Open> = {
     const source = await new (load('typeorm').DataSource)({ type: 'postgres', url }).initialize();
     const runner = source.createQueryRunner();
     return {
-      direct: runner,
+      direct: source,
       transaction: async (work) => {
         await runner.startTransaction();
         try {

@@ -1,11 +1,14 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { AsyncResource } from 'node:async_hooks';
+import { inspect } from 'node:util';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type SqlDialect } from 'nestjs-fenced-lock';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { installLibraries, type Load } from './application.js';
+import { testGuardedTransaction } from './guarded-transaction.js';
 import { testPausedHolder } from './paused-holder.js';
 import { createSqlite, startMariaDb, startMysql, type Database } from './servers.js';
-import { LIBRARIES, type Family, type Library } from './sql-libraries.js';
+import { LIBRARIES, LIBRARY_ENDINGS, type Family, type Library } from './sql-libraries.js';
 import { eventually } from '../../support/eventually.js';
 
 const OLD = 1_795_974_096_827_585;
@@ -53,7 +56,9 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
   });
 
   // The SQLite driver of Sequelize needs a compiler, or a download from outside the registry.
-  const libraries = Object.entries(LIBRARIES).filter(([name]) => name !== 'Sequelize' || family !== 'sqlite');
+  const libraries = Object.entries(LIBRARIES).filter(([name]) =>
+    name === 'postgres.js' ? family === 'postgres' : name !== 'Sequelize' || family !== 'sqlite',
+  );
 
   describe.each(libraries)('with %s', (name, open) => {
     let library: Library;
@@ -73,6 +78,55 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       write: (value, token) => guarded(token, (tx) => library.query(tx, `UPDATE counter SET total = ${value}`)),
     }));
 
+    const statements =
+      (...sql: string[]) =>
+      async (tx: unknown) => {
+        for (const each of sql) await library.query(tx, each);
+      };
+    const changesSession = family === 'mysql' && ['driver', 'TypeORM', 'Drizzle', 'Kysely'].includes(name);
+    testGuardedTransaction({
+      root: () => library.root,
+      read: (tx) => read(library, tx),
+      write: async (tx, value) => library.query(tx, `UPDATE counter SET total = ${value}`),
+      total,
+      unguarded: (work) => library.transaction(work),
+      endings: {
+        COMMIT: statements('COMMIT'),
+        ROLLBACK: statements('ROLLBACK'),
+        'ROLLBACK and a new transaction':
+          family === 'sqlite' ? statements('ROLLBACK', 'BEGIN') : statements('ROLLBACK AND CHAIN'),
+        ...LIBRARY_ENDINGS[name],
+      },
+      fail: statements('UPDATE missing SET total = 0'),
+      survivesErrors: family !== 'postgres',
+      blocksWriteAfter: (ending) =>
+        changesSession ||
+        (family === 'sqlite' && ['Prisma', 'Drizzle'].includes(name)) ||
+        (family === 'postgres' && /^commit/i.test(ending)) ||
+        (ending.endsWith('()') && !['TypeORM', 'MikroORM'].includes(name)) ||
+        ending.endsWith('new transaction'),
+    });
+
+    if (name !== 'driver' && name !== 'Sequelize') {
+      it('fencedTransaction refuses a transaction of the application', async () => {
+        const call = library.transaction((tx) => fencedTransaction(tx, { resource, token: OLD }, () => undefined));
+        await expect(call).rejects.toThrow(/in a transaction.*call `claimFence`/);
+      });
+    }
+
+    if (name === 'TypeORM') {
+      it('refuses a query runner without a transaction, but not one whose transaction was begun with SQL', async () => {
+        const runner = library.root.createQueryRunner();
+        for (const db of [runner, runner.manager]) {
+          await expect(claimFence(db, { resource, token: NEW })).rejects.toThrow('without a transaction');
+        }
+        await runner.query('BEGIN');
+        await claimFence(runner, { resource, token: OLD });
+        await runner.query('COMMIT');
+        await runner.release();
+      });
+    }
+
     it('claims inside of the transaction, so that a rollback undoes the claim', async () => {
       await expect(guarded(NEW, () => Promise.reject(new Error('undo')))).rejects.toThrow('undo');
       await guarded(OLD);
@@ -88,7 +142,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
 
     it('says how to create a missing table', async () => {
       await run('DROP TABLE fencing_tokens');
-      await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}'`})`);
+      await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}')`}`);
     });
 
     if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
@@ -105,30 +159,60 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       await Promise.all(names.map((each) => guarded(OLD, (tx) => increment(library, tx), each)));
       expect(await total()).toBe(names.length);
     });
+
+    if (name !== 'driver') {
+      it('fencedTransaction refuses a nested call that reaches the same database through another object', async () => {
+        const fence = { resource, token: OLD };
+        const call = fencedTransaction(driver.root, fence, () => fencedTransaction(library.root, fence, () => 1));
+        await expect(call).rejects.toThrow('through another object');
+      });
+    }
+
+    if (family !== 'mysql') return;
+
+    it('fencedTransaction fails if the work catches a deadlock, and writes after a later holder', async () => {
+      await run('CREATE TABLE IF NOT EXISTS slots (id int PRIMARY KEY, uses int)');
+      await run(`REPLACE INTO slots VALUES ${Array.from({ length: 30 }, (_, id) => `(${id}, 0)`).join()}`);
+      const use = (ids: string): string => `UPDATE slots SET uses = uses + 1 WHERE id ${ids}`;
+      const rival = await driver.root.getConnection();
+      const later = AsyncResource.bind(() =>
+        fencedTransaction(driver.root, { resource, token: NEW }, (tx) => tx.query('UPDATE counter SET total = 1')),
+      );
+      let caught: unknown;
+      const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+        await library.query(tx, use('= 0'));
+        // The larger transaction survives a deadlock.
+        for (const sql of ['BEGIN', use('> 0')]) await rival.query(sql);
+        const ended = rival.query(use('= 0')).then(() => rival.query('ROLLBACK'));
+        caught = await library.query(tx, use('= 1')).catch((error: unknown) => error);
+        await ended;
+        await later();
+        await library.query(tx, 'UPDATE counter SET total = 99');
+      });
+      await expect(call.finally(() => rival.release())).rejects.toThrow(
+        /ended before its work did|rollback has been called|already complete/,
+      );
+      expect(inspect(caught)).toMatch(/deadlock/i);
+      // Prisma gives no access to its connection, so the late write is only reported.
+      if (name !== 'Prisma') expect(await total()).toBe(1);
+    });
   });
 
   describe('fencedTransaction', () => {
     const fenced = (token: number, work = (tx: any): Promise<unknown> => increment(driver, tx)) =>
       fencedTransaction(driver.root, { resource, token }, work);
 
-    it('commits concurrent work, rolls back failed work, and refuses an earlier holder', async () => {
-      await Promise.all([fenced(NEW), fenced(NEW), fenced(NEW)]);
-      await expect(
-        fenced(NEW, (tx) => increment(driver, tx).then(() => Promise.reject(new Error('undo')))),
-      ).rejects.toThrow('undo');
-      await expect(fenced(OLD)).rejects.toThrow(StaleTokenError);
-      expect(await total()).toBe(3);
-    });
-
     if (family === 'sqlite') {
-      it('refuses a nested call instead of waiting forever', async () => {
-        await expect(fenced(OLD, () => fenced(OLD))).rejects.toThrow("can't nest");
-      });
-
       it('replaces the synchronous transaction of Drizzle', async () => {
         const db = load('drizzle-orm/better-sqlite3').drizzle({ client: driver.root });
-        await expect(claimFence(db, { resource, token: OLD })).rejects.toThrow('fencedTransaction(db.$client');
+        await expect(claimFence(db, { resource, token: OLD })).rejects.toThrow('fencedTransaction(db,');
         await fencedTransaction(db.$client, { resource, token: OLD }, () => db.run('UPDATE counter SET total = 7'));
+        const failed = fencedTransaction(db, { resource, token: OLD }, async (tx) => {
+          await Promise.resolve();
+          tx.run('UPDATE counter SET total = 8');
+          throw new Error('undo');
+        });
+        await expect(failed).rejects.toThrow('undo');
         expect(await total()).toBe(7);
       });
     }
@@ -138,9 +222,12 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       const waiters: Promise<unknown>[] = [];
       const waiting = async () => (await run("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'"))[0][0].Value;
       const fence = { resource: 'never claimed', token: OLD };
+      const startWaiter = AsyncResource.bind(() =>
+        fencedTransaction(driver.root, fence, (tx) => increment(driver, tx)),
+      );
       const first = fencedTransaction(driver.root, fence, async () => {
         const before = Number(await waiting());
-        while (waiters.length < 2) waiters.push(fencedTransaction(driver.root, fence, (tx) => increment(driver, tx)));
+        while (waiters.length < 2) waiters.push(startWaiter());
         await eventually(async () => expect(await waiting()).toBe(String(before + 2)), { timeoutMs: 30_000 });
         throw new Error('undo');
       });
@@ -151,6 +238,17 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
 
     it('fails if the server has ended the transaction early', async () => {
       await expect(fenced(OLD, (tx) => tx.query('CREATE TABLE other (id int)'))).rejects.toThrow('ended before');
+    });
+
+    it.each([0, 1])('returns the connection with its settings (autocommit = %i)', async (autocommit) => {
+      const pool = load('mysql2/promise').createPool({ uri: database.url, connectionLimit: 1 });
+      await pool.query(`SET autocommit = ${autocommit}`);
+      for (const work of [() => undefined, () => Promise.reject(new Error('undo'))]) {
+        await fencedTransaction(pool, { resource, token: OLD }, work).catch(() => undefined);
+        expect((await pool.query('SELECT @@autocommit AS value'))[0]).toEqual([{ value: autocommit }]);
+        await pool.query('UPDATE counter SET total = 1');
+      }
+      await pool.end();
     });
 
     it('refuses a name that the server could cut', async () => {

@@ -3,19 +3,26 @@ import { Inject, Injectable, type INestApplicationContext } from '@nestjs/common
 import { Test } from '@nestjs/testing';
 import {
   claimFence,
+  CurrentLock,
   DistributedLockModule,
+  fencedTransaction,
   FencingToken,
   LockManager,
   MemoryStore,
   StaleTokenError,
   WithLock,
+  type Lock,
 } from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { Snippets } from '../docs/snippets.js';
+import { deferred } from '../nest/deferred.js';
 import { installLibraries } from './application.js';
 
 const load = await installLibraries();
 const { DataSource } = load('typeorm');
-const { addTransactionalDataSource, initializeTransactionalContext, Transactional } = load('typeorm-transactional');
+const { addTransactionalDataSource, initializeTransactionalContext, Propagation, runInTransaction, Transactional } =
+  load('typeorm-transactional');
 
 const FAILURE = new Error('no');
 
@@ -34,6 +41,30 @@ class Invoices {
   @WithLock('invoice:{0}')
   async payInWrongOrder(id: string, @FencingToken() token?: number): Promise<void> {
     await this.#pay(id, token!);
+  }
+
+  @WithLock('total', { wait: '1m' })
+  async addWithoutClaim(): Promise<void> {
+    await this.#add();
+  }
+
+  @WithLock('total', { wait: '1m' })
+  @Transactional()
+  async addWithClaim(@CurrentLock() lock?: Lock): Promise<void> {
+    await claimFence(this.source, lock);
+    await this.#add();
+  }
+
+  @WithLock('total', { wait: '1m' })
+  @Transactional({ propagation: Propagation.REQUIRES_NEW })
+  async addInOwnTransaction(@CurrentLock() lock?: Lock): Promise<void> {
+    await claimFence(this.source, lock);
+    await this.#add();
+  }
+
+  async #add(): Promise<void> {
+    const [{ total }] = await this.source.query('SELECT total FROM totals');
+    await this.source.query('UPDATE totals SET total = $1', [total + 1]);
   }
 
   async #pay(id: string, token: number): Promise<void> {
@@ -73,7 +104,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     database = await PostgresFixture.start();
     source = addTransactionalDataSource(new DataSource({ type: 'postgres', url: database.server.url }));
     await source.initialize();
-    await source.query('CREATE TABLE payments (id text)');
+    await source.query('CREATE TABLE payments (id text); CREATE TABLE totals AS SELECT 0 AS total');
     app = await Test.createTestingModule({
       imports: [DistributedLockModule.forRoot({ store: new MemoryStore() })],
       providers: [Invoices, { provide: DataSource, useValue: source }],
@@ -91,7 +122,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
 
   beforeEach(async () => {
     watch.ends.length = 0;
-    await source.query('TRUNCATE payments');
+    await source.query('TRUNCATE payments; UPDATE totals SET total = 0');
     await database.pool.query('TRUNCATE fencing_tokens');
   });
 
@@ -109,6 +140,60 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     expect(warn).not.toHaveBeenCalled();
     for (const _ of [1, 2]) await claimFence(source, { resource: 'outside', token: 1 });
     expect(warn.mock.calls).toEqual([[expect.stringContaining('without a transaction'), 'LockOptionsWarning']]);
+  });
+
+  it('accept the injected entity manager in the transaction, without a warning', async () => {
+    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+    const injected = source.manager;
+    const call = runInTransaction(async () => {
+      await claimFence(injected, { resource: 'injected', token: 1 });
+      throw FAILURE;
+    });
+    await expect(call).rejects.toBe(FAILURE);
+    expect(warn).not.toHaveBeenCalled();
+    expect(await database.claimed('injected')).toBeUndefined();
+  });
+
+  it('refuse fencedTransaction, because repositories would write in the outer transaction', async () => {
+    const call = runInTransaction(() => fencedTransaction(source, { resource: 'a', token: 1 }, () => undefined));
+    await expect(call).rejects.toThrow(/in a transaction.*call `claimFence`/);
+  });
+
+  it.each([
+    ['addWithoutClaim', 1],
+    ['addWithClaim', 2],
+    ['addInOwnTransaction', 2],
+  ] as const)('in the transactions of two callers, %s counts to %i', async (method, expected) => {
+    const [added, mayCommit] = [deferred(), deferred()];
+    const first = runInTransaction(async () => {
+      await invoices[method]();
+      added.resolve();
+      await mayCommit.promise;
+    });
+    await added.promise;
+    // The lock is free now, although the first caller has not committed.
+    const second = runInTransaction(() => invoices[method]());
+    await (method === 'addInOwnTransaction' ? second : database.waiting());
+    mayCommit.resolve();
+    await Promise.all([first, second]);
+    expect((await database.pool.query('SELECT total FROM totals')).rows).toEqual([{ total: expected }]);
+  });
+
+  it('leave the first example of the docs working outside of their transactions', async () => {
+    const snippets = new Snippets('docs/guarded-writes.md');
+    await snippets.write();
+    try {
+      jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
+      const { InvoicesService } = await snippets.claim("from 'typeorm'").load<any>();
+      await source.query('CREATE TABLE invoices AS SELECT 1 AS id, 100 AS total');
+      const service = withLocks(new InvoicesService(source));
+      await service.add(1, 5);
+      await claimFence(database.pool, { resource: 'invoice:1', token: Number.MAX_SAFE_INTEGER });
+      await expect(service.add(1, 5)).rejects.toThrow(StaleTokenError);
+      expect(await source.query('SELECT total FROM invoices')).toEqual([{ total: 105 }]);
+    } finally {
+      await snippets.remove();
+    }
   });
 
   it('roll back the claim when the method fails, and throw its error', async () => {

@@ -2,8 +2,10 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { EventEmitter } from 'node:events';
 import pg from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
-import { claimFence } from '../../../lib/fencing/claim-fence.js';
-import { fencedTransaction, type SqlPool } from '../../../lib/fencing/fenced-transaction.js';
+import { claimFence, fencingSchemaSql } from '../../../lib/fencing/claim-fence.js';
+import { fencedTransaction, type SqlPool } from '../../../lib/fencing/index.js';
+import { LockManager } from '../../../lib/locks/lock-manager.js';
+import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresFixture } from './postgres-fixture.js';
 
@@ -118,6 +120,80 @@ describe('fencedTransaction on PostgreSQL', () => {
     expectAllBack();
   });
 
+  it('lets no COMMIT of the work succeed, so that nothing is written after it', async () => {
+    const work = fencedTransaction(pool, { resource, token: NEW }, async (tx) => {
+      await add(tx, 5);
+      await tx.query('COMMIT');
+      await add(tx, 7);
+    });
+    await expect(work).rejects.toMatchObject({ code: 'FENCED_TRANSACTION', reason: 'ended', resources: [resource] });
+    expect(await total()).toBe(0);
+    expectAllBack();
+  });
+
+  it('lets the work roll back to its own savepoints', async () => {
+    await fencedTransaction(pool, { resource, token: NEW }, async (tx) => {
+      await add(tx, 5);
+      await tx.query('SAVEPOINT attempt');
+      await add(tx, -100).catch(() => tx.query('ROLLBACK TO attempt'));
+    });
+    expect(await total()).toBe(5);
+  });
+
+  it('rejects if a statement fails between the last check and the commit', async () => {
+    const connect = async (): Promise<
+      Pick<pg.PoolClient, 'release'> & { query(sql: string, params?: unknown[]): Promise<unknown> }
+    > => {
+      const client = await pool.connect();
+      const query = async (sql: string, params?: unknown[]): Promise<unknown> => {
+        if (sql === 'COMMIT') await add(client, -100).catch(() => undefined);
+        return client.query(sql, params);
+      };
+      return { query, release: () => client.release() };
+    };
+    const work = fencedTransaction({ connect }, { resource, token: NEW }, () => undefined);
+    await expect(work).rejects.toMatchObject({ reason: 'rolled-back' });
+  });
+
+  it('runs nested calls with a pool of one connection', async () => {
+    const single = new pg.Pool({ connectionString: database.server.url, max: 1 });
+    await fencedTransaction(single, { resource, token: NEW }, () =>
+      fencedTransaction(single, { resource: database.resource(), token: OLD }, (tx) => add(tx, 1)),
+    );
+    await single.end();
+    expect(await total()).toBe(1);
+  });
+
+  it('runs a nested call for the same resource in another database on its own', async () => {
+    await pool.query('CREATE DATABASE second');
+    const url = Object.assign(new URL(database.server.url), { pathname: '/second' });
+    const second = new pg.Pool({ connectionString: url.href });
+    await second.query(fencingSchemaSql());
+    const fence = { resource, token: NEW };
+    await fencedTransaction(pool, fence, () => fencedTransaction(second, fence, () => undefined));
+    expect((await second.query('SELECT resource FROM fencing_tokens')).rows).toEqual([{ resource }]);
+    await second.end();
+  });
+
+  it('claims all keys of a lock', async () => {
+    await using lock = await new LockManager(new MemoryStore()).acquire([resource, `${resource}:b`]);
+    await fencedTransaction(pool, lock, () => undefined);
+    for (const key of lock.keys) expect(await database.claimed(key)).toBe(lock.fencingToken);
+  });
+
+  it('says that a stored token lies in the future, and works again after the advised repair', async () => {
+    const now = Date.now() * 1000;
+    const write = (token: number): Promise<unknown> => fencedTransaction(pool, { resource, token }, (tx) => add(tx, 1));
+    await write(now + 60_000_000);
+    await expect(write(now)).rejects.toThrow('a later holder has already claimed it');
+    const future = Date.UTC(2200, 0) * 1000;
+    await write(future);
+    await expect(write(future - 1)).rejects.toThrow('a later holder has already claimed it');
+    await expect(write(now)).rejects.toThrow(/lies in the future, at 2200-01-01 .* delete its row in fencing_tokens/);
+    await pool.query('DELETE FROM fencing_tokens WHERE resource = $1', [resource]);
+    await write(now);
+  });
+
   it('throws an error of the commit, and keeps the connection', async () => {
     await pool.query('CREATE TABLE IF NOT EXISTS parents (id text PRIMARY KEY)');
     await pool.query(
@@ -173,7 +249,7 @@ describe('fencedTransaction on PostgreSQL', () => {
   });
 });
 
-/** A connection that fails at a chosen statement, and records all statements. */
+/** A connection that fails at a chosen statement, and records all statements but those that mark the transaction. */
 class ScriptedClient extends EventEmitter {
   readonly log: string[] = [];
 
@@ -183,7 +259,7 @@ class ScriptedClient extends EventEmitter {
 
   async query(sql: string): Promise<unknown> {
     const verb = sql.split(' ')[0]!;
-    this.log.push(verb);
+    if (!['SELECT', 'SAVEPOINT', 'RELEASE'].includes(verb)) this.log.push(verb);
     if (this.failures[verb]) throw this.failures[verb];
     return { rows: [{ token: '1' }], command: verb };
   }

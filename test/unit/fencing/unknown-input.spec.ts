@@ -1,5 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
-import { claimFence, fencedFindOne, fencedUpdateOne, fencingSchemaSql, LockOptionsError } from 'nestjs-fenced-lock';
+import {
+  claimFence,
+  fencedFindOne,
+  fencedGet,
+  fencedSet,
+  fencedTransaction,
+  fencedUpdateOne,
+  fencingSchemaSql,
+  LockManager,
+  LockOptionsError,
+  MemoryStore,
+  type Lock,
+} from 'nestjs-fenced-lock';
 
 const fence = { resource: 'a', token: 7 };
 
@@ -19,6 +31,34 @@ describe('Guarded writes', () => {
       await expect(claimFence(db, fence)).rejects.toThrow(LockOptionsError);
     }
     await expect(fencedFindOne(collection, { _id: 1 }, fence)).rejects.toThrow(LockOptionsError);
+  });
+
+  describe('with a lock', () => {
+    const SENT = new Error('A command was sent.');
+    const send = (): Promise<never> => Promise.reject(SENT);
+    const redis = { evalsha: send, eval: send };
+    const collection = { findOneAndUpdate: send };
+    const locks = new LockManager(new MemoryStore());
+
+    it.each<[string, (lock: Lock | undefined) => Promise<unknown>]>([
+      ['fencedTransaction', (lock) => fencedTransaction({ connect: send }, lock, () => undefined)],
+      ['claimFence', (lock) => claimFence({ query: send }, lock)],
+      ['fencedGet', (lock) => fencedGet(redis, 'a', lock)],
+      ['fencedSet', (lock) => fencedSet(redis, 'a', { value: 'a', lock })],
+      ['fencedFindOne', (lock) => fencedFindOne(collection, { _id: 1 }, lock)],
+      ['fencedUpdateOne', (lock) => fencedUpdateOne(collection, { _id: 1 }, { $set: { a: 1 } }, lock)],
+    ])('%s takes it, and refuses a missing one, and one without a token', async (_, guard) => {
+      await expect(locks.withLock('a', guard)).rejects.toBe(SENT);
+      for (const missing of [undefined, null, 7, {}, Promise.resolve()]) {
+        await expect(guard(missing as never)).rejects.toThrow(/^Invalid lock .*`@CurrentLock\(\)`/);
+      }
+      await expect(locks.withLock('a', { slots: 2 }, guard)).rejects.toThrow('parallel holders');
+      await expect(locks.withLock('a', { mode: 'shared' }, guard)).rejects.toThrow('parallel holders');
+    });
+  });
+
+  it.each(['', 'a"b', 'a`b', 'a?', '$1', 7])('refuse the schema %j', (schema) => {
+    expect(() => fencingSchemaSql('postgres', { schema: schema as string })).toThrow(/^Invalid schema/);
   });
 
   it('refuse an unsupported database', async () => {

@@ -1,0 +1,71 @@
+import { expect, it } from '@jest/globals';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { typeErrors } from '../docs/compiler.js';
+import { Snippets } from '../docs/snippets.js';
+import { installLibraries } from './application.js';
+
+const load = await installLibraries();
+
+/** The type of each main object, and the type that the work must get. */
+const TYPES: readonly [db: string, tx: string][] = [
+  ['typeorm.DataSource', 'typeorm.EntityManager'],
+  ['typeorm.EntityManager', 'typeorm.EntityManager'],
+  ['PrismaClient', "Omit<PrismaClient, '$connect'>"],
+  ['Knex', 'Knex.Transaction'],
+  ['NodePgDatabase', 'TransactionOfDrizzle<NodePgDatabase>'],
+  ['MySql2Database', 'TransactionOfDrizzle<MySql2Database>'],
+  ['LibSQLDatabase', 'TransactionOfDrizzle<LibSQLDatabase>'],
+  ['kysely.Kysely<{ a: { b: 1 } }>', 'kysely.Transaction<{ a: { b: 1 } }>'],
+  ['sequelize.Sequelize', 'sequelize.Transaction'],
+  ['mikro.EntityManager', 'mikro.EntityManager'],
+  ['mikro.MikroORM', "mikro.MikroORM['em']"],
+  ['postgres.Sql', 'postgres.TransactionSql'],
+  ['mongoose.Connection', 'mongoose.ClientSession'],
+  ['typeof mongoose', 'mongoose.ClientSession'],
+  ['mysql.Pool', 'mysql.PoolConnection'],
+];
+
+const PROGRAM = `
+import type * as mikro from '@mikro-orm/postgresql';
+import type { LibSQLDatabase } from 'drizzle-orm/libsql';
+import type { MySql2Database } from 'drizzle-orm/mysql2';
+import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
+import type { Knex } from 'knex';
+import type * as kysely from 'kysely';
+import type mongoose from 'mongoose';
+import type * as mysql from 'mysql2/promise';
+import { claimFence, fencedTransaction, type Lock } from 'nestjs-fenced-lock';
+import type postgres from 'postgres';
+import type * as sequelize from 'sequelize';
+import type * as typeorm from 'typeorm';
+
+// The signatures that \`prisma generate\` writes.
+interface PrismaClient {
+  $connect(): Promise<void>;
+  $transaction<P extends Promise<unknown>[]>(queries: [...P], options?: object): Promise<P>;
+  $transaction<R>(work: (prisma: Omit<PrismaClient, '$connect'>) => Promise<R>, options?: object): Promise<R>;
+}
+type TransactionOfDrizzle<Db extends { transaction: (work: any) => any }> = Parameters<Parameters<Db['transaction']>[0]>[0];
+type Same<A, B> = 0 extends 1 & A ? false : [A, B] extends [B, A] ? true : false;
+
+export const claim = (db: typeorm.DataSource, sql: postgres.TransactionSql, lock: Lock) =>
+  [db, db.manager, db.createQueryRunner(), sql].map((each) => claimFence(each, lock));
+${TYPES.map(
+  ([db, tx], index) =>
+    `export const call${index} = (db: ${db}, lock?: Lock): Promise<true> => fencedTransaction(db, lock, async (tx) => tx as unknown as Same<typeof tx, ${tx}>);`,
+).join('\n')}
+`;
+
+it('The work of fencedTransaction gets the transaction type of each library, also in the example of the docs', async () => {
+  // Beside the libraries, so that the imports find them.
+  const folder = await mkdtemp(join(dirname(load.resolve('./package.json')), 'types-'));
+  try {
+    const files = [join(folder, 'libraries.ts'), join(folder, 'example.ts')];
+    await writeFile(files[0]!, PROGRAM);
+    await writeFile(files[1]!, new Snippets('docs/guarded-writes.md').claim("from 'typeorm'").code);
+    expect(typeErrors(files)).toEqual([]);
+  } finally {
+    await rm(folder, { recursive: true });
+  }
+});
