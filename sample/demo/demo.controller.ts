@@ -11,7 +11,15 @@ import {
 } from '@nestjs/common';
 import { SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import { fencedTransaction, FencingToken, LockManager, LockUnavailableError, WithLock } from 'nestjs-fenced-lock';
+import {
+  CurrentLock,
+  fencedTransaction,
+  FencingToken,
+  Lock,
+  LockManager,
+  LockUnavailableError,
+  WithLock,
+} from 'nestjs-fenced-lock';
 import type { IncomingMessage } from 'node:http';
 import { Pool } from 'pg';
 import { BankService } from '../shop/bank.service.js';
@@ -48,9 +56,10 @@ export class DemoController {
 
   @Post('long-job')
   @WithLock('job:long')
-  async runLongJob(@FencingToken() token: number): Promise<{ token: number }> {
+  async runLongJob(@CurrentLock() lock: Lock): Promise<{ token: number }> {
+    const token = lock.fencingToken;
     await this.bank.run('long job', token);
-    await fencedTransaction(this.pool, { resource: 'job:long', token }, () => undefined);
+    await fencedTransaction(this.pool, lock, () => undefined);
     return { token };
   }
 

@@ -1,6 +1,6 @@
 import { Injectable, Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
-import { fencedTransaction, FencingToken, LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { CurrentLock, fencedTransaction, Lock, LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
@@ -20,12 +20,12 @@ export class BillingService {
   @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: '3d' })
   async bill(
     @ScheduledTime() month?: Date,
-    @FencingToken() token?: number,
+    @CurrentLock() lock?: Lock,
     @LockSignal() signal?: AbortSignal,
   ): Promise<void> {
     if (!month) throw new Error('Pass the month when you call bill() yourself.');
-    // With the token, the database refuses this run if a later one has already begun.
-    const { rows } = await fencedTransaction(this.pool, { resource: 'job:billing', token: token! }, (tx) =>
+    // The database refuses this run if a later one has already begun.
+    const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
       tx.query<{ id: string }>('SELECT id FROM accounts'),
     );
     for (const { id } of rows) {

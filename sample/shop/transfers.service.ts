@@ -16,9 +16,8 @@ export class TransfersService {
   /** Locks both accounts in one step, so transfers in opposite directions can't deadlock. */
   async transfer(from: string, to: string, amount: number): Promise<void> {
     await this.locks.withLock([`account:${from}`, `account:${to}`], { wait: '20s' }, async (lock) => {
-      // With the token, the database refuses this transfer if its lock has expired and another one has begun.
-      const fence = { resource: lock.keys, token: lock.fencingToken };
-      const { rows } = await fencedTransaction(this.pool, fence, (tx) =>
+      // The database refuses this transfer if its lock has expired and another one has begun.
+      const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
         tx.query<{ balance: number }>('SELECT balance FROM accounts WHERE id = $1', [from]),
       );
       if (!rows[0] || rows[0].balance < amount)
@@ -26,7 +25,7 @@ export class TransfersService {
 
       await this.bank.checkForFraud(from, to, amount);
 
-      await fencedTransaction(this.pool, fence, async (tx) => {
+      await fencedTransaction(this.pool, lock, async (tx) => {
         await tx.query('UPDATE accounts SET balance = balance - $2 WHERE id = $1', [from, amount]);
         await tx.query('UPDATE accounts SET balance = balance + $2 WHERE id = $1', [to, amount]);
       });
