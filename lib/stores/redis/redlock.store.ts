@@ -20,6 +20,7 @@ import {
   answerRenewal,
 } from '../lock-store.js';
 import { mergeLogs, type SharedLogs } from '../shared-logs.js';
+import { TokenProposer } from '../support/token-proposer.js';
 import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
 import { READER_SECRET } from './node/lua.js';
 import { onceQuorumNotified } from './pubsub/release-notifications.js';
@@ -48,9 +49,6 @@ type Waiting = Pick<NodeRequest, 'verb' | 'queuePlace'>;
 const WITHOUT_NOTIFICATION: Waiting = { verb: 'acquire' };
 const WITH_RELEASE_NOTIFICATION: Waiting = { verb: 'queue' };
 
-/** Tokens have the shape of a clock in µs. */
-const TOKENS_PER_MS = 1000;
-
 /**
  * Locks on a majority of independent nodes (Redlock), or on a single node. In addition to Redlock, a second round
  * writes the fencing token to a majority. docs/how-it-works.md explains why tokens rise.
@@ -61,9 +59,7 @@ export class RedlockStore implements PrimaryStore {
   readonly #writers: WaitingWriters;
   /** Renewals that wait for replies, by owner. */
   readonly #renewals = new Map<string, RenewRequest>();
-  #lastProposal = 0;
-  /** How far proposals are ahead of the clock, in µs. */
-  #proposalLead = 0;
+  readonly #tokens: TokenProposer;
   #hasWarnedAboutTtl = false;
   /** Only for a single node. Several would each hand the key to another waiter, and none would get a majority. */
   readonly #handOffs: HandOffListener | undefined;
@@ -79,6 +75,7 @@ export class RedlockStore implements PrimaryStore {
     private readonly runtime: Runtime,
   ) {
     this.#group = new NodeGroup(nodes, settings.nodeTimeoutMs, runtime.clock);
+    this.#tokens = new TokenProposer(runtime);
     this.#writers = new WaitingWriters(this.#group);
     if (nodes.every((node) => node.scan !== undefined)) this.list = (query) => new LockListing(this.#group).page(query);
     const logs = nodes.flatMap((each) => each.logs ?? []);
@@ -117,11 +114,11 @@ export class RedlockStore implements PrimaryStore {
   acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {
     this.#warnAboutLongTtl(ttlMs);
     if (!queueEntry) {
-      const minToken = this.#proposeToken();
+      const minToken = this.#tokens.propose();
       return new AcquireRequest(this.#group, { verb: 'acquire', key, owner, ttlMs, minToken }).send();
     }
     const waiting = this.#chooseWaiting(key, owner, ttlMs, queueEntry);
-    const request: NodeRequest = { key, owner, ttlMs, minToken: this.#proposeToken(), ...waiting };
+    const request: NodeRequest = { key, owner, ttlMs, minToken: this.#tokens.propose(), ...waiting };
     const handOffs = waiting.queuePlace && this.#handOffs;
     return new AcquireRequest(this.#group, request, handOffs, this.#writers).send();
   }
@@ -132,7 +129,7 @@ export class RedlockStore implements PrimaryStore {
       const { queuePlace } = queueEntry
         ? this.#chooseWaiting(key, owner, ttlMs, queueEntry, READER_SECRET)
         : WITHOUT_NOTIFICATION;
-      const request: NodeRequest = { verb: 'share', key, owner, ttlMs, minToken: this.#proposeToken() };
+      const request: NodeRequest = { verb: 'share', key, owner, ttlMs, minToken: this.#tokens.propose() };
       if (!queuePlace) return new AcquireRequest(this.#group, request).send();
       return new AcquireRequest(this.#group, { ...request, queuePlace }, this.#handOffs).send();
     },
@@ -192,9 +189,8 @@ export class RedlockStore implements PrimaryStore {
     return new IsDoneRequest(this.#group, { verb: 'isDone', key, owner: '', ttlMs: 0, minToken: 0, work }).send();
   }
 
-  proposeAbove(fencingToken: number, lead = this.#proposalLead): void {
-    this.#proposalLead = lead;
-    this.#lastProposal = Math.max(this.#lastProposal, fencingToken);
+  proposeAbove(fencingToken: number, lead?: number): void {
+    this.#tokens.proposeAbove(fencingToken, lead);
   }
 
   batch<T>(sendRequests: () => T): T {
@@ -252,14 +248,6 @@ export class RedlockStore implements PrimaryStore {
     // This attempt can't take over the place of the previous one.
     if (previousOwner !== undefined) this.leaveQueue!(key, previousOwner);
     return WITHOUT_NOTIFICATION;
-  }
-
-  /** Returns the clock in µs, with random digits below the ms, so that two processes rarely propose the same token. */
-  #proposeToken(): number {
-    const { clock, random } = this.runtime;
-    const micros = Math.floor(clock.wall()) * TOKENS_PER_MS + Math.floor(random.fraction() * TOKENS_PER_MS);
-    // Proposals rise even if the clock is set back, because nodes without data can't correct them.
-    return (this.#lastProposal = Math.max(this.#lastProposal + 1, micros + this.#proposalLead));
   }
 
   #warnAboutLongTtl(ttlMs: number): void {

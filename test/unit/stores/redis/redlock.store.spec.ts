@@ -159,6 +159,22 @@ describe('RedlockStore', () => {
     },
   );
 
+  it('keeps the token of a clock that was ahead once to its key', async () => {
+    wallMs += 365 * 86_400_000;
+    const future = await grant('x');
+    await store.release('a', 'x');
+    wallMs = WALL_MS;
+    expect(await grant('y')).toBe(future + 1);
+    expect(await store.acquire('b', 'y', TTL_MS)).toMatchObject({ fencingToken: WALL_MS * 1000 + 1 });
+  });
+
+  it('proposes tokens above the floor of a failover, however far ahead it is', async () => {
+    const floor = (WALL_MS + 86_400_000) * 1000;
+    store.proposeAbove(floor);
+    expect(await grant('x')).toBe(floor + 1);
+    expect(await store.acquire('b', 'y', TTL_MS)).toMatchObject({ fencingToken: floor + 2 });
+  });
+
   it('returns the highest fence of the nodes as the token, and writes it to a majority', async () => {
     const ahead = WALL_MS * 1000 + 5000;
     models[1]!.serve({ verb: 'acquire', key: 'a', owner: 'y', ttlMs: TTL_MS, minToken: ahead });
