@@ -1,12 +1,14 @@
 import { Deadline, now } from '../../common/deadline.js';
 import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
-import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
+import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
+import { TokenProposer } from '../support/token-proposer.js';
 import { UndoQueue } from '../support/undo-queue.js';
 import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
+import { FenceKeeper, toDigits } from './fence-keeper.js';
 import type { KeyNames } from './key-names.js';
 import type { Leases } from './leases.js';
 import { branch, hasValue, isAbove, isAbsent, isEmpty, isUnchanged, put, range, remove } from './requests.js';
@@ -45,8 +47,6 @@ interface Remembered<T> {
   readonly until: number;
 }
 
-const DAY_MS = 86_400_000;
-const TOKEN_DIGITS = 16;
 /** A transaction of etcd has at most 128 operations. */
 const LONGEST_PAGE = 100;
 
@@ -59,7 +59,8 @@ export class EtcdStore implements LockStore {
   readonly #queue: WaitQueue;
   readonly #ownLocks = new Map<string, OwnLock>();
   readonly #undos: UndoQueue;
-  #lastToken = 0;
+  readonly #fences: FenceKeeper;
+  readonly #tokens: TokenProposer;
 
   constructor(
     client: EtcdClient,
@@ -70,6 +71,9 @@ export class EtcdStore implements LockStore {
     this.#client = client;
     this.#undos = new UndoQueue(realTime(runtime));
     this.#queue = new WaitQueue({ client, names, leases, runtime });
+    this.#fences = new FenceKeeper(client, names, leases, runtime);
+    this.#fences.start();
+    this.#tokens = new TokenProposer(runtime, () => void this.#fences.check());
   }
 
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
@@ -90,9 +94,12 @@ export class EtcdStore implements LockStore {
   async #attempt(key: string, owner: string, ttlMs: number, conditions: readonly Condition[]): Promise<AcquireResult> {
     const end = this.#startDeadline(ttlMs);
     const [lock, fence] = [this.names.lock(key), this.names.fence(key)];
-    const [lease, fenceLease] = await Promise.all([this.leases.lasting(ttlMs, key), this.leases.lasting(DAY_MS, key)]);
     const conflicts = new Conflicts(key, 'etcd', this.runtime);
-    for (let token = this.#proposeToken(); ;) {
+    for (let token = this.#tokens.propose(); ;) {
+      const [lease, fenceLease] = await Promise.all([
+        this.leases.lasting(ttlMs, key),
+        this.#fences.leaseFor(key, token),
+      ]);
       const value = toText({ owner, token });
       const grant = [put(fence, toDigits(token), fenceLease), put(lock, value, lease)];
       const ifFree = branch([isAbove(fence, toDigits(token - 1))], [range(fence)], grant);
@@ -105,7 +112,7 @@ export class EtcdStore implements LockStore {
       const found = ranges[0]?.[0];
       // The lock can be from an earlier try, whose answer was lost.
       if (ranges.length === 0 || found?.value === value) {
-        this.#lastToken = Math.max(this.#lastToken, token);
+        this.#tokens.granted(token);
         this.#setOwn({ key, owner, token, value, revision: found?.revision ?? revision, end, isKept: false });
         return { acquired: true, fencingToken: token };
       }
@@ -184,7 +191,7 @@ export class EtcdStore implements LockStore {
 
   async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
     const fence = this.names.fence(key);
-    const lease = await this.leases.lasting(DAY_MS, key);
+    const lease = await this.#fences.leaseFor(key, fencingToken);
     const [higher, raised] = [toDigits(fencingToken), put(fence, toDigits(fencingToken), lease)];
     const outcome = await this.#writeAsOwner(key, owner, branch([isAbove(fence, higher)], [range(fence)], [raised]));
     return outcome !== undefined && outcome.ranges.length === 0;
@@ -284,6 +291,7 @@ export class EtcdStore implements LockStore {
 
   async close(): Promise<void> {
     this.#undos.close();
+    this.#fences.stop();
     for (const { cancelTimer } of this.#ownLocks.values()) cancelTimer();
     this.#queue.close();
     this.#client.close();
@@ -344,12 +352,6 @@ export class EtcdStore implements LockStore {
     return own?.owner === owner && !own.isKept && own.end.remaining > 0 ? own : undefined;
   }
 
-  /** Returns the clock in µs, with random digits below the ms, so that two processes rarely propose the same token. */
-  #proposeToken(): number {
-    const { clock, random } = this.runtime;
-    return (this.#lastToken = tokenAfter(this.#lastToken, Math.floor(clock.wall()) + random.fraction()));
-  }
-
   #startDeadline(ms: number): Deadline {
     return new Deadline(this.runtime.clock, now(this.runtime.clock), ms);
   }
@@ -393,9 +395,4 @@ function toText(record: LockRecord): string {
 
 function toRecord({ value }: KeyValue): LockRecord {
   return JSON.parse(value) as LockRecord;
-}
-
-/** Returns text that sorts like the number. */
-function toDigits(token: number): string {
-  return String(token).padStart(TOKEN_DIGITS, '0');
 }

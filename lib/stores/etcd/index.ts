@@ -5,6 +5,7 @@ import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
 import { EtcdClient } from './etcd-client.js';
 import { toEtcdSettings, type EtcdOptions } from './etcd.options.js';
 import { EtcdStore } from './etcd.store.js';
+import { FenceKeeper } from './fence-keeper.js';
 import { loadGrpc } from './grpc.js';
 import { keyNames, type KeyNames } from './key-names.js';
 import { Leases } from './leases.js';
@@ -36,8 +37,10 @@ export async function connectEtcd(
   const names = keyNames(namespace);
   // Servers respond in real time, also if a test has fake timers.
   const client = new EtcdClient(await loadGrpc(settings), settings, names.root, realTime(runtime), log);
+  const leases = new Leases(client, realTime(runtime));
   try {
     await checkProtocol(client, names);
+    await new FenceKeeper(client, names, leases, runtime).check();
   } catch (error) {
     const isUnavailable = error instanceof LockUnavailableError;
     if (!isUnavailable || isPermanent(error)) {
@@ -45,7 +48,7 @@ export async function connectEtcd(
       throw isUnavailable ? new LockOptionsError('store', 'etcd', describeFailures(error.causes)) : error;
     }
   }
-  return new EtcdStore(client, names, new Leases(client, realTime(runtime)), runtime);
+  return new EtcdStore(client, names, leases, runtime);
 }
 
 /** Checks that all instances understand each other, and with that also the connection and the login. */

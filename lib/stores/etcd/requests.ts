@@ -96,6 +96,11 @@ export function isAbove(key: string, value: string): Condition {
   return encode({ 1: 1, 2: 3, 3: key, 7: value });
 }
 
+/** Compares the values of all keys with this prefix as text. False if there is none. */
+export function allBelow(prefix: string, value: string): Condition {
+  return encode({ 1: 2, 2: 3, 3: prefix, 7: value, 64: endOf(prefix) });
+}
+
 /** Reports only deletions, because locks wait for nothing else. */
 export function watchDeletions(key: string, fromRevision: number): Encoded {
   // A packed field: the filter 0 leaves out all other changes.

@@ -270,7 +270,7 @@ export class KubernetesStore implements LockStore {
         continue;
       }
       const lease = this.#startLease(ttlMs);
-      const token = this.#leases.nextToken();
+      const token = this.#leases.nextToken(name);
       const { version, lastDone } = this.#leases.find(name) ?? {};
       try {
         const isWritten = await this.#leases.write(

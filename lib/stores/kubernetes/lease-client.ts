@@ -1,6 +1,7 @@
 import { withClockDrift } from '../../common/deadline.js';
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
+import { isFromFuture } from '../../common/token-time.js';
 import { tokenAfter } from '../lock-store.js';
 import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
 import { ROUNDING_MS, type ApiClient, type ApiResponse } from './api-client.js';
@@ -38,7 +39,10 @@ export class LeaseClient {
   readonly #known = new Map<string, KnownLease>();
   /** Whether this process has read all objects. From then on, it sees each version when it is new. */
   #hasListed = false;
-  /** The highest token that this process has seen. All new ones are above it, also if an object was deleted. */
+  /**
+   * The highest token that this process has seen. All new ones are above it, also if an object was deleted. Tokens from
+   * the future don't count, because they would move the tokens of all keys there.
+   */
   #highestToken = 0;
 
   constructor(
@@ -82,9 +86,12 @@ export class LeaseClient {
     return this.runtime.clock.monotonic() - confirmedAt < trustedMs;
   }
 
-  /** Returns a token above all earlier ones of any key. */
-  nextToken(): number {
-    return tokenAfter(this.#highestToken, this.#wallMs);
+  /** Returns a token above all earlier ones of the object. */
+  nextToken(name: string): number {
+    const wallMs = this.#wallMs;
+    // The clock can have been set back.
+    if (isFromFuture(this.#highestToken, wallMs)) this.#highestToken = 0;
+    return tokenAfter(Math.max(this.#highestToken, this.#known.get(name)?.token ?? 0), wallMs);
   }
 
   async read(name: string, limitMs?: number): Promise<KnownLease | undefined> {
@@ -206,7 +213,7 @@ export class LeaseClient {
     const untilFreeMs = lease.durationMs > 0 ? withClockDrift(lease.durationMs) + SPREAD_MS * random.fraction() : 0;
     const endsAt = known && isSame ? known.endsAt : seenAt - ageMs + untilFreeMs;
     this.#known.set(lease.name, { ...lease, endsAt, confirmedAt: seenAt });
-    this.#highestToken = Math.max(this.#highestToken, lease.token);
+    if (!isFromFuture(lease.token, this.#wallMs)) this.#highestToken = Math.max(this.#highestToken, lease.token);
   }
 
   /**

@@ -1,4 +1,5 @@
-import type { Remembered } from './key-node.js';
+import { isFromFuture } from '../../common/token-time.js';
+import type { LockRecord, Remembered } from './key-node.js';
 import { getChildren, getData, remove, setData } from './requests.js';
 import type { Session } from './session.js';
 
@@ -35,5 +36,7 @@ async function deleteExpired(session: Session, path: string): Promise<void> {
 }
 
 function isExpired(data: string, time: number): boolean {
-  return !((JSON.parse(data) as Partial<Remembered<unknown>>).until! > time);
+  const { until, content } = JSON.parse(data) as Partial<Remembered<Partial<LockRecord>>>;
+  // In the nodes of earlier releases, `until` does not depend on the token.
+  return !(until! > time) && !isFromFuture(content?.token ?? 0, time);
 }

@@ -1,3 +1,4 @@
+import { timeOfToken } from '../../common/token-time.js';
 import { getChildren, getData, hasCode } from './requests.js';
 import type { Session } from './session.js';
 
@@ -28,7 +29,7 @@ export interface KeyNode {
   readonly waiters: readonly string[];
 }
 
-/** A node is deleted some time after its last lock. Until then, tokens rise even if clocks differ. */
+/** A node is deleted some time after its last lock, and after the time of its token. Until then, tokens rise even if clocks differ. */
 const KEEP_MS = 86_400_000;
 export const SEQUENCE_DIGITS = 10;
 
@@ -66,7 +67,11 @@ export async function readKey(session: Session, path: string): Promise<KeyNode> 
 }
 
 export function encodeRecord(record: LockRecord, time: number): string {
-  const until = Math.max(time + KEEP_MS, record.keptUntil ?? 0, record.lastDone?.until ?? 0);
+  const until = Math.max(
+    Math.max(time, timeOfToken(record.token)) + KEEP_MS,
+    record.keptUntil ?? 0,
+    record.lastDone?.until ?? 0,
+  );
   return JSON.stringify({ content: record, until });
 }
 

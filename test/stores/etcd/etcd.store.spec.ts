@@ -1,6 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { systemRuntime } from '../../../lib/common/runtime.js';
 import { EtcdClient } from '../../../lib/stores/etcd/etcd-client.js';
 import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
+import { Leases } from '../../../lib/stores/etcd/leases.js';
+import { put } from '../../../lib/stores/etcd/requests.js';
 import { eventually } from '../../support/eventually.js';
 import { checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { EtcdLab } from './etcd-lab.js';
@@ -16,6 +19,44 @@ describe('The tokens of EtcdStore', () => {
       (runtime) => lab.open({}, runtime),
       () => lab.key(),
     ));
+
+  describe('after a clock was ahead', () => {
+    const YEAR_MS = 365 * 86_400_000;
+    let aheadMs: number;
+    const clock = { monotonic: systemRuntime.clock.monotonic, wall: () => Date.now() + aheadMs };
+
+    /** Locks a key with the wrong clock. `isKept` says whether its fence was last written with a lease of a year. */
+    async function lockInFuture(): Promise<{ store: EtcdStore; key: string; token: number; isKept(): boolean }> {
+      const [grants, runs] = [jest.spyOn(EtcdClient.prototype, 'grantLease'), jest.spyOn(Leases.prototype, 'write')];
+      lab.onEnd(async () => void jest.restoreAllMocks());
+      aheadMs = YEAR_MS;
+      const [store, key] = [await lab.open({}, { ...systemRuntime, clock }), lab.key()];
+      const token = await grant(store, key, 'a');
+      await store.release(key, 'a');
+      aheadMs = 0;
+      const isKept = (): boolean =>
+        grants.mock.calls.some(([, lease, seconds]) => {
+          const { request } = put(`locks/fence/${key}`, String(token), lease);
+          return seconds * 1000 > YEAR_MS && runs.mock.calls.some(([, , [write]]) => write?.request === request);
+        });
+      expect(isKept()).toBe(false);
+      return { store, key, token, isKept };
+    }
+
+    it('are kept by the same process, whose other keys follow the clock again', async () => {
+      const { store, key, token, isKept } = await lockInFuture();
+      expect(await grant(store, lab.key(), 'a')).toBeLessThan(token - YEAR_MS * 900);
+      await eventually(() => expect(isKept()).toBe(true));
+      expect(await grant(store, key, 'b')).toBe(token + 1);
+      expect(await grant(store, lab.key(), 'a')).toBeLessThan(token - YEAR_MS * 900);
+    });
+
+    it('are kept by the next process that starts', async () => {
+      const { isKept } = await lockInFuture();
+      await lab.open();
+      await eventually(() => expect(isKept()).toBe(true));
+    });
+  });
 
   it('rise although a restore from a backup turns back the revisions of etcd', async () => {
     const key = lab.key();

@@ -23,6 +23,14 @@ export function leaseClientCases(lab: KubernetesLab): void {
   const lock = (token: number): Promise<void> => write({ token, isReleased: false, durationMs: 60_000 });
   const release = (): Promise<void> => write({ isReleased: true, durationMs: 0 });
 
+  it('keeps a token from the future, and only for its key', async () => {
+    const future = (Date.now() + 365 * 86_400_000) * 1000;
+    await write({ token: future, isReleased: true });
+    await leases.deleteUnused(0);
+    expect(leases.nextToken(NAME)).toBe(future + 1);
+    expect(leases.nextToken(hashedName('lock', 'other'))).toBeLessThan(future);
+  });
+
   /** Lets the server answer the next request, but delivers the answer only after `later`. */
   function delayNextAnswer(later: () => Promise<void>): void {
     const { request } = api;

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { cleanUp } from '../../../lib/stores/zookeeper/cleanup.js';
 import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
-import { create, getChildren, remove, setData } from '../../../lib/stores/zookeeper/requests.js';
+import { create, getChildren, getData, remove, setData } from '../../../lib/stores/zookeeper/requests.js';
 import { eventually } from '../../support/eventually.js';
 import { checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
@@ -19,6 +19,20 @@ describe('The tokens of ZooKeeperStore', () => {
       (runtime) => lab.open({}, { runtime }),
       () => lab.key(),
     ));
+
+  it('are kept until the clock has passed them, also in nodes of earlier releases', async () => {
+    const [store, session, key] = [await lab.open({ path: '/future' }), await lab.openSession(), lab.key()];
+    const futureMs = Date.now() + 1000 * HOUR_MS;
+    await grant(store, key, 'a');
+    await store.raiseFence(key, 'a', futureMs * 1000);
+    await store.release(key, 'a');
+    const node = `/future/fenced-locks/keys/${encodeURIComponent(key)}`;
+    const { content, until } = JSON.parse((await session.request(getData(node))).data);
+    expect(until).toBeGreaterThan(futureMs);
+    await session.request(setData(node, JSON.stringify({ content, until: 1 })));
+    await cleanUp(session, '/future/fenced-locks/cleanup', ['/future/fenced-locks/keys']);
+    expect(await grant(await lab.open({ path: '/future' }), key, 'b')).toBe(futureMs * 1000 + 1);
+  });
 
   it('rise although a restore from a backup turns back the transaction ids of ZooKeeper', async () => {
     const key = lab.key();
