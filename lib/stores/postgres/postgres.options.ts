@@ -34,8 +34,8 @@ export interface PostgresOptions {
   /** With `mode: 'transaction'`, the maximum number of locks held at once. Default 10. Each occupies a backend. */
   readonly connections?: number;
   /**
-   * Whether the store creates missing tables when it connects. Default true. With false, run the SQL of `schemaSql()`
-   * as a migration, and the role needs no CREATE privilege.
+   * Whether the store creates missing tables, when it connects and if they are dropped later. Default true. With false,
+   * run the SQL of `schemaSql()` as a migration, and the role needs no CREATE privilege.
    */
   readonly createTables?: boolean;
 }

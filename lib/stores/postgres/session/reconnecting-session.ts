@@ -17,6 +17,7 @@ import { TransactionPoolError } from './pooler-check.js';
 import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
 import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
 import { Session, type SessionSettings, type Statement } from './session.js';
+import { TableRestorer } from './table-restorer.js';
 
 export interface SessionListener {
   /** The session is ready for queries. */
@@ -43,6 +44,7 @@ export class ReconnectingSession {
   readonly names: SqlNames;
   readonly #sessionSettings: SessionSettings;
   readonly #cleanup: FenceCleanup;
+  readonly #tables: TableRestorer;
   readonly runtime: Runtime;
   /** For how long the server keeps an idle session. */
   #idleLimitMs: number;
@@ -75,8 +77,11 @@ export class ReconnectingSession {
     this.clock = new ServerClock(this.name, runtime, context.log);
     this.names = sqlNames(context.namespace);
     const { names, clock } = this;
-    this.#sessionSettings = { ...settings, names, clock, prepare: settings.mode === 'session' };
+    const onError = (error: Error): void => void (settings.createTables && this.#tables.onError(error));
+    this.#sessionSettings = { ...settings, names, clock, onError, prepare: settings.mode === 'session' };
     this.runtime = realTime(runtime);
+    const store = { name: this.name, namespace: context.namespace };
+    this.#tables = new TableRestorer(() => this.newSession(), store, this.runtime.clock, context.log);
     this.#cleanup = new FenceCleanup(this.runtime, settings.mode === 'transaction');
     this.#idleLimitMs = idleLimitMs(settings, context.ttlMs);
   }
@@ -112,13 +117,14 @@ export class ReconnectingSession {
 
   /**
    * Runs `work` once more if it fails with its session, and the next one opens within `timeout`. A process that was
-   * frozen notices only with its next request that the server has ended the session.
+   * frozen notices only with its next request that the server has ended the session. The same goes for tables
+   * that were dropped, and are created again.
    */
   async acrossReconnect<T>(work: () => Promise<T>): Promise<T> {
     const { clock, timers } = this.runtime;
     const giveUpAt = clock.monotonic() + this.settings.timeoutMs;
     try {
-      return await work();
+      return await this.#tables.retryAfterRestore(work);
     } catch (error) {
       const leftMs = giveUpAt - clock.monotonic();
       if (!this.#reconnect || leftMs <= 0) throw error;
@@ -224,6 +230,7 @@ export class ReconnectingSession {
     this.#endReconnect();
     const reason = (this.#downReason = new Error('the store is closed'));
     this.#opening?.abort(reason);
+    this.#tables.close(reason);
     await this.#session?.close(reason, CLOSE_LIMIT_MS);
   }
 

@@ -103,7 +103,11 @@ async function refuseCockroach(name: string, session: Session): Promise<void> {
   throw new LockOptionsError('store', name, remedy);
 }
 
-async function createMissingTables(session: Session, name: string, namespace: string | undefined): Promise<void> {
+export async function createMissingTables(
+  session: Session,
+  name: string,
+  namespace: string | undefined,
+): Promise<void> {
   try {
     // Several statements in one query are one transaction, whose end releases the lock. New tables are created in the
     // schema of the existing ones, because roles with another search path have to find them.

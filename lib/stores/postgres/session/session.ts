@@ -37,6 +37,8 @@ export interface SessionSettings {
   readonly names?: SqlNames;
   /** Gets the time of the server with each ping. */
   readonly clock?: ServerClock;
+  /** Gets the error of each statement, before its caller does. */
+  readonly onError?: (error: Error) => void;
 }
 
 interface PendingQuery {
@@ -268,6 +270,7 @@ export class Session {
       (rows) => this.#answered(query, () => query.resolve(rows)),
       (error: Error) => {
         if (endsSession(error)) this.abort(error);
+        this.settings.onError?.(error);
         this.#answered(query, () => query.reject(error));
       },
     );
