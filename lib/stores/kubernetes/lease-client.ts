@@ -44,6 +44,8 @@ export class LeaseClient {
    * the future don't count, because they would move the tokens of all keys there.
    */
   #highestToken = 0;
+  /** The tokens from the future, by the name of their object. They also outlast its deletion. */
+  readonly #futureTokens = new Map<string, number>();
 
   constructor(
     private readonly api: ApiClient,
@@ -91,7 +93,8 @@ export class LeaseClient {
     const wallMs = this.#wallMs;
     // The clock can have been set back.
     if (isFromFuture(this.#highestToken, wallMs)) this.#highestToken = 0;
-    return tokenAfter(Math.max(this.#highestToken, this.#known.get(name)?.token ?? 0), wallMs);
+    const ownTokens = [this.#known.get(name)?.token ?? 0, this.#futureTokens.get(name) ?? 0];
+    return tokenAfter(Math.max(this.#highestToken, ...ownTokens), wallMs);
   }
 
   async read(name: string, limitMs?: number): Promise<KnownLease | undefined> {
@@ -213,7 +216,14 @@ export class LeaseClient {
     const untilFreeMs = lease.durationMs > 0 ? withClockDrift(lease.durationMs) + SPREAD_MS * random.fraction() : 0;
     const endsAt = known && isSame ? known.endsAt : seenAt - ageMs + untilFreeMs;
     this.#known.set(lease.name, { ...lease, endsAt, confirmedAt: seenAt });
-    if (!isFromFuture(lease.token, this.#wallMs)) this.#highestToken = Math.max(this.#highestToken, lease.token);
+    this.#rememberToken(lease);
+  }
+
+  #rememberToken({ name, token }: KeyLease): void {
+    const highest = Math.max(token, this.#futureTokens.get(name) ?? 0);
+    if (isFromFuture(highest, this.#wallMs)) return void this.#futureTokens.set(name, highest);
+    this.#futureTokens.delete(name);
+    this.#highestToken = Math.max(this.#highestToken, highest);
   }
 
   /**
