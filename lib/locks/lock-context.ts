@@ -29,7 +29,10 @@ export function createLockContext(
     watchdog: new Watchdog(runtime, (send) => client.batch(send)),
     transfer: async (...args) => transferLock(capabilities.require('transfer'), runtime, ...args),
     listener: {
-      onGranted: (lock) => shutdown.heldLocks.add(lock),
+      onGranted: (lock) => {
+        shutdown.heldLocks.add(lock);
+        warnings.checkToken(lock, runtime.clock.wall());
+      },
       onRenewed: (lock, isLate) => {
         warnings.clear(lock);
         reporter.renewed(lock, isLate);

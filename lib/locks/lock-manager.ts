@@ -27,7 +27,7 @@ import {
   type LockPage,
   type LockQuery,
 } from './lock-info.js';
-import { findScope } from './lock-scope.js';
+import { currentLock } from './lock-scope.js';
 import { TransferredLock } from './lock-transfer.js';
 import { type LockLog } from './lock-warnings.js';
 import type { Lock } from './lock.js';
@@ -89,9 +89,9 @@ export class LockManager {
     store.observe?.(withObserverAliases(reporter));
   }
 
-  /** Returns the innermost lock that the running code holds, inside of `withLock` or a `@WithLock` method. */
+  /** Returns the innermost lock of the running code, inside of `withLock` or a `@WithLock` method, also if it is lost. */
   static current(): Lock | undefined {
-    return findScope(({ handle }) => handle.held)?.handle;
+    return currentLock();
   }
 
   /**

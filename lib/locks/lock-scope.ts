@@ -18,6 +18,8 @@ export interface LockScope {
 interface Link {
   scope: LockScope | undefined;
   outer: Link | undefined;
+  /** Set when the work ends. Code that it has started may still run. */
+  hasLostLock?: boolean;
 }
 
 const links = new AsyncLocalStorage<Link>();
@@ -33,6 +35,7 @@ export async function runInLockScope<T>(scope: LockScope, work: () => Promise<T>
     return await links.run(link, work);
   } finally {
     link.scope = undefined;
+    link.hasLostLock = scope.handle.loss !== undefined;
   }
 }
 
@@ -40,6 +43,18 @@ export async function runInLockScope<T>(scope: LockScope, work: () => Promise<T>
 export function findScope(matches: (scope: LockScope) => boolean): LockScope | undefined {
   for (let link = links.getStore(); link; link = link.outer) {
     if (link.scope && matches(link.scope)) return link.scope;
+  }
+  return undefined;
+}
+
+/**
+ * Returns the innermost lock of the running code, unless that code has released it. A lost lock is never skipped,
+ * because a write that is guarded with the token of an outer lock would succeed.
+ */
+export function currentLock(): Lock | undefined {
+  for (let link = links.getStore(); link && !link.hasLostLock; link = link.outer) {
+    const handle = link.scope?.handle;
+    if (handle && (handle.held || handle.loss)) return handle;
   }
   return undefined;
 }

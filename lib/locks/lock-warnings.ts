@@ -8,6 +8,7 @@ import {
 } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { queueMicrotask } from '../common/runtime.js';
+import { isFromFuture, timeOfToken } from '../common/token-time.js';
 import { readOwner } from '../stores/owner.js';
 import type { HeldLock } from './held-lock.js';
 import type { Lock } from './lock.js';
@@ -21,6 +22,8 @@ export interface LockLog {
 }
 
 const MOST_KEYS = 3;
+/** Every lock on such a key has a token from the future, possibly for years. */
+const FUTURE_TOKEN_PAUSE_MS = 3_600_000;
 
 /** Warnings of one tick that differ only in the lock. */
 interface WarningGroup {
@@ -40,6 +43,7 @@ export class LockWarnings {
   readonly #notRenewed = new Set<HeldLock>();
   /** The labels of locks that were released too early. Each call of the same code would do it again. */
   readonly #releasedEarly = new Set<string | undefined>();
+  #futureTokenLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly log: (message: string) => void) {}
 
@@ -98,6 +102,17 @@ export class LockWarnings {
     this.log(
       `Lock ${quote(key)} is still held by a call with \`reentrant: true\`, although the outer call ended more than a ttl ago. ` +
         'If that call has no more work, release the lock that `acquire` has returned to it.',
+    );
+  }
+
+  /** Warns if the store has granted a token from the future. */
+  checkToken({ key, token }: HeldLock, wallMs: number): void {
+    if (!isFromFuture(token, wallMs) || Math.abs(wallMs - this.#futureTokenLoggedAt) < FUTURE_TOKEN_PAUSE_MS) return;
+    this.#futureTokenLoggedAt = wallMs;
+    this.log(
+      `Lock ${quote(key)} got the fencing token ${token}, which lies in the future, at ${formatEnd(timeOfToken(token))}. ` +
+        'A clock is or was ahead, or the clock of this machine is behind. Check the clocks of all instances and of the lock store. ' +
+        'If the store loses its data before that time, guarded writes are refused until you delete the tokens that they have stored (see docs/guarded-writes.md).',
     );
   }
 

@@ -1,4 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { AsyncResource } from 'node:async_hooks';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
@@ -44,6 +45,37 @@ describe('withLock', () => {
     await using lock = await locks.acquire('a');
     expect(lock.held).toBe(true);
     expect(LockManager.current()).toBeUndefined();
+  });
+
+  it('never has the outer lock as the current one in place of a lost one', async () => {
+    const { locks, runtime } = manualLocks();
+    await locks.withLock('job', async (outer) => {
+      let afterItsEnd!: () => Lock | undefined;
+      await locks.withLock('a', { ttl: '1s', autoRenew: false, onLost: 'ignore' }, async (inner) => {
+        afterItsEnd = AsyncResource.bind(() => LockManager.current());
+        await runtime.advance(1000);
+        expect([inner.held, LockManager.current() === inner]).toEqual([false, true]);
+      });
+      expect(afterItsEnd()).toBeUndefined();
+      expect(LockManager.current()).toBe(outer);
+    });
+  });
+
+  it('warns of a token from the future, at most once an hour', async () => {
+    const { locks, memory, runtime, warnings } = manualLocks();
+    await locks.withLock('a', () => undefined);
+    expect(warnings).toEqual([]);
+    await memory.acquire('a', 'ahead', 1000);
+    await memory.raiseFence('a', 'ahead', Date.UTC(2040, 0) * 1000 - 10);
+    await memory.release('a', 'ahead');
+    for (const pauseMs of [0, 1000, 3_600_000]) {
+      await runtime.advance(pauseMs);
+      await locks.withLock('a', () => undefined);
+    }
+    const warning = expect.stringMatching(
+      /^Lock "a" got the fencing token \d+, which lies in the future, at 2040-01-01/,
+    );
+    expect(warnings).toEqual([warning, warning]);
   });
 
   it('has no current lock after the release', async () => {
