@@ -301,10 +301,11 @@ export class StaleTokenError extends LockError {
 const TRANSACTION_FAILURES: Record<FencedTransactionError['reason'], string> = {
   'rolled-back':
     'was rolled back instead of committed, because a statement or a nested call in it had failed. Nothing was saved. ' +
-    "Don't catch that error, or put the statement in a savepoint.",
+    "Don't catch that error, or put the statement in a savepoint. For a nested call, catch the error inside of its own work.",
   ended:
     'ended before its work did. Some of its statements may be saved, also without the guard, so check the data before you repeat the work. ' +
-    "Don't commit or roll back in the work, don't catch a deadlock, and on MySQL, don't run statements that commit, such as CREATE TABLE or TRUNCATE.",
+    "Don't commit or roll back in the work, don't catch a deadlock, and on MySQL, don't run statements that commit, such as CREATE TABLE or TRUNCATE. " +
+    'If the work does none of this, `cause` may show that the server has ended the connection, for example after a pause of the process.',
 };
 
 /** The work of `fencedTransaction` was not committed together with its claim. */

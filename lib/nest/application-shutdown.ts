@@ -11,7 +11,7 @@ import { isStartedInWatchMode } from './internals/watch-mode.js';
 import { lockedMethodsOf } from './lock-explorer.js';
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
-const DEFAULT_TIMEOUT_MS = 7000;
+export const DEFAULT_TIMEOUT_MS = 7000;
 
 /**
  * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import * as api from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
+import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { propertiesOf } from './compiler.js';
@@ -109,13 +110,13 @@ describe('The tables of the page on options', () => {
       const endless = locks.withLock('a', (lock) => new Promise((_, reject) => (lock.signal.onabort = reject)));
       await runtime.advance(0);
       let down = false;
-      const settled = Promise.allSettled([endless, locks.shutdown().then(() => (down = true))]);
+      const settled = Promise.allSettled([endless, locks.shutdown(DEFAULT_TIMEOUT_MS).then(() => (down = true))]);
       const limitMs = toMs('shutdownTimeout', code(ofModule.get('shutdownTimeout')!));
 
-      // The last tenth of the timeout is reserved for releasing keys.
-      await runtime.advance(limitMs * 0.9 - 1);
+      // The last second of the timeout is reserved for the work to stop.
+      await runtime.advance(limitMs - 1001);
       expect(down).toBe(false);
-      await runtime.advance(limitMs * 0.1 + 1);
+      await runtime.advance(1001);
       expect(down).toBe(true);
       await settled;
     });

@@ -108,8 +108,20 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager with subscribers on a replica', nodes: 1, runs: 100, replicas: true },
   { name: 'manager with slots and subscribers on a replica', nodes: 1, runs: 50, slots: true, replicas: true },
   { name: 'manager with readers and subscribers on a replica', nodes: 1, runs: 50, shared: true, replicas: true },
-  { name: 'manager with hand-offs of an earlier release', nodes: 1, runs: 100, replicas: true, Node: RepeatedOfferNode },
-  { name: 'manager with waiters of an earlier release', nodes: 1, runs: 100, replicas: true, HandOffs: TrustingHandOffs },
+  {
+    name: 'manager with hand-offs of an earlier release',
+    nodes: 1,
+    runs: 100,
+    replicas: true,
+    Node: RepeatedOfferNode,
+  },
+  {
+    name: 'manager with waiters of an earlier release',
+    nodes: 1,
+    runs: 100,
+    replicas: true,
+    HandOffs: TrustingHandOffs,
+  },
   // The first mutation extends this node. It shows that the mutation doesn't fail because of the counter.
   { name: 'manager, tokens from a counter, without data loss', nodes: 3, runs: 40, dataLoss: false, Node: CounterNode },
 ];
