@@ -46,7 +46,8 @@ export function recordsCases(lab: KubernetesLab): void {
       const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store: await lab.open() })];
       const app = await Test.createTestingModule({ imports, providers: [Jobs] }).compile();
       lab.onEnd(() => app.close());
-      await app.init();
+      // Without shutdown hooks, the process may be a script, and waits for a minute.
+      await app.enableShutdownHooks().init();
     };
     await Promise.all([startInstance(), startInstance()]);
     const locks = await lab.openManager();

@@ -5,10 +5,18 @@ import { onTestFinished } from '../../../support/on-test-finished.js';
 import { PostgresServer } from '../../../support/postgres-server.js';
 import { TcpProxy } from '../../../support/tcp-proxy.js';
 import { setupsOf, type Setup } from './setups.js';
-import { FAULTS, TOPOLOGIES } from './topologies.js';
+import { FAULTS, TOPOLOGIES, type FaultName } from './topologies.js';
 import { Workload } from './workload.js';
 
 const PATIENCE = { timeoutMs: 120_000, everyMs: 100 };
+
+/** Each experiment takes about 15 s, so only `ALL_FAULTS=1` runs every fault on every topology. */
+const USUAL_FAULT: Record<string, FaultName> = {
+  'one address': 'an old primary that keeps writing',
+  Sentinel: 'a planned switchover',
+  Cluster: 'a replica that lags',
+  PostgreSQL: 'an old primary that keeps writing',
+};
 
 let postgres: PostgresServer;
 let unreachableRedis: TcpProxy;
@@ -34,8 +42,10 @@ async function startWorkload(setup: Setup): Promise<Workload> {
   return workload;
 }
 
-describe.each(Object.entries(TOPOLOGIES))('The fault lab, with replicas behind %s,', (_name, startTopology) => {
-  it.each(FAULTS)('finds no violation in the fault: %s', async (fault) => {
+describe.each(Object.entries(TOPOLOGIES))('The fault lab, with replicas behind %s,', (topologyName, startTopology) => {
+  const faults = FAULTS.filter((fault) => process.env['ALL_FAULTS'] || fault === USUAL_FAULT[topologyName]);
+
+  it.each(faults)('finds no violation in the fault: %s', async (fault) => {
     const topology = await startTopology();
     onTestFinished(() => topology.stop());
     const setups = setupsOf(

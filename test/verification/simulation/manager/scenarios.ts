@@ -278,7 +278,7 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'manager, release without owner check', runs: 100, Node: UncheckedReleaseNode },
   { name: 'manager, lease calculated from the hand-off', nodes: 1, runs: 400, HandOffs: LeaseFromHandOff },
   {
-    ...{ name: 'manager, hand-off for the time that a replaced attempt asked for', nodes: 1, runs: 400 },
+    ...{ name: 'manager, hand-off for the time that a replaced attempt asked for', nodes: 1, runs: 1100 },
     Node: InheritedHandOffTimeNode,
   },
   {
