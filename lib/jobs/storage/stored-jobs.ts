@@ -60,7 +60,7 @@ function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
   const stored = merge(emptyRecord(hasChangingKey ? { ...found, variant: undefined } : found), copies, now);
   const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
   const events = all.slice(forgetting + 1);
-  // Without a record, the history is all that is left, whoever has written it.
+  // Without a record, the history of any release is all that is left.
   const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || copies.length === 0);
   const schedules = [...(expected ? [expected.schedule] : []), ...stored.schedules];
   const imported = unrecorded.length > 0 ? [importHistory(unrecorded, stored, schedules, now)] : [];
