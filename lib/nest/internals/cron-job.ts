@@ -74,14 +74,6 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
   const schedule = (): CronSchedule =>
     (cached = cached?.[0] === job.cronTime ? cached : [job.cronTime, enforceSchedule(job.cronTime)])[1];
   const isActive = (): boolean => job.isActive ?? job.running ?? false;
-  // The first timer may be set already. Stopping the job would call its `onComplete`.
-  if (isActive() && !job.cronTime.realDate && !job.onComplete) {
-    const plannedAt = job.nextDate().toMillis();
-    if (schedule().zoned && job.nextDate().toMillis() < plannedAt) {
-      job.stop();
-      job.start();
-    }
-  }
   let lastDate = job.lastDate();
   let overtaken: Date | null | undefined;
   let state: Switch = { isOn: isActive(), since: Date.now() };
@@ -111,7 +103,7 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
     overtaken = undefined;
     // The application can also call `fireOnTick()`. Only the scheduler changes the date before.
     const isScheduled = startedAt !== lastDate;
-    lastDate = startedAt;
+    lastDate = job.lastDate();
     const tick = isScheduled && startedAt ? tickAt(job.cronTime, startedAt.getTime(), schedule()) : undefined;
     // Jobs with a date often have a name that is used only once.
     return runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
@@ -120,6 +112,14 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
       return result;
     });
   };
+  // The first timer may be set already. Stopping the job would call its `onComplete`.
+  if (isActive() && !job.cronTime.realDate && !job.onComplete) {
+    const plannedAt = job.nextDate().toMillis();
+    if (schedule().zoned && job.nextDate().toMillis() < plannedAt) {
+      stop();
+      job.start();
+    }
+  }
   return {
     schedule,
     switch: () => state,

@@ -25,7 +25,7 @@ interface CronOptions {
 
 /** Has the scheduled methods by their names in the registry, from their discovery until it starts them. */
 interface Orchestrator {
-  readonly cronJobs: Record<string, { readonly options: CronOptions }>;
+  readonly cronJobs: Record<string, { options: CronOptions }>;
   readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
 }
 
@@ -55,6 +55,8 @@ export class SchedulerObserver {
   /** The methods of jobs for which the scheduler has made up a name, by that name. */
   private readonly methodNames = new Map<string, string>();
   private readonly callers = new Map<string, JobTrigger>();
+  /** The names of the jobs that this class starts in place of the scheduler. */
+  private readonly unstarted = new Set<string>();
   private hasWarned = false;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {}
@@ -103,6 +105,7 @@ export class SchedulerObserver {
     registry.addCronJob = (name, job) => {
       addCronJob(name, job);
       observe(registry.getCronJobs().get(name) ?? job, name);
+      if (this.unstarted.delete(name)) job.start();
     };
   }
 
@@ -129,8 +132,19 @@ export class SchedulerObserver {
         ...findNew(intervals).map(([, interval]) => observeInterval(interval)),
       ];
       for (const trigger of triggers) this.methods!.push({ instance, method, trigger });
+      for (const [name, job] of newJobs) this.startWhenObserved(name, job);
       return result;
     };
+  }
+
+  /**
+   * The scheduler starts a job before it adds it to the registry. If a scheduled time passes during that start, the job
+   * runs at once, and would have no tick.
+   */
+  private startWhenObserved(name: string, job: Orchestrator['cronJobs'][string]): void {
+    if (job.options.disabled || job.options.initialDelay) return;
+    job.options = { ...job.options, disabled: true };
+    this.unstarted.add(name);
   }
 
   /** Looks the job up each time, because the application can stop or delete it. */

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { withMethods } from '../../support/manual-locks.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
@@ -326,4 +327,17 @@ describe('A job', () => {
     expect(ends).toBe(100);
     expect(errors).toBeLessThan(5);
   });
+});
+
+it('gives a run its scheduled time if that passes while the scheduler starts the job', async () => {
+  const { getTimeout } = CronTime.prototype;
+  jest.spyOn(console, 'warn').mockReturnValue();
+  jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementationOnce(function (this: CronTime) {
+    const lateMs = 20;
+    jest.setSystemTime(Date.now() + getTimeout.call(this) + lateMs);
+    return -lateMs;
+  });
+  await start(billing());
+  await pass(30_000);
+  expect([starts, await problems()]).toEqual([[DUE], [[NAME, undefined]]]);
 });
