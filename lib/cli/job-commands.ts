@@ -1,5 +1,5 @@
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
-import { describeIncomplete, describeOverdue } from '../jobs/job-messages.js';
+import { describeProblem, isUnattended } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
 import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';
@@ -59,23 +59,30 @@ function formatDistance(time: Date | undefined, now: Date): string {
   return ms > 0 ? `in ${formatDuration(ms)}` : `${formatDuration(-ms)} ago`;
 }
 
+function describeRequest(job: JobStatus): string {
+  if (isUnattended(job) || job.nextAt === undefined)
+    return 'Requested, but no instance runs this job at the moment. The retry starts only when one does. If the job was removed on purpose, use --forget.';
+  return 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.';
+}
+
 export async function jobs(
   locks: LockManager,
-  { key: name, json, forget, retry, resolve, namespace, fallback }: CliArguments,
+  { key: given, json, forget, retry, resolve, namespace, fallback }: CliArguments,
   print: (text: string) => void,
 ): Promise<number> {
+  const all = await locks.jobs();
+  // Warnings show a name with its unprintable characters escaped.
+  const name =
+    all.find((job) => job.name === given)?.name ?? all.find((job) => toPrintable(job.name) === given)?.name ?? given;
   if (forget) {
     const isForgotten = await locks.forgetJob(name);
     print(isForgotten ? 'Removed. If the job runs again, it is back.\n' : `No such job${namespaceHint(namespace)}\n`);
     return isForgotten ? EXIT.ok : EXIT.notFound;
   }
-  const all = await locks.jobs();
   const found = name === '' ? all : all.filter((job) => job.name === name);
   if ((retry || resolve) && found.length > 0) {
     const isRecorded = await (retry ? locks.retryJob(name) : locks.resolveJob(name));
-    const outcome = retry
-      ? 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.'
-      : 'Resolved.';
+    const outcome = retry ? describeRequest(found[0]!) : 'Resolved.';
     print(`${isRecorded ? outcome : 'This job has no failed, lost or missed run for its latest scheduled time.'}\n`);
     return isRecorded ? EXIT.ok : EXIT.notFound;
   }
@@ -88,8 +95,8 @@ export async function jobs(
     if (name !== '') print(`\n${formatRuns(found[0]!)}`);
     const flags = toCommandFlags(namespace, fallback);
     for (const job of found) {
-      if (job.overdue) print(`\n${toPrintable(describeOverdue(job, flags))}\n`);
-      if (job.incomplete) print(`\n${toPrintable(describeIncomplete(job, flags))}\n`);
+      const problem = describeProblem(job, flags);
+      if (problem) print(`\n${toPrintable(problem)}\n`);
     }
   }
   return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;

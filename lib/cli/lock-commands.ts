@@ -1,13 +1,12 @@
 import { userInfo } from 'node:os';
 import { createInterface } from 'node:readline/promises';
+import { toPrintable, UNPRINTABLE } from '../common/printable.js';
 import { describeReaders, type LockEntry, type LockInfo } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 import { smallestOffset } from '../stores/server-clock.js';
 import { EXIT, UsageError, type CliArguments } from './usage.js';
 
-/** Control characters, characters that change the direction of text, line separators, and invisible characters. */
-const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const UNITS = [
   ['d', 86_400_000],
   ['h', 3_600_000],
@@ -17,12 +16,9 @@ const UNITS = [
 const COLUMN_GAP = '  ';
 export const UNKNOWN = '-';
 
-/** Escapes characters that a terminal would interpret or hide. Keys and owners can contain any text. */
-export function toPrintable(text: string): string {
-  return text.replace(UNPRINTABLE, (character) => `\\u{${character.codePointAt(0)!.toString(16)}}`);
-}
+export { toPrintable };
 
-/** Returns JSON in which these characters are escaped, so that a program reads the original value. */
+/** Returns JSON in which unprintable characters are escaped, so that a program reads the original value. */
 export function toPrintableJson(value: object): string {
   const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return JSON.stringify(value).replace(UNPRINTABLE, (character) => character.split('').map(escaped).join(''));

@@ -1,4 +1,5 @@
 import { isSettled, RUN_STATES, scheduleIdOf, START_GRACE_MS, type JobRecord, type TimeEntry } from './job-record.js';
+import { DATE_SCHEDULE } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
 
 /** The latest scheduled time of a job, if it has no completed run. */
@@ -7,11 +8,18 @@ export interface IncompleteRun {
   readonly scheduledAt: Date;
   /** As in `JobRun` and `MissedTimes`. */
   readonly result: 'failed' | 'lost' | 'missed' | 'skipped';
+  /**
+   * Why the time was missed, if that is known:
+   * - `absent`: no instance that has the job was connected to the lock store.
+   * - `busy`: its key was taken.
+   * - `unavailable`: the lock store was unavailable.
+   */
+  readonly cause?: 'absent' | 'busy' | 'unavailable';
   /** How often the job has started for this time. */
   readonly attempts: number;
   /** Why an instance will start another attempt: the option `catchUp`, or `retryJob()`. Undefined if none will. */
   readonly retry?: 'catchUp' | 'requested';
-  /** `retryJob()` can't start this job: it is an `@Interval` method, or has its own `once` or `oncePerTick`. */
+  /** `retryJob()` can't start this job: it is an `@Interval` method, or has a date, or its own `once` or `oncePerTick`. */
   readonly resolveOnly?: true;
 }
 
@@ -56,12 +64,13 @@ export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun
 
 /** Returns undefined if the time is completed, resolved, or still running. */
 export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun | undefined {
-  const { time, state, attempts, aliveUntil = 0 } = entry;
+  const { time, state, attempts, cause, aliveUntil = 0 } = entry;
   if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
   // What a lost calling job leaves behind are missing calls.
   const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
-  const run = { scheduledAt: new Date(time), result, attempts };
-  if (!JOB_KINDS[record.label.kind].hasOneRun) return { ...run, resolveOnly: true };
+  const run = { scheduledAt: new Date(time), result, ...(cause && state === 'missed' && { cause }), attempts };
+  const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
+  if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, resolveOnly: true };
   if (isRequested(record, entry)) return { ...run, retry: 'requested' };
   return isCaughtUp(record, entry, now) ? { ...run, retry: 'catchUp' } : run;
 }

@@ -1,19 +1,29 @@
 import { formatTime } from '../common/errors.js';
+import { toShellWord } from '../common/printable.js';
 import { quote } from '../common/redact.js';
-import { MOST_ATTEMPTS, type IncompleteRun } from './incomplete-run.js';
+import type { IncompleteRun } from './incomplete-run.js';
+import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
 
 /* What operators read about jobs, in the log, on the command line and on the dashboard. */
 
-/** Returns a sentence that names the incomplete run of a job, and others with the cause and what to do. */
-export function describeIncomplete(job: JobStatus, flags: string): string {
-  const { scheduledAt, retry, resolveOnly } = job.incomplete!;
-  const command = commandFor(job.name, flags);
-  const action = resolveOnly
-    ? `do the rest in another way, and run \`${command} --resolve\``
-    : `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`;
-  const advice = retry ? '' : ` Check what was done. Then ${action}.`;
-  return `No run of ${job.name} (${job.schedule}) is completed for ${formatTime(scheduledAt)}: ${explainIncomplete(job)}${advice}`;
+const COMMAND = 'npx nestjs-fenced-lock jobs';
+
+/** The command line and the dashboard don't know which instances have a job. */
+type ReportedJob = JobStatus & Partial<Attention>;
+
+/** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
+export function describeProblem(job: ReportedJob, flags: string): string | undefined {
+  const subject = `${job.name} (${job.schedule})`;
+  if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
+  if (!job.incomplete) return undefined;
+  const time = formatTime(job.incomplete.scheduledAt);
+  return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+/** Each instance that has a job moves its next time on, also if the run does not start. */
+export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
+  return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
 }
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
@@ -22,22 +32,50 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
   const cause = explainCause(runs, incomplete!);
   if (retry)
     return `${cause} An instance that has the job starts it when its key is free (${retry === 'catchUp' ? '`catchUp`' : 'on request'}).`;
-  return attempts >= MOST_ATTEMPTS ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
+  return attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
 }
 
+/** Returns sentences that each begin with a space. */
+function adviseOnIncomplete(job: ReportedJob, flags: string): string {
+  const { retry, resolveOnly } = job.incomplete!;
+  const command = commandFor(job.name, flags);
+  const removal = adviseOnRemoval(command);
+  if (isUnattended(job))
+    return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
+  if (retry) return job.hasJob ? '' : ` ${removal}`;
+  if (job.isFrequent && !job.overdue) return ' The job runs again within minutes.';
+  const isOff = job.nextAt === undefined;
+  const action =
+    resolveOnly || isOff
+      ? `do the rest in another way, and run \`${command} --resolve\``
+      : `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`;
+  return ` Check what was done. Then ${action}.`;
+}
+
+function adviseOnRemoval(command: string): string {
+  return `If the job was removed on purpose, run \`${command} --forget\`.`;
+}
+
+const MISS_CAUSES = {
+  absent: 'no instance that has the job was connected to the lock store',
+  busy: 'its key was taken',
+  unavailable: 'the lock store was unavailable',
+};
+
 function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): string {
-  const { result, attempts, resolveOnly } = incomplete;
+  const { result, attempts, resolveOnly, cause } = incomplete;
   if (result === 'missed' && resolveOnly && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
   const { pod, pid, error, key } = findRun(runs, incomplete) ?? {};
   const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
   return {
-    failed: `${subject} has failed${place}${error ? ` with ${error}` : ''}. The log of that process has the error.`,
+    failed: `${subject} has failed${place}. The log of that process has the ${error ?? 'error'}.`,
     lost: `${subject} was interrupted${place}, by a crash, a shutdown or the loss of its lock.`,
     skipped: 'it was skipped, because the previous run had not ended.',
-    missed:
-      'it was missed. No instance had the job, its key was taken, or the lock store was unavailable or has lost its data.',
+    missed: cause
+      ? `it was missed, because ${MISS_CAUSES[cause]}.`
+      : 'it was missed. No instance has recorded a start.',
   }[result];
 }
 
@@ -46,37 +84,50 @@ function findRun(runs: readonly JobRun[], { scheduledAt, result }: IncompleteRun
   return runs.find((run) => run.result === result && Number(run.scheduledAt ?? scheduledAt) === Number(scheduledAt));
 }
 
-/** Returns a sentence that names the overdue job, and others with its last run and what to do. */
-export function describeOverdue(job: JobStatus, flags: string): string {
-  return `The scheduled job ${job.name} (${job.schedule}) is overdue: ${explainOverdue(job, flags)}`;
-}
-
-/** Returns why a job is overdue, without its name. */
-export function explainOverdue({ name, lastSuccess, runs: [last] }: JobStatus, flags: string): string {
-  const success = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
-  return `no run has succeeded ${success}. ${describeLastRun(commandFor(name, flags), last)}`;
+/** Returns why a job is overdue and what to do, without its name. */
+export function explainOverdue(job: ReportedJob, flags: string): string {
+  const { lastSuccess, incomplete, runs } = job;
+  const summary = `no run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}.`;
+  if (!incomplete || runs[0]?.result === 'running') return `${summary} ${describeLastRun(job, flags)}`;
+  const run = `The run for ${formatTime(incomplete.scheduledAt)} is not completed`;
+  return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
 function commandFor(job: string, flags: string): string {
-  return `npx nestjs-fenced-lock jobs ${JSON.stringify(job)}${flags}`;
+  return `${COMMAND} ${toShellWord(job)}${flags}`;
 }
 
-function describeLastRun(command: string, run: JobRun | undefined): string {
-  const removal = `If the job was removed on purpose, run \`${command} --forget\`.`;
-  const cause = 'the application has no such schedule any more, or no instance is running';
-  if (!run) return `It has never started: ${cause}. ${removal}`;
-  const { result, startedAt, pod, pid, error } = run;
-  const start = `The last run started at ${formatTime(startedAt)} on ${pod} (pid ${pid})`;
-  switch (result) {
+function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: string): string {
+  const advice = hasJob
+    ? 'This instance has the job, and starts it at its next time if its key is free.'
+    : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
+  if (!run) return `It has never started. ${advice}`;
+  const start = `The last run started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
+  switch (run.result) {
     case 'running':
       return `${start}, and has not ended. If that process still responds, the run hangs: find out what it waits for, and limit it with \`maxHold\`. Otherwise restart the process.`;
     case 'failed':
-      return `${start}, and failed${error === undefined ? '' : ` (${error})`}. The log of that process has the error.`;
+      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. The log of that process has the error. ${advice}`;
     case 'lost':
-      return `${start}. That process has crashed, was frozen, or has lost the lock. Its log says more.`;
+      return `${start}, and was interrupted. ${advice}`;
     case 'done':
-      return `${start}. Since then, no instance starts it: ${cause}. ${removal}`;
+      return `${start}. Since then, no instance has started it. ${advice}`;
   }
+}
+
+/** Returns one report for times that several jobs have missed, as after a downtime. */
+export function describeMissedJobs(misses: readonly { job: ReportedJob; time: Date }[], flags: string): string {
+  const jobs = [...new Set(misses.map(({ job }) => job))];
+  const entries = jobs.map((job) => {
+    const times = misses.filter((miss) => miss.job === job).map(({ time }) => formatTime(time));
+    return `${job.name} (${times.join(' to ')})`;
+  });
+  const urgent = jobs.filter(({ needsAction }) => needsAction).map(({ name }) => name);
+  const advice =
+    urgent.length > 0
+      ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${urgent.join(', ')}.`
+      : `They run again by themselves. \`${COMMAND}${flags}\` shows their runs.`;
+  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
 }
 
 export function describeRecovery(name: string): string {
@@ -108,7 +159,7 @@ export function describeHandover(name: string, time: number): string {
 export function describeOverlap(name: string, situation: string): string {
   return (
     `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
-    'If that run hangs, restart its process, and set `maxHold` to limit such runs. Further runs that it delays are logged at debug level.'
+    'If that run hangs, restart its process, and set `maxHold` to limit such runs. For an hour, further skipped runs of this job are logged at debug level.'
   );
 }
 
@@ -116,6 +167,13 @@ export function describeZones(name: string, text: string, zone: string, otherZon
   return (
     `This instance schedules ${name} (${text}) in the time zone ${zone}, and another process has done so in ${otherZone}. ` +
     'If that process keeps running, the job runs once for each zone. Add the `timeZone` in which it is meant to run to its @Cron.'
+  );
+}
+
+export function describeSharedState(name: string, key: string, otherKey: string): string {
+  return (
+    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both runs count as one job, and one can hide that the other is not completed. ` +
+    'If they do different work, give each its own `name` in @Cron. Otherwise, take the date out of the key.'
   );
 }
 
@@ -159,4 +217,4 @@ export function describeUnrecorded({ message }: Error): string {
 }
 
 export const RETRY_REMEDY =
-  'only a `@Cron` method without its own `once` or `oncePerTick` can be repeated. Do the work in another way, and mark the run as resolved.';
+  'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated. Do the work in another way, and mark the run as resolved.';

@@ -196,12 +196,20 @@ export class JobMonitor {
     if (stopped.aborted) return;
     for (const id of [...ids, ...listed.map((job) => job.id)])
       this.#agendaOf(id).scheduler = describeScheduler(ownJobs.find(id));
-    const actions = listed.map(async ({ id, record, events, status }) => {
-      const [job, own] = [records.find(id), ownJobs.find(id)];
-      if (!job) return;
-      const plan = this.#plan(job, record);
+    const planned = listed.flatMap((each) => {
+      const job = records.find(each.id);
+      return job ? { ...each, job, plan: this.#plan(job, each.record) } : [];
+    });
+    this.#warnings.report(
+      planned.map(({ id, status, attention, plan }) => ({
+        id,
+        job: { ...status, ...attention },
+        earlier: plan.earlier,
+      })),
+    );
+    const actions = planned.map(async ({ id, job, events, plan }) => {
+      const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
-      this.#warnings.report(id, status, plan.earlier);
       await Promise.all([own && this.#store(own, job, events, plan), this.#act(job, plan)]);
     });
     await Promise.all(actions);

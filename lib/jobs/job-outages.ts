@@ -1,6 +1,8 @@
 import { formatDuration, type LockUnavailableError, type NodeFailure } from '../common/errors.js';
 import type { JobContext } from './job.js';
 
+const NO_RESPONSE = 'no response';
+
 interface Outage {
   readonly startedAt: number;
   readonly loggedReasons: Set<string>;
@@ -28,21 +30,22 @@ export class JobOutages {
   }
 
   #report(event: string, { causes, message }: LockUnavailableError): Outage {
-    const current = this.#outage;
     const startedAt = this.context.runtime.clock.monotonic();
-    const outage = current ?? { startedAt, loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
+    const outage = this.#outage ?? { startedAt, loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
     this.#outage = outage;
 
-    const newReasons = causes.map(reasonOf).filter((reason) => !outage.loggedReasons.has(reason));
-    if (current && newReasons.length === 0) {
+    // The store announces a quarantine itself, and it ends without any action.
+    const reasons =
+      causes.length === 0 ? [NO_RESPONSE] : causes.filter(({ untilMs }) => untilMs === undefined).map(reasonOf);
+    const isNews = reasons.some((reason) => !outage.loggedReasons.has(reason));
+    if (!isNews) {
       this.context.log.debug(`${event} ${message}`);
       return outage;
     }
-    for (const reason of newReasons) outage.loggedReasons.add(reason);
-    const line = `${event} ${message} Scheduled jobs can't run until the store responds again. Further delayed and skipped runs are logged at debug level.`;
-    // A quarantine ends without any action, so it is not an error.
-    if (causes.every(({ untilMs }) => untilMs !== undefined)) this.context.log.warn(line);
-    else this.context.log.error(line);
+    for (const reason of reasons) outage.loggedReasons.add(reason);
+    this.context.log.error(
+      `${event} ${message} Scheduled jobs can't run until the store responds again. Further delayed and skipped runs are logged at debug level.`,
+    );
     return outage;
   }
 
@@ -52,14 +55,13 @@ export class JobOutages {
     if (!outage) return;
     this.#outage = undefined;
     const methods = [...outage.skippedRuns].map(([method, runs]) => `${method} (${runs})`);
-    this.context.log.warn(
+    this.context.log[outage.loggedReasons.size > 0 ? 'warn' : 'debug'](
       `Scheduled jobs can run again. Runs that this instance skipped in ${formatDuration(this.context.runtime.clock.monotonic() - outage.startedAt)}: ${methods.join(', ') || 'none'}.`,
     );
   }
 }
 
 /** Returns the error code of the server, such as `LOADING`. All connection errors count as one reason. */
-function reasonOf({ reason, untilMs }: NodeFailure): string {
-  if (untilMs !== undefined) return 'quarantine';
-  return /^(?:not connected \()?([A-Z]+) /.exec(reason)?.[1] ?? 'no response';
+function reasonOf({ reason }: NodeFailure): string {
+  return /^(?:not connected \()?([A-Z]+) /.exec(reason)?.[1] ?? NO_RESPONSE;
 }

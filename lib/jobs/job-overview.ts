@@ -1,11 +1,13 @@
 import { LockOptionsError } from '../common/errors.js';
 import { latestEntry, toIncompleteRun } from './incomplete-run.js';
+import { toAttention, type Attention, type WatchedJob } from './job-attention.js';
 import { toNoteEvent, type JobInspector } from './job-inspector.js';
 import { RETRY_REMEDY } from './job-messages.js';
 import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './job-record.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from './job-status.js';
 import { decided, forgotten, withEntry } from './job-transitions.js';
 import type { JobContext } from './job.js';
+import type { OwnJobs } from './own-jobs.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
@@ -14,6 +16,7 @@ const MAX_AGE_MS = 55_000;
 export interface ListedJob extends JobState {
   readonly id: string;
   readonly status: JobStatus;
+  readonly attention: Attention;
 }
 
 /** All jobs as operators see them, and their decisions. Methods that wait for the store throw `LockUnavailableError`. */
@@ -29,6 +32,7 @@ export class JobOverview {
     private readonly history: JobHistory,
     private readonly records: JobRecords,
     private readonly inspector: JobInspector,
+    private readonly ownJobs: OwnJobs,
   ) {}
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */
@@ -46,14 +50,14 @@ export class JobOverview {
   }
 
   /** Returns the jobs as they were up to a minute ago, so that frequent calls cost nothing. Never rejects. */
-  async recent(): Promise<readonly JobStatus[]> {
+  async recent(): Promise<readonly WatchedJob[]> {
     const now = this.context.runtime.clock.monotonic();
     if (now >= this.#validUntil && !this.history.isPaused) {
       this.#validUntil = now + MAX_AGE_MS;
       this.#reading = this.readAll().catch(() => undefined);
     }
     await this.#reading;
-    return this.#listed.map(({ status }) => status);
+    return this.#listed.map(({ status, attention }) => ({ ...status, ...attention }));
   }
 
   /** Removes a job until it runs again. Returns false if there is no job with this name. */
@@ -119,7 +123,10 @@ export class JobOverview {
     const listed = jobs.map(([id, state], index) => {
       const last = before.get(id);
       const isSame = last?.record === state.record && last.now === state.now && last.status.name === names[index];
-      return isSame ? last : { id, ...state, status: toStatus(names[index]!, state) };
+      if (isSame) return last;
+      const status = toStatus(names[index]!, state);
+      const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
+      return { id, ...state, status, attention: toAttention(state.record, status, hasJob, state.now) };
     });
     return (this.#listed = listed.sort((one, other) => (one.status.name < other.status.name ? -1 : 1)));
   }

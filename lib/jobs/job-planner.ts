@@ -58,6 +58,12 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   };
 }
 
+/** Returns the key of a run for this time that is other work, because the key function has returned another result. */
+export function findOtherKey(record: JobRecord, time: number, key: string): string | undefined {
+  const found = record.label.hasChangingKey ? findTime(record, time)?.key : undefined;
+  return found === key ? undefined : found;
+}
+
 /**
  * Decides under the lock whether an attempt can start, because another instance or an operator may have acted since the
  * tick. An attempt that is still running in the record has lost its lock.

@@ -24,6 +24,9 @@ export const FURTHER_CALLS = '…';
 export const RUN_STATES = ['missed', 'skipped', 'running', 'lost', 'done', 'failed'] as const;
 export type RunState = (typeof RUN_STATES)[number];
 
+export const MISS_CAUSES = ['absent', 'busy', 'unavailable'] as const;
+export type MissCause = (typeof MISS_CAUSES)[number];
+
 export interface JobLabel {
   /** The id in marks and events. */
   readonly id: string;
@@ -85,6 +88,8 @@ export interface TimeEntry {
   readonly isCall?: boolean | undefined;
   /** The mark that shows that this call was completed after all. */
   readonly mark?: string | undefined;
+  /** Why the time was missed, if an instance knows that. */
+  readonly cause?: MissCause | undefined;
 }
 
 export interface Decision {

@@ -4,7 +4,7 @@ import { podName } from '../stores/owner.js';
 import { holderOf, workName } from './job-identity.js';
 import { describeCompletion, describeHandover } from './job-messages.js';
 import type { JobMonitor, MonitorContext } from './job-monitor.js';
-import { mayStart } from './job-planner.js';
+import { findOtherKey, mayStart } from './job-planner.js';
 import { START_GRACE_MS, type TimeEntry } from './job-record.js';
 import {
   ended,
@@ -38,6 +38,7 @@ export interface RunnerContext extends MonitorContext {
   readonly monitor: JobMonitor;
   readonly callers: CallingJobs;
   readonly overlappingRuns: OverlappingRuns;
+  warnOfSharedState(name: string, key: string, otherKey: string): void;
 }
 
 /** Whether an attempt also starts if its time has marks, which a failed run leaves too. */
@@ -111,7 +112,9 @@ export class JobRunner {
       await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
     }
     const [{ record }, { now }] = [records.of(job), history];
-    if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
+    const otherKey = this.tick.repeat ? undefined : findOtherKey(record, time, key);
+    if (otherKey !== undefined) this.jobs.warnOfSharedState(job.name, key, otherKey);
+    else if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
     const holder = holderOf({ pod: podName(), pid: process.pid });
     const entry = (this.#entry = nextAttempt(record, this.#own, { time, token, key, holder }, now));
     records.change(job, (current) => started(current, this.#own, entry, now));

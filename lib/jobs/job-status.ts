@@ -45,7 +45,7 @@ export interface JobStatus {
   readonly schedule: string;
   /** The next scheduled time. If it is in the past, no run has started then. Undefined while the job is off. */
   readonly nextAt?: Date;
-  /** No run has succeeded for two periods and a minute. */
+  /** No run has succeeded for two periods and a minute, and no operator has resolved the latest one. */
   readonly overdue: boolean;
   /** Set if the latest scheduled time has no completed run, and none is running. */
   readonly incomplete?: IncompleteRun;
@@ -85,12 +85,14 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const incomplete = withLostCall(findIncompleteRun(record, now), runs);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
+  // An interval has no later times that would end the effect of the decision.
+  const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.attempts === 0 && latest.state !== 'running';
   return {
     name,
     schedule: text,
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
-    overdue: isOverdue(record, now),
+    overdue: now > overdueTimeOf(record) && !hasCurrentDecision,
     ...(incomplete ? { incomplete } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
@@ -99,12 +101,12 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   };
 }
 
-/** The last success decides, or a later change of the schedule. */
-export function isOverdue({ schedules: [current], success }: JobRecord, now: number): boolean {
-  if (current?.overdueAt === undefined) return false;
+/** The last success decides, or a later change of the schedule. Infinity if the job is off, or has a date. */
+export function overdueTimeOf({ schedules: [current], success }: JobRecord): number {
+  if (current?.overdueAt === undefined) return Infinity;
   // During a deployment, an instance with the previous schedule can run the job after the change.
   const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;
-  return now > Math.max(current.overdueAt, afterSuccess);
+  return Math.max(current.overdueAt, afterSuccess);
 }
 
 /** The history knows whether a calling job has crashed during one of its calls. */

@@ -8,6 +8,7 @@ import {
   START_GRACE_MS,
   type Decision,
   type JobRecord,
+  type MissCause,
   type RecordedSchedule,
   type RecordPart,
   type TimeEntry,
@@ -23,7 +24,16 @@ export const OVERDUE_GRACE_MS = 60_000;
 /** Until then, an instance that still runs a job may be one that the deployment is about to replace. */
 export const LONGEST_DEPLOYMENT_MS = 900_000;
 
+/** If the next run of a job follows within this time, a run that is not completed needs no person. */
+const LONGEST_FREQUENT_PERIOD_MS = 900_000;
+
+export function isFrequent(time: number, nextTime: number): boolean {
+  return nextTime - time <= LONGEST_FREQUENT_PERIOD_MS;
+}
+
 export type Transition = (record: JobRecord, now: number) => JobRecord;
+
+type CauseOf = (time: number) => MissCause | undefined;
 
 /** A job as one instance has it. */
 export interface ScheduledJob {
@@ -31,6 +41,8 @@ export interface ScheduledJob {
   readonly schedule: JobSchedule;
   /** How far the clock of the instance is behind that of the store. Its ticks come so much later. */
   readonly lagMs?: number;
+  /** The last scheduled time at which the instance has found the key taken. */
+  readonly busyAt?: number | undefined;
 }
 
 /** An instance has the job. Adds the times of its schedule that have passed without a run, and confirms the schedule. */
@@ -48,7 +60,9 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const stored = findSchedule(record, own);
   const from = stored?.isOff ? Math.max(since, stored.since) : now;
   const registered = stored && !stored.isOff ? record : confirmed(record, own, now, newSchedule(own, from, now));
-  const next = withoutCoveredTimes(withPassedTimes(registered, own, dueUntil, now), own, now);
+  const causeOf: CauseOf = (time) => (time === own.busyAt ? 'busy' : time < since ? 'absent' : undefined);
+  const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
+  const next = withoutCoveredTimes(passed, own, now);
   const [current] = next.schedules;
   const isCurrent = current === findSchedule(next, own) && current!.catchUpMs === own.job.catchUpMs;
   return isCurrent ? next : confirmed(next, own, now, findSchedule(next, own)!);
@@ -62,7 +76,7 @@ export function presumed(record: JobRecord, now: number): JobRecord {
   // Until a run decides between two schedules, either of them can be that of a visitor.
   const rivals = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
   if (![current, ...rivals].every(isDue)) return record;
-  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now) }], now);
+  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, () => 'absent') }], now);
 }
 
 /** What an instance knows when it holds the key of a job. */
@@ -210,14 +224,32 @@ function confirmed(record: JobRecord, { job }: ScheduledJob, now: number, schedu
   return merge(record, [part], now);
 }
 
+/**
+ * A frequent job is not overdue only because no instance was running. Each success allows this once, so that an
+ * application that restarts again and again is still reported.
+ */
+function afterDowntime(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
+  const stored = findSchedule(record, own)!;
+  const { nextAt = Infinity, overdueAt = Infinity } = stored;
+  if (nextAt >= since || overdueAt > (record.success?.overdueAt ?? 0)) return record;
+  if (!isFrequent(now, own.schedule.timeAfter!(now))) return record;
+  return confirmed(record, own, now, { ...stored, overdueAt: overdueTime(own.schedule, now, 0) });
+}
+
 /** Adds the first and the last time of this schedule until `until` that the record does not cover. */
-function withPassedTimes(record: JobRecord, own: ScheduledJob, until: number, now: number): JobRecord {
+function withPassedTimes(
+  record: JobRecord,
+  own: ScheduledJob,
+  until: number,
+  now: number,
+  causeOf?: CauseOf,
+): JobRecord {
   const stored = findSchedule(record, own);
   const { timeAfter } = own.schedule;
   if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
     return record;
   const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
-  const times = toMissedEntries(record, stored, [stored.nextAt, last], now);
+  const times = toMissedEntries(record, stored, [stored.nextAt, last], now, causeOf);
   const schedule = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
   return merge(record, [{ times, schedules: [schedule] }], now);
 }
@@ -242,6 +274,7 @@ function toMissedEntries(
   stored: RecordedSchedule,
   times: readonly number[],
   now: number,
+  causeOf: CauseOf | undefined,
 ): TimeEntry[] {
   const schedule = scheduleIdOf(stored);
   const known = record.times.filter(
@@ -260,6 +293,7 @@ function toMissedEntries(
         handovers: 0,
         token: 0,
         catchUpUntil: stored.catchUpMs && time + stored.catchUpMs,
+        cause: causeOf?.(time),
       };
     });
 }

@@ -1,13 +1,14 @@
 import type { IncompleteRun } from './incomplete-run.js';
+import type { WatchedJob } from './job-attention.js';
 import {
   describeEarlierRun,
-  describeIncomplete,
-  describeOverdue,
+  describeMissedJobs,
+  describeProblem,
   describeRecovery,
   describeZones,
+  isUnattended,
 } from './job-messages.js';
 import type { JobRecord } from './job-record.js';
-import type { JobStatus } from './job-status.js';
 import type { JobContext, JobSchedule } from './job.js';
 
 /** A frequent job that keeps failing is logged only this often. */
@@ -15,9 +16,26 @@ export const QUIET_MS = 3_600_000;
 /** More than a record has. */
 const REMEMBERED_TIMES = 10;
 
+/** What one check has found out about a job. */
+export interface Finding {
+  readonly id: string;
+  readonly job: WatchedJob;
+  /** The incomplete runs before the latest scheduled time. */
+  readonly earlier: readonly IncompleteRun[];
+}
+
+/** A problem that this instance has not logged yet. */
+interface News {
+  readonly job: WatchedJob;
+  readonly text: string;
+  /** Set if the problem is a missed time, which can share a warning with those of other jobs. */
+  readonly missed?: IncompleteRun | undefined;
+}
+
 /** What this instance has logged about one job. */
 interface Logged {
-  isOverdue: boolean;
+  /** Set while the job is overdue. `lastSuccess` is 0 if it has had none. */
+  overdue: { readonly lastSuccess: number } | undefined;
   hasZones: boolean;
   /** The last report for each scheduled time. */
   readonly times: Map<number, string>;
@@ -28,27 +46,25 @@ interface Logged {
 /** Logs each problem of a job once. */
 export class JobWarnings {
   readonly #jobs = new Map<string, Logged>();
+  /** By the monotonic clock. */
+  #lastWarningAt = -Infinity;
 
   constructor(private readonly context: JobContext) {}
 
-  /** @param earlier the incomplete runs before the latest scheduled time */
-  report(id: string, job: JobStatus, earlier: readonly IncompleteRun[]): void {
-    const { log, warnings } = this.context;
-    const { name, overdue, incomplete, nextAt } = job;
-    const logged = this.#loggedOf(id);
-    if (overdue && !logged.isOverdue) log.warn(describeOverdue(job, warnings.commandFlags));
-    // A job that was switched off has no next time.
-    if (!overdue && logged.isOverdue && nextAt) log.warn(describeRecovery(name));
-    logged.isOverdue = overdue;
-    for (const run of earlier) {
-      const isDropped = run.retry === 'requested';
-      if (!isDropped && logged.times.has(Number(run.scheduledAt))) continue;
-      const kind = isDropped ? 'dropped' : run.result;
-      if (this.#isNews(logged, run, kind, kind)) log.warn(describeEarlierRun(job, run));
-    }
-    if (!incomplete || incomplete.retry === 'requested') return;
-    if (this.#isNews(logged, incomplete, `latest ${incomplete.result}`, JSON.stringify(incomplete)))
-      log.warn(describeIncomplete(job, warnings.commandFlags));
+  report(findings: readonly Finding[]): void {
+    const news = findings.flatMap((finding) => [...this.#findEarlierNews(finding), ...this.#findLatestNews(finding)]);
+    const misses = news.filter(({ missed }) => missed);
+    const isList = misses.some(({ job }) => job.isFrequent || job !== misses[0]!.job);
+    for (const { text, missed } of news) if (!(isList && missed)) this.#warn(text);
+    if (!isList) return;
+    const text = describeMissedJobs(
+      misses.map(({ job, missed }) => ({ job, time: missed!.scheduledAt })),
+      this.context.warnings.commandFlags,
+    );
+    // One downtime shows in several checks, and often follows a crash that is reported already.
+    const isRepetition = this.context.runtime.clock.monotonic() - this.#lastWarningAt < QUIET_MS;
+    if (isRepetition && misses.every(({ job }) => job.isFrequent)) this.context.log.debug(text);
+    else this.#warn(text);
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times since the last run in this zone. */
@@ -68,21 +84,69 @@ export class JobWarnings {
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
   }
 
-  /** Another state of a reported time is news. Another time is, unless the same happened to one within an hour of it. */
-  #isNews({ times, kinds }: Logged, { scheduledAt }: IncompleteRun, kind: string, state: string): boolean {
-    const time = Number(scheduledAt);
-    const isNews = times.has(time)
-      ? times.get(time) !== state
-      : Math.abs(time - (kinds.get(kind) ?? Infinity)) >= QUIET_MS;
-    if (isNews) kinds.set(kind, time);
-    times.set(time, state);
-    if (times.size > REMEMBERED_TIMES) times.delete(Math.min(...times.keys()));
-    return isNews;
+  #warn(text: string): void {
+    this.#lastWarningAt = this.context.runtime.clock.monotonic();
+    this.context.log.warn(text);
+  }
+
+  #findEarlierNews({ id, job, earlier }: Finding): News[] {
+    const logged = this.#loggedOf(id);
+    return earlier.flatMap((run) => {
+      const isDropped = run.retry === 'requested';
+      if (!isDropped && (logged.times.has(Number(run.scheduledAt)) || hasOtherReport(job, run))) return [];
+      const kind = isDropped ? 'dropped' : run.result;
+      if (!isNews(logged, run, kind, kind)) return [];
+      return { job, text: describeEarlierRun(job, run), missed: !isDropped && isMissed(run) ? run : undefined };
+    });
+  }
+
+  /** A job that is both overdue and incomplete has one problem. */
+  #findLatestNews({ id, job }: Finding): News[] {
+    const logged = this.#loggedOf(id);
+    const { overdue, incomplete } = job;
+    const lastSuccess = Number(job.lastSuccess ?? 0);
+    const wasOverdue = logged.overdue;
+    logged.overdue = overdue ? (wasOverdue ?? { lastSuccess }) : undefined;
+    const hasRecovered = wasOverdue && !overdue && lastSuccess > wasOverdue.lastSuccess;
+    const recovery = hasRecovered ? [{ job, text: describeRecovery(job.name) }] : [];
+    const isNewRun =
+      incomplete !== undefined &&
+      incomplete.retry !== 'requested' &&
+      !hasOtherReport(job, incomplete) &&
+      isNews(logged, incomplete, `latest ${incomplete.result}`, JSON.stringify({ ...incomplete, cause: undefined }));
+    // The warning about the incomplete run of a rare job has had all advice already.
+    const isExplained = incomplete && !incomplete.retry && !job.isFrequent && job.runs[0]?.result !== 'running';
+    const isNewlyOverdue = overdue && !wasOverdue && !isExplained;
+    if (!isNewRun && !isNewlyOverdue) return recovery;
+    const text = describeProblem(job, this.context.warnings.commandFlags)!;
+    const canBeListed = !overdue && isMissed(incomplete!) && !isUnattended(job);
+    return [...recovery, { job, text, missed: canBeListed ? incomplete : undefined }];
   }
 
   #loggedOf(id: string): Logged {
-    const logged = this.#jobs.get(id) ?? { isOverdue: false, hasZones: false, times: new Map(), kinds: new Map() };
+    const logged = this.#jobs.get(id) ?? { overdue: undefined, hasZones: false, times: new Map(), kinds: new Map() };
     this.#jobs.set(id, logged);
     return logged;
   }
+}
+
+function isMissed({ result, attempts }: IncompleteRun): boolean {
+  return result === 'missed' && attempts === 0;
+}
+
+/** Overlaps and outages have warnings of their own, and a frequent job that no instance has is overdue soon. */
+function hasOtherReport(job: WatchedJob, { result, cause }: IncompleteRun): boolean {
+  return job.isFrequent && (result === 'skipped' || cause === 'unavailable' || isUnattended(job));
+}
+
+/** Another state of a reported time is news. Another time is, unless the same happened to one within an hour of it. */
+function isNews({ times, kinds }: Logged, { scheduledAt }: IncompleteRun, kind: string, state: string): boolean {
+  const time = Number(scheduledAt);
+  const isNew = times.has(time)
+    ? times.get(time) !== state
+    : Math.abs(time - (kinds.get(kind) ?? Infinity)) >= QUIET_MS;
+  if (isNew) kinds.set(kind, time);
+  times.set(time, state);
+  if (times.size > REMEMBERED_TIMES) times.delete(Math.min(...times.keys()));
+  return isNew;
 }

@@ -15,6 +15,9 @@ export interface JobSchedule {
   readonly intervalMs?: number;
 }
 
+/** The text of the schedule of a job that runs only once. */
+export const DATE_SCHEDULE = 'once';
+
 export function intervalSchedule(intervalMs: number, startedAt: number): JobSchedule {
   const timeAfter = (time: number): number => time + intervalMs - ((time - startedAt) % intervalMs);
   return { text: `every ${formatDuration(intervalMs)}`, timeAfter, intervalMs };
@@ -161,6 +164,7 @@ export interface RunSettings {
   readonly waitMs?: number;
   readonly minHoldMs?: number;
   readonly reentrant?: boolean;
+  readonly wasRefused?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -1,25 +1,35 @@
 import type { LockBusyError, LockHolder } from '../common/errors.js';
 import { describeOverlap } from './job-messages.js';
+import type { JobMonitor } from './job-monitor.js';
+import { isFrequent } from './job-transitions.js';
+import { QUIET_MS } from './job-warnings.js';
 import type { JobContext, Tick } from './job.js';
 
 /** The run that holds the key of a job. */
 interface FoundRun {
   readonly holder: LockHolder;
-  readonly isOwn: boolean;
-  /** The first scheduled time that was skipped because of it, in ms since 1970. */
-  readonly firstSkipped: number;
+  /** The earliest time at which it is known to have held the key, by the clock of this process. */
+  readonly heldAt: number;
   isReported: boolean;
 }
 
 /** The clocks of two instances usually differ by less. */
 const CLOCK_TOLERANCE_MS = 1000;
 
+/** The ticks of an interval are not exactly its length apart. */
+const INTERVAL_SHARE = 0.9;
+
 /** Remembers which runs of scheduled jobs held the key when a run of this process was skipped. */
 export class OverlappingRuns {
   /** By job and key. */
   readonly #runs = new Map<string, FoundRun>();
+  /** By job, on the monotonic clock. */
+  readonly #warnedAt = new Map<string, number>();
 
-  constructor(private readonly context: JobContext) {}
+  constructor(
+    private readonly context: JobContext,
+    private readonly monitor: JobMonitor,
+  ) {}
 
   /** Must be called when this process has got the key. */
   ended(job: string, key: string): void {
@@ -28,25 +38,28 @@ export class OverlappingRuns {
 
   /**
    * Must be called for each skipped run whose key is taken. Warns if the run for an earlier time is the reason,
-   * but only once for each such run. Returns whether it did.
+   * but at most once an hour for each job. Returns whether it did.
    */
   warnOf(job: string, tick: Tick, { key, holder, heldByThisProcess, released, situation }: LockBusyError): boolean {
     if (!holder || released) return false;
-    const { intervalMs } = tick.schedule;
+    const { clock } = this.context.runtime;
+    const { intervalMs = 0 } = tick.schedule;
     // The tick of an interval counts from its start, however long the store takes to refuse it.
-    const startedAt = intervalMs === undefined ? this.context.runtime.clock.wall() : tick.nextTime - intervalMs;
-    const { time = startedAt - CLOCK_TOLERANCE_MS } = tick;
+    const { time = intervalMs > 0 ? tick.nextTime - intervalMs : clock.wall() - CLOCK_TOLERANCE_MS } = tick;
+    // The monitor reports the skipped time of another job, with advice.
+    if (tick.time !== undefined && !isFrequent(time, tick.nextTime) && this.monitor.isRunning) return false;
     const name = `${job} ${key}`;
     let run = this.#runs.get(name);
     if (!run || !isSame(run.holder, holder)) {
-      run = { holder, isOwn: heldByThisProcess, firstSkipped: time, isReported: false };
+      // Another process may have started its run for this same time, and its clock may differ.
+      run = { holder, heldAt: heldByThisProcess ? holder.since.getTime() : time, isReported: false };
       this.#runs.set(name, run);
     }
-    // Another process may have started its run for this same time, and its clock may differ.
-    // An interval that is registered twice has two ticks at almost the same time.
-    const sameTickMs = (intervalMs ?? 0) / 2;
-    const isEarlier = run.firstSkipped + sameTickMs < time || (run.isOwn && holder.since.getTime() < time);
-    if (!isEarlier || run.isReported) return false;
+    // An interval that is registered twice has further ticks in between.
+    const isEarlier = run.heldAt + intervalMs * INTERVAL_SHARE < time;
+    const isQuiet = clock.monotonic() - (this.#warnedAt.get(job) ?? -Infinity) < QUIET_MS;
+    if (!isEarlier || run.isReported || isQuiet) return false;
+    this.#warnedAt.set(job, clock.monotonic());
     this.context.log.warn(describeOverlap(job, situation));
     return (run.isReported = true);
   }

@@ -1,7 +1,13 @@
 import { setMaxListeners } from 'node:events';
+import { toPrintable } from '../common/printable.js';
 import { JobIdentities } from './job-identity.js';
 import { JobInspector } from './job-inspector.js';
-import { describeDoubleRegistration, describeEveryInstance, describeRepeatedCall } from './job-messages.js';
+import {
+  describeDoubleRegistration,
+  describeEveryInstance,
+  describeRepeatedCall,
+  describeSharedState,
+} from './job-messages.js';
 import { JobMonitor } from './job-monitor.js';
 import { JobOutages } from './job-outages.js';
 import { JobOverview } from './job-overview.js';
@@ -40,22 +46,29 @@ export class ScheduledJobs {
     );
     this.ownJobs = new OwnJobs(context, this.identities, this.records);
     this.inspector = new JobInspector(context, this.history, this.records, this.ownJobs);
-    this.overview = new JobOverview(context, this.history, this.records, this.inspector);
+    this.overview = new JobOverview(context, this.history, this.records, this.inspector, this.ownJobs);
     this.monitor = new JobMonitor(this);
     this.skippedCalls = new SkippedCalls(context, this.monitor, this.stopped);
     this.callers = new CallingJobs(this);
     this.outages = new JobOutages(context);
-    this.overlappingRuns = new OverlappingRuns(context);
+    this.overlappingRuns = new OverlappingRuns(context, this.monitor);
   }
 
   /** Registers the jobs of the application, and begins to report the problems of all jobs. */
-  start(host: JobHost): void {
+  start(host: JobHost, log: JobContext['log']): void {
+    // Names of jobs, hosts and errors come from the store, where any process can write them.
+    const printing = (level: keyof typeof log) => (message: string) => log[level](toPrintable(message));
+    this.context.log = { debug: printing('debug'), warn: printing('warn'), error: printing('error') };
     const jobs = host.jobs.map((each) => each.describe());
     const ids = jobs.map(recordIdOf);
     const doubled = new Set(jobs.filter((_, index) => ids.indexOf(ids[index]!) < index).map(({ name }) => name));
     if (doubled.size > 0) this.context.log.warn(describeDoubleRegistration([...doubled]));
     this.ownJobs.host = host;
     this.monitor.checkAll();
+  }
+
+  get hasStarted(): boolean {
+    return this.ownJobs.host !== undefined;
   }
 
   /** Resolves with undefined if another instance has done the run. Rejects if the call does not get its lock. */
@@ -73,9 +86,14 @@ export class ScheduledJobs {
     this.#warnOnce(describeRepeatedCall(method));
   }
 
-  #warnOnce(message: string): void {
-    if (!this.#warnings.has(message)) this.context.log.warn(message);
-    this.#warnings.add(message);
+  /** Must be called if the record has a run for the same scheduled time with another key. */
+  warnOfSharedState(name: string, key: string, otherKey: string): void {
+    this.#warnOnce(describeSharedState(name, key, otherKey), `keys of ${name}`);
+  }
+
+  #warnOnce(message: string, topic = message): void {
+    if (!this.#warnings.has(topic)) this.context.log.warn(message);
+    this.#warnings.add(topic);
   }
 
   /** Records the decision of an operator about the incomplete run of a job. */

@@ -4,7 +4,7 @@ import { LockBusyError, LockShutdownError, LockUnavailableError } from '../commo
 import { pause } from '../common/promises.js';
 import { shortHash, workName } from './job-identity.js';
 import type { JobOutages } from './job-outages.js';
-import { recordIdOf } from './job-record.js';
+import { recordIdOf, type MissCause } from './job-record.js';
 import { ignoresMarks, JobRunner, type RunnerContext } from './job-runner.js';
 import { foundDone, newEntry, withEntry, type ScheduledJob, type Transition } from './job-transitions.js';
 import { currentTick, type JobCall, type JobSchedule, type RunSettings, type Tick } from './job.js';
@@ -38,6 +38,7 @@ export class ScheduledRun {
   readonly #runner: JobRunner;
   #waitMs: number;
   #holder: string | undefined = 'none';
+  #wasRefused = false;
   #failures = 0;
   /** The marks that say that the run is done. Empty if it has none. */
   #marks: readonly string[] = [];
@@ -105,28 +106,29 @@ export class ScheduledRun {
 
   /** Makes sure that the run is reported, unless another instance completes it. */
   #onSkipped(time: number, error: unknown): void {
-    const { history, callers, skippedCalls } = this.jobs;
+    const { history, ownJobs, callers, skippedCalls } = this.jobs;
     const { job, keys, settings } = this.call;
     const { once: mark = this.#marks[0], minHoldMs = 0 } = settings;
     const call = mark === undefined ? undefined : { keys, mark, until: this.tick.nextTime };
     if (error instanceof LockShutdownError) return;
     if (job.kind === 'called') return callers.skipped(this.#own, time, this.#scope!, call);
     // The record shows the time as missed, unless the store has lost it during the outage.
-    if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs);
+    if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs, 'unavailable');
+    ownJobs.activityOf(job).busyAt = time;
     // The holder may be doing this work, for an earlier time or for a call of the application.
     if (call && settings.once !== undefined) skippedCalls.follow({ ...call, onDone: () => this.#onDone(time) });
     // The first release relies on `minHold`, and records no runs.
     if (!job.catchUpMs || minHoldMs === 0 || Number(error.holder?.since ?? time) <= time - minHoldMs) return;
     void history.note(this.#own, { kind: 'unclear', scheduledAt: time });
-    this.#recordMiss(time, undefined);
+    this.#recordMiss(time, undefined, 'busy');
   }
 
   /** Any run for this time replaces the entry. */
-  #recordMiss(time: number, catchUpMs: number | undefined): void {
+  #recordMiss(time: number, catchUpMs: number | undefined, cause: MissCause): void {
     const { history, records, monitor } = this.jobs;
     const { job, schedule } = this.#own;
     const own = { job: { ...job, catchUpMs }, schedule };
-    records.change(job, (record, now) => withEntry(record, newEntry(record, own, time, now), now));
+    records.change(job, (record, now) => withEntry(record, { ...newEntry(record, own, time, now), cause }, now));
     void history.inBackground(() => records.update(job, (record) => record));
     monitor.changed(job);
   }
@@ -182,7 +184,7 @@ export class ScheduledRun {
       if (mayStop) stopped.throwIfAborted();
       // A single attempt is not aborted: other instances have seen its lock, and skip the run.
       const signal = mayStop && waitMs > 0 ? stopped : undefined;
-      return await this.call.withLock({ ...settings, waitMs, signal }, (lock, work) =>
+      return await this.call.withLock({ ...settings, waitMs, signal, wasRefused: this.#wasRefused }, (lock, work) =>
         this.#runner.run(lock, work, this.#marks),
       );
     } catch (error) {
@@ -200,6 +202,7 @@ export class ScheduledRun {
 
   #onBusy(error: LockBusyError, leftMs: number): number {
     if (this.#waitMs > 0) throw error;
+    this.#wasRefused = true;
     const lastHolder = this.#holder;
     this.#holder = JSON.stringify(error.holder);
     // The holder may only find out that its own run is done, for example of another job with this key.

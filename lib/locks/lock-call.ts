@@ -104,6 +104,7 @@ export class LockCall {
       return lock;
     } catch (error) {
       if (error instanceof LockBusyError && holder && this.#findHolder()) throw this.#reentryError(holder);
+      if (error instanceof LockBusyError && settings.wasRefused) throw error;
       reporter.refused({ keys, label: settings.label }, error, runtime.clock.monotonic() - startedAt);
       throw error;
     } finally {

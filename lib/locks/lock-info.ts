@@ -60,7 +60,7 @@ export interface LockHealth extends StoreHealth {
   readonly lateRenewals: number;
   /** The scheduled jobs of all instances that are overdue: see `locks.jobs()`. At most a minute old. */
   readonly overdueJobs: readonly string[];
-  /** The jobs whose latest scheduled time has no completed run. Undefined if there are none. */
+  /** The jobs whose latest scheduled time has no completed run, if a person has to act. Undefined if there are none. */
   readonly incompleteJobs?: readonly string[];
 }
 

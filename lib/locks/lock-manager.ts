@@ -3,6 +3,7 @@ import { checkWorkName, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
+import type { WatchedJob } from '../jobs/job-attention.js';
 import type { JobStatus } from '../jobs/job-status.js';
 import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
@@ -292,7 +293,7 @@ export class LockManager {
   }
 
   /** @internal Returns `jobs()` as it was up to a minute ago. Never rejects. */
-  async recentJobs(): Promise<readonly JobStatus[]> {
+  async recentJobs(): Promise<readonly WatchedJob[]> {
     return this.scheduledJobs.overview.recent();
   }
 
@@ -302,7 +303,9 @@ export class LockManager {
     const lateRenewals = [...heldLocks].filter((lock) => lock.isLate).length;
     const [health, jobs] = await Promise.all([this.context.store.checkHealth?.(), this.recentJobs()]);
     const overdueJobs = jobs.filter(({ overdue }) => overdue).map(({ name }) => name);
-    const incompleteJobs = jobs.filter(({ incomplete }) => incomplete).map(({ name }) => name);
+    const incompleteJobs = jobs
+      .filter(({ incomplete, needsAction }) => incomplete && needsAction)
+      .map(({ name }) => name);
     return toLockHealth(health && withAuthority(health), {
       held: heldLocks.size,
       lateRenewals,

@@ -117,6 +117,8 @@ export interface LockSettings {
   readonly aliases?: readonly string[];
   /** The mark of `once` need not tell sets of keys apart, which saves requests. */
   readonly usesFirstKeyOnly?: boolean;
+  /** An earlier attempt of the same call has caused the event `busy` already. */
+  readonly wasRefused?: boolean;
   readonly rememberForMs: number;
   readonly signal: AbortSignal | undefined;
   readonly label: string | undefined;

@@ -174,16 +174,18 @@ export class DistributedLockModule
     const startedAt = clock.monotonic();
     const isService = (): boolean =>
       hasHttpServer(manager) || hasShutdownHooks() || clock.monotonic() - startedAt >= LONGEST_SCRIPT_MS;
-    jobs.context.log = callLogger;
     this.scheduler.listeners.add({
       onTick: (scope) => jobs.callers.ticked(scope),
       onSwitch: () => jobs.monitor.schedulerChanged(),
     });
-    jobs.start({
-      jobs: findJobs(jobs, this.modules.values(), this.scheduler.methods!, this.name.value),
-      findCaller: (name) => this.scheduler.findCaller(name),
-      isReady: () => !context.shutdown.isStartingUp && isService(),
-    });
+    jobs.start(
+      {
+        jobs: findJobs(jobs, this.modules.values(), this.scheduler.methods!, this.name.value),
+        findCaller: (name) => this.scheduler.findCaller(name),
+        isReady: () => !context.shutdown.isStartingUp && isService(),
+      },
+      callLogger,
+    );
   }
 
   private async startElections(modules: Iterable<NestModule>): Promise<void> {

@@ -1,11 +1,11 @@
 import type { LossReason } from '../common/errors.js';
-import type { JobStatus } from '../jobs/job-status.js';
+import type { WatchedJob } from '../jobs/job-attention.js';
 import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
 import type { Attributes, Counter, Meter } from './opentelemetry-api.js';
 
 export interface MetricsSource {
   readonly name: string;
-  recentJobs(): Promise<readonly JobStatus[]>;
+  recentJobs(): Promise<readonly WatchedJob[]>;
   on<N extends LockEventName>(name: N, listener: LockEventListener<N>): () => void;
 }
 
@@ -31,6 +31,14 @@ const HOLD_TO_TTL_BUCKETS = [0.01, 0.05, 0.1, 0.25, 0.5, 0.75, 1, 2, 5, 10, 100]
 /** Each label is a time series. Further labels, for example because they contain ids, are counted as 'other'. */
 const MAX_LABELS = 200;
 const MS_PER_SECOND = 1000;
+interface JobGauge {
+  readonly unit: string;
+  readonly description: string;
+  readonly valueOf: (job: WatchedJob) => number | undefined;
+  /** The value of a job that was forgotten. Without it, the SDK keeps exporting the last one, and an alert never ends. */
+  readonly whenGone?: number;
+}
+
 const OUTCOMES = ['granted', 'busy', 'unavailable', 'shutdown'];
 const LOSS_REASONS: readonly LossReason[] = ['expired', 'taken', 'disconnected', 'max-hold', 'shutdown'];
 
@@ -139,10 +147,12 @@ export class LockMetrics {
     this.#observeJobs(meter, 'lock.job.overdue', {
       ...{ unit: '1', description: '1 if no run of a scheduled job has succeeded for two periods, otherwise 0' },
       valueOf: ({ overdue }) => Number(overdue),
+      whenGone: 0,
     });
     this.#observeJobs(meter, 'lock.job.incomplete', {
-      ...{ unit: '1', description: '1 if the latest scheduled time of a job has no completed run, otherwise 0' },
-      valueOf: ({ incomplete }) => Number(incomplete !== undefined),
+      ...{ unit: '1', description: '1 if a person has to act on the latest run of a scheduled job, otherwise 0' },
+      valueOf: ({ incomplete, needsAction }) => Number(incomplete !== undefined && needsAction),
+      whenGone: 0,
     });
   }
 
@@ -180,17 +190,18 @@ export class LockMetrics {
   }
 
   /** Each instance reports the jobs of all instances, also those that were removed from the application. */
-  #observeJobs(
-    meter: Meter,
-    name: string,
-    { valueOf, ...options }: { unit: string; description: string; valueOf: (job: JobStatus) => number | undefined },
-  ): void {
+  #observeJobs(meter: Meter, name: string, { valueOf, whenGone, ...options }: JobGauge): void {
     const gauge = meter.createObservableGauge(name, options);
+    const values = new Map<string, number>();
     const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
-      for (const job of await this.locks.recentJobs()) {
+      const jobs = await this.locks.recentJobs();
+      if (whenGone === undefined) values.clear();
+      else for (const job of values.keys()) values.set(job, whenGone);
+      for (const job of jobs) {
         const value = valueOf(job);
-        if (value !== undefined) result.observe(value, { 'lock.manager': this.locks.name, 'lock.job': job.name });
+        if (value !== undefined) values.set(job.name, value);
       }
+      for (const [job, value] of values) result.observe(value, { 'lock.manager': this.locks.name, 'lock.job': job });
     };
     gauge.addCallback(observe);
     this.#removeListeners.push(() => gauge.removeCallback(observe));

@@ -1,4 +1,5 @@
 import {
+  MISS_CAUSES,
   RUN_STATES,
   type Decision,
   type JobLabel,
@@ -51,6 +52,7 @@ const ITEMS = {
     aliveUntil: optional(isTime),
     isCall: isFlag,
     mark: optional(isText),
+    cause: optional((value) => MISS_CAUSES.some((cause) => cause === value)),
   } satisfies Fields<TimeEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',

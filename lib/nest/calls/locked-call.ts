@@ -120,7 +120,7 @@ export class LockedCall {
       // Other instances continue to run the scheduled methods, but an event is lost.
       logger[isJob ? 'debug' : 'warn'](`Skipped ${name}, because this application is shutting down.`);
     } else if (isJob && error instanceof LockUnavailableError) {
-      if (jobs?.context.log === logger) jobs.outages.skipped(name, error);
+      if (jobs?.hasStarted) jobs.outages.skipped(name, error);
       else logger.error(`Skipped ${name}. ${error.message}`);
     } else {
       throw error;

@@ -1,6 +1,7 @@
 import { types } from 'node:util';
 import {
   currentTick,
+  DATE_SCHEDULE,
   runWithTick,
   type JobSchedule,
   type JobTrigger,
@@ -174,7 +175,7 @@ export function enforceSchedule(cronTime: CronTime): CronSchedule {
 }
 
 function toSchedule(cronTime: CronTime): CronSchedule {
-  if (cronTime.realDate) return { text: 'once' };
+  if (cronTime.realDate) return { text: DATE_SCHEDULE };
   const text = String(cronTime.source);
   const inZone =
     (zone: unknown): TimeAfter =>

@@ -129,3 +129,32 @@ describe('With the release f16ca6f', () => {
     expect(await rows()).toEqual([['Billing.bill', 13, undefined]]);
   });
 });
+
+it('opens the history of a loop with `oncePerTick` from f16ca6f, and bills no tenant twice beside it', async () => {
+  const release = await loadRelease('f16ca6f');
+  const startLoop = (lock: typeof WithLock, module?: Parameters<typeof start>[1]) => {
+    const Tenants = jobClass('Tenants.bill', [lock('tenant:{0}', { oncePerTick: true })], async (tenant: string) => {
+      runs.push(`${tenant} ${new Date().getUTCHours()}`);
+      await sleep(1000);
+      if (runs.length === 2) await fail();
+    });
+    const Loop = jobClass('Loop.run', [Cron('0 * * * *', UTC)], async () => {
+      for (const tenant of ['a', 'b', 'c'])
+        await (
+          await instance
+        ).app
+          .get(Tenants)
+          .bill(tenant)
+          .catch(() => undefined);
+    });
+    const instance = start([Tenants, Loop], module);
+    return instance;
+  };
+  await startLoop(release.WithLock as typeof WithLock, { module: release.DistributedLockModule });
+  await pass(60_000);
+  expect(await rows()).toEqual([['Tenants.bill', 3, 'failed']]);
+  await startLoop(WithLock);
+  await pass(3_600_000);
+  expect(runs.sort()).toEqual(['a 3', 'a 4', 'b 3', 'b 4', 'c 3', 'c 4']);
+  expect(await rows()).toEqual([['Tenants.bill', 6, undefined]]);
+});

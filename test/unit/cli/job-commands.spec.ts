@@ -96,9 +96,12 @@ describe('The command jobs', () => {
 
   it('explains a missed run, and asks for another attempt or resolves it', async () => {
     const run = await setUp(true);
-    expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*was due 1h.*jobs "Jobs.added" --retry/s);
-    expect((await run('jobs Jobs.added --namespace shop')).said).toMatch(/--namespace shop --retry/);
-    expect(await run('jobs Jobs.added --retry')).toMatchObject({ code: EXIT.ok });
+    expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*was due 1h.*jobs "Jobs.added" --forget/s);
+    expect((await run('jobs Jobs.added --namespace shop')).said).toMatch(/--namespace shop --forget/);
+    expect(await run('jobs Jobs.added --retry')).toEqual({
+      code: EXIT.ok,
+      said: expect.stringContaining('no instance runs this job'),
+    });
     expect((await run('jobs Jobs.added')).said).toContain('(on request)');
     expect(await run('jobs Jobs.added --resolve')).toEqual({ code: EXIT.ok, said: 'Resolved.\n' });
     expect((await run('jobs Jobs.added')).said).toContain(' resolved ');

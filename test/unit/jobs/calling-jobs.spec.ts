@@ -153,7 +153,7 @@ describe('A loop over a method with `oncePerTick`', () => {
     await stop();
     await start([]);
     await pass(50_000);
-    expect(linesWith('03:10:00 UTC: it was missed')).toHaveLength(1);
+    expect(await incomplete()).toMatchObject({ result: 'missed', cause: 'absent' });
   });
 });
 

@@ -91,7 +91,7 @@ describe('Without `catchUp`', () => {
       await pass(25_000);
       isBlocked = true;
       await pass(periodMs - 10_000);
-      expect(linesWith('it was missed')).toHaveLength(1);
+      expect(linesWith('have missed scheduled times')).toHaveLength(1);
     },
   );
 
@@ -104,8 +104,8 @@ describe('Without `catchUp`', () => {
     await pass(600_000);
     expect(store.calls.readLogs).toBe(10);
     worker.crash();
-    await pass(45_000);
-    expect(linesWith('it was missed')).toHaveLength(1);
+    await pass(225_000);
+    expect(linesWith('is overdue')).toHaveLength(1);
   });
 
   it('the command in the warning has the namespace', async () => {

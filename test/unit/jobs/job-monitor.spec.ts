@@ -199,7 +199,7 @@ describe('Scheduled jobs with a lock', () => {
     await pass(9 * MINUTE_MS);
     expect(warnings).toEqual([
       expect.stringMatching(
-        /^The scheduled job Reports\.send \(\*\/10 \* \* \* \*\) is overdue: no run has succeeded yet\. The last run started at 2030-01-01 00:20:00 UTC on .*, and failed \(TypeError\)\./,
+        /^The scheduled job Reports\.send \(\*\/10 \* \* \* \*\) is overdue: no run has succeeded yet\. The run for 2030-01-01 00:20:00 UTC is not completed: it has failed .* has the TypeError\./,
       ),
     ]);
     isBroken.value = false;
@@ -240,7 +240,7 @@ describe('Scheduled jobs with a lock', () => {
     await pass(30 * MINUTE_MS);
     const warning = warnings.find((line) => line.includes('Jobs.cron'));
     expect(warning).toMatch(
-      /Since then, no instance starts it: .* run `npx nestjs-fenced-lock jobs "Jobs.cron" --forget`/,
+      /No instance has had the job since\. .* run `npx nestjs-fenced-lock jobs "Jobs.cron" --forget`/,
     );
   });
 

@@ -56,13 +56,13 @@ describe('JobOutages', () => {
     expect(levels).toEqual(['error', 'debug', 'debug']);
   });
 
-  it('logs each new reason once, and a quarantine as a warning', () => {
+  it('logs each new reason once, and leaves a quarantine to the store', () => {
     leaveOut('connection lost');
     leaveOut('not connected (LOADING Redis is loading the dataset in memory)');
     leaveOut('connection lost');
     leaveOut({ reason: 'in quarantine until 12:00:01', untilMs: 1 });
     leaveOut({ reason: 'in quarantine until 12:00:02', untilMs: 2 });
     leaveOut('NOPERM its user may not use SET');
-    expect(levels).toEqual(['error', 'error', 'debug', 'warn', 'debug', 'error']);
+    expect(levels).toEqual(['error', 'error', 'debug', 'debug', 'debug', 'error']);
   });
 });

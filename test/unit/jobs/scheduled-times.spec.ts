@@ -59,7 +59,7 @@ describe('A job with its own `once`', () => {
     await worker.stop();
     await passUntil(hour(ticks), 5000);
     expect(await observer.health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
-    expect(linesWith(NAME)).toEqual([expect.stringMatching(/it was missed.*jobs "Billing.bill" --resolve/)]);
+    expect(linesWith(NAME)).toEqual([expect.stringMatching(/it was missed.*jobs "Billing.bill" --forget/)]);
     expect((await status()).incomplete?.scheduledAt).toEqual(hour(ticks));
   });
 

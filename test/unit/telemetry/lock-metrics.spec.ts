@@ -117,6 +117,23 @@ describe('LockMetrics', () => {
     expect(values(found.get('lock.late_renewals'))).toEqual({ job: 1 });
   });
 
+  it('reports 0 for a job that was forgotten, so that its alerts end', async () => {
+    const at = runtime.clock.wall() - 60_000;
+    await locks.scheduledJobs.history.record('Old.run', 'scheduled', {
+      at,
+      schedule: '0 3 1 * *',
+      nextAt: at + 1,
+      overdueAt: at + 2,
+    });
+    const gauges = async () => {
+      const found = await read();
+      return ['incomplete', 'overdue'].map((name) => found.get(`lock.job.${name}`)![0]!.value);
+    };
+    expect(await gauges()).toEqual([1, 1]);
+    await locks.forgetJob('Old.run');
+    expect(await gauges()).toEqual([0, 0]);
+  });
+
   it('records the latency of nodes', async () => {
     const answered = observer.requestSent!('a:6379')!;
     await runtime.advance(20);

@@ -201,11 +201,14 @@ class Simulation {
     this.#log(`${process.name} starts with the schedule ${schedule.text} ${schedule.zone}`);
     process.timers.start(() => (instance.isReady = true), startupMs);
     if (!isVisitor) this.#instances.add(instance);
-    locks.scheduledJobs.start({
-      jobs: (['billing', 'report'] as const).map((key) => this.#schedule(instance, key, schedule)),
-      findCaller: () => undefined,
-      isReady: () => instance.isReady || this.scenario.ignoresStartup === true,
-    });
+    locks.scheduledJobs.start(
+      {
+        jobs: (['billing', 'report'] as const).map((key) => this.#schedule(instance, key, schedule)),
+        findCaller: () => undefined,
+        isReady: () => instance.isReady || this.scenario.ignoresStartup === true,
+      },
+      { warn, error: warn, debug: () => undefined },
+    );
     return instance;
   }
 

@@ -1,0 +1,35 @@
+import { latestEntry } from './incomplete-run.js';
+import type { JobRecord } from './job-record.js';
+import { overdueTimeOf, type JobStatus } from './job-status.js';
+import { isFrequent, OVERDUE_GRACE_MS } from './job-transitions.js';
+
+/** What the problem of a job means for its operators, as far as one instance can tell. */
+export interface Attention {
+  /** The scheduler of this instance runs the job. */
+  readonly hasJob: boolean;
+  /** The next scheduled time follows the latest one within minutes. */
+  readonly isFrequent: boolean;
+  /** Only a person can end the problem, so health and alerts report it. */
+  readonly needsAction: boolean;
+}
+
+export type WatchedJob = JobStatus & Attention;
+
+export function toAttention(
+  record: JobRecord,
+  { overdue, incomplete }: JobStatus,
+  hasJob: boolean,
+  now: number,
+): Attention {
+  const frequent = runsAgainSoon(record, latestEntry(record, now)?.time ?? now);
+  const healsItself = frequent || (hasJob && incomplete?.retry !== undefined);
+  const isOff = record.schedules[0]!.isOff === true;
+  return { hasJob, isFrequent: frequent, needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff) };
+}
+
+function runsAgainSoon(record: JobRecord, time: number): boolean {
+  const { nextAt = Infinity } = record.schedules[0]!;
+  // If no instance has recorded the time after the next one, the job is overdue shortly after it.
+  const followingTime = nextAt > time ? nextAt : overdueTimeOf(record) - OVERDUE_GRACE_MS;
+  return isFrequent(time, followingTime);
+}
