@@ -25,6 +25,7 @@ export type {
   OnLeadershipLost,
 } from './locks/leader-election.js';
 export type { JobRun, JobStatus, MissedTimes } from './jobs/job-status.js';
+export type { CatchUpOptions } from './jobs/catch-up.options.js';
 export type { IncompleteRun } from './jobs/incomplete-run.js';
 export type { LockEntry, LockHealth, LockInfo, LockPage, LockQuery } from './locks/lock-info.js';
 export type {

@@ -1,8 +1,15 @@
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
-import { describeProblem, isUnattended } from '../jobs/job-messages.js';
+import { describePause, describeProblem, isUnattended } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
-import { alignColumns, formatDuration, namespaceHint, toPrintable, toPrintableJson } from './lock-commands.js';
+import {
+  alignColumns,
+  describeUser,
+  formatDuration,
+  namespaceHint,
+  toPrintable,
+  toPrintableJson,
+} from './lock-commands.js';
 import { EXIT, type CliArguments } from './usage.js';
 
 const NONE = '-';
@@ -12,11 +19,11 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   const hasProblem = ({ overdue, incomplete }: JobStatus): number => Number(overdue || incomplete !== undefined);
   const problemsFirst = jobs.toSorted((one, other) => hasProblem(other) - hasProblem(one));
   const rows = problemsFirst.map(
-    ({ name, schedule, overdue, incomplete, resolved, lastSuccess, runs: [last], nextAt }) => {
+    ({ name, schedule, overdue, incomplete, resolved, paused, lastSuccess, runs: [last], nextAt }) => {
       const result = incomplete?.result ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
       const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
       const cells = [
-        overdue ? `overdue, ${result}` : result,
+        [paused && 'paused', overdue && 'overdue', result].filter(Boolean).join(', '),
         formatDistance(lastSuccess, now),
         lastRun,
         (nextAt && nextAt <= now ? 'was due ' : '') + formatDistance(nextAt, now),
@@ -60,6 +67,7 @@ function formatDistance(time: Date | undefined, now: Date): string {
 }
 
 function describeRequest(job: JobStatus): string {
+  if (job.paused) return 'Requested. The retry starts after --resume, unless the next scheduled time comes first.';
   if (isUnattended(job) || job.nextAt === undefined)
     return 'Requested, but no instance runs this job at the moment. The retry starts only when one does. If the job was removed on purpose, use --forget.';
   return 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.';
@@ -67,7 +75,7 @@ function describeRequest(job: JobStatus): string {
 
 export async function jobs(
   locks: LockManager,
-  { key: given, json, forget, retry, resolve, namespace, fallback }: CliArguments,
+  { key: given, json, forget, retry, resolve, pause, resume, namespace, fallback }: CliArguments,
   print: (text: string) => void,
 ): Promise<number> {
   const all = await locks.jobs();
@@ -80,6 +88,18 @@ export async function jobs(
     return isForgotten ? EXIT.ok : EXIT.notFound;
   }
   const found = name === '' ? all : all.filter((job) => job.name === name);
+  if (pause && found.length > 0) {
+    await locks.pauseJob(name, `the command line${describeUser()}`);
+    print(
+      'Paused. A run that has begun continues. Instances with an earlier release of this package ignore the pause.\n',
+    );
+    return EXIT.ok;
+  }
+  if (resume && found.length > 0) {
+    await locks.resumeJob(name);
+    print(found[0]!.paused ? 'Resumed. The job runs at its next scheduled time.\n' : 'This job is not paused.\n');
+    return EXIT.ok;
+  }
   if ((retry || resolve) && found.length > 0) {
     const isRecorded = await (retry ? locks.retryJob(name) : locks.resolveJob(name));
     const outcome = retry ? describeRequest(found[0]!) : 'Resolved.';
@@ -95,8 +115,8 @@ export async function jobs(
     if (name !== '') print(`\n${formatRuns(found[0]!)}`);
     const flags = toCommandFlags(namespace, fallback);
     for (const job of found) {
-      const problem = describeProblem(job, flags);
-      if (problem) print(`\n${toPrintable(problem)}\n`);
+      const report = job.paused ? describePause(job) : describeProblem(job, flags);
+      if (report) print(`\n${toPrintable(report)}\n`);
     }
   }
   return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;

@@ -186,7 +186,7 @@ export async function release(
   return EXIT.ok;
 }
 
-function describeUser(): string {
+export function describeUser(): string {
   try {
     return ` of user ${userInfo().username}`;
   } catch {

@@ -31,7 +31,7 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
   nestjs-fenced-lock release <key> [--yes]
-  nestjs-fenced-lock jobs [<name>] [--json] [--retry | --resolve | --forget]
+  nestjs-fenced-lock jobs [<name>] [--json] [--retry | --resolve | --forget | --pause | --resume]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
 
 Lock store, as in forRoot():
@@ -59,6 +59,8 @@ Options of jobs:
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
   --forget               remove this job from the list until it runs again.
+  --pause                keep all instances from starting this job.
+  --resume               end that pause. The times in it are not caught up.
 Options of release:
   --yes                  release without confirmation.
 Options of ls, status and run:
@@ -110,6 +112,8 @@ export interface CliArguments {
   readonly forget: boolean;
   readonly retry: boolean;
   readonly resolve: boolean;
+  readonly pause: boolean;
+  readonly resume: boolean;
   readonly prefix: string | undefined;
   readonly nodeTimeout: Duration | undefined;
   readonly ttl: Duration | undefined;
@@ -143,6 +147,8 @@ export const OPTIONS = {
   retry: { ...FLAG, commands: ['jobs'] },
   resolve: { ...FLAG, commands: ['jobs'] },
   forget: { ...FLAG, commands: ['jobs'] },
+  pause: { ...FLAG, commands: ['jobs'] },
+  resume: { ...FLAG, commands: ['jobs'] },
   prefix: { ...STRING, commands: ['ls'] },
   yes: { ...FLAG, short: 'y', commands: ['release'] },
   ttl: { ...STRING, commands: ['run'] },
@@ -173,8 +179,8 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   const [key = '', ...more] = rest;
   if (command === 'ls' && rest.length > 0) throw new UsageError('ls takes no key; use --prefix');
   if (command === 'status' && rest.length > 0) throw new UsageError('status takes no key');
-  const jobActions = [values.retry, values.resolve, values.forget].filter(Boolean).length;
-  if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve and --forget');
+  const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
+  if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
   }
@@ -208,6 +214,8 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     retry: values.retry ?? false,
     resolve: values.resolve ?? false,
     forget: values.forget ?? false,
+    pause: values.pause ?? false,
+    resume: values.resume ?? false,
     prefix: values.prefix,
     nodeTimeout: duration(values['node-timeout']),
     ttl: duration(values.ttl),

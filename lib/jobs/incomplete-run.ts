@@ -1,4 +1,14 @@
-import { isSettled, RUN_STATES, scheduleIdOf, START_GRACE_MS, type JobRecord, type TimeEntry } from './job-record.js';
+import { DEFAULT_ATTEMPTS } from './catch-up.options.js';
+import {
+  findTime,
+  isInPause,
+  isSettled,
+  RUN_STATES,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+  type TimeEntry,
+} from './job-record.js';
 import { DATE_SCHEDULE } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
 
@@ -23,18 +33,16 @@ export interface IncompleteRun {
   readonly resolveOnly?: true;
 }
 
-/** A job that ends its process would otherwise end one instance after the other. */
-export const MOST_ATTEMPTS = 3;
-
 /**
  * Returns the entries that count, oldest first. A time without a run counts only for the current schedule, and only when
- * no run can start for it any more.
+ * no run can start for it any more. A time in a pause does not count.
  */
-export function owedEntries({ schedules: [current], times }: JobRecord, now: number): TimeEntry[] {
+export function owedEntries(record: JobRecord, now: number): TimeEntry[] {
+  const [current] = record.schedules;
   const schedule = current && scheduleIdOf(current);
-  return times.filter(
-    (entry) => entry.attempts > 0 || (entry.schedule === schedule && entry.time + START_GRACE_MS <= now),
-  );
+  const isOwed = (entry: TimeEntry): boolean =>
+    entry.schedule === schedule && entry.time + START_GRACE_MS <= now && !isInPause(record, entry.time);
+  return record.times.filter((entry) => entry.attempts > 0 || isOwed(entry));
 }
 
 /** Returns the entry that says most about a time: one that still runs, otherwise the worst problem. */
@@ -70,9 +78,9 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
   const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
   const run = { scheduledAt: new Date(time), result, ...(cause && state === 'missed' && { cause }), attempts };
   const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
-  if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, resolveOnly: true };
-  if (isRequested(record, entry)) return { ...run, retry: 'requested' };
-  return isCaughtUp(record, entry, now) ? { ...run, retry: 'catchUp' } : run;
+  const catchUp = isCaughtUp(record, entry, now) && { retry: 'catchUp' as const };
+  if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, ...catchUp, resolveOnly: true };
+  return isRequested(record, entry) ? { ...run, retry: 'requested' } : { ...run, ...catchUp };
 }
 
 /** Whether an operator has asked for another attempt after this one. */
@@ -80,9 +88,15 @@ function isRequested({ decision }: JobRecord, { time, token }: TimeEntry): boole
   return decision?.time === time && decision.afterToken === token;
 }
 
-function isCaughtUp({ schedules: [current] }: JobRecord, entry: TimeEntry, now: number): boolean {
-  const { time, state, hasFailed, attempts, handovers, catchUpUntil = 0 } = entry;
-  if (state === 'failed' || hasFailed || attempts - handovers >= MOST_ATTEMPTS) return false;
-  if (current?.catchUpMs === undefined || entry.schedule !== scheduleIdOf(current)) return false;
-  return now < Math.min(catchUpUntil, time + current.catchUpMs);
+function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
+  const { time, state, hasFailed, retryAt, catchUpUntil } = entry;
+  const [current] = record.schedules;
+  if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
+    return false;
+  if ((state === 'failed' || hasFailed) && retryAt === undefined) return false;
+  // The attempts of a call are those of the job that makes it.
+  const { attempts, handovers } = findTime(record, time) ?? entry;
+  if (attempts - handovers >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
+  const outlastsWindow = attempts > 0 && current.catchUpAttempts !== undefined;
+  return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);
 }

@@ -17,13 +17,16 @@ export type WatchedJob = JobStatus & Attention;
 
 export function toAttention(
   record: JobRecord,
-  { overdue, incomplete }: JobStatus,
+  { overdue, incomplete, paused }: JobStatus,
   hasJob: boolean,
   now: number,
 ): Attention {
-  const frequent = runsAgainSoon(record, latestEntry(record, now)?.time ?? now);
-  const healsItself = frequent || (hasJob && incomplete?.retry !== undefined);
-  const isOff = record.schedules[0]!.isOff === true;
+  const { time = now, retryAt = 0 } = latestEntry(record, now) ?? {};
+  const frequent = runsAgainSoon(record, time);
+  // An instance without the job knows only that another one has just planned the next attempt.
+  const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
+  const healsItself = frequent || isRepeated;
+  const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
   return { hasJob, isFrequent: frequent, needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff) };
 }
 

@@ -1,9 +1,10 @@
 import { formatTime } from '../common/errors.js';
 import { toShellWord } from '../common/printable.js';
-import { quote } from '../common/redact.js';
+import { messageOf, quote } from '../common/redact.js';
 import type { IncompleteRun } from './incomplete-run.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
+import type { Job } from './job.js';
 
 /* What operators read about jobs, in the log, on the command line and on the dashboard. */
 
@@ -15,6 +16,7 @@ type ReportedJob = JobStatus & Partial<Attention>;
 /** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
 export function describeProblem(job: ReportedJob, flags: string): string | undefined {
   const subject = `${job.name} (${job.schedule})`;
+  if (job.paused) return undefined;
   if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
   if (!job.incomplete) return undefined;
   const time = formatTime(job.incomplete.scheduledAt);
@@ -152,6 +154,18 @@ export function describeCompletion(name: string, time: number): string {
   return `The run of ${name} for ${formatTime(new Date(time))} is now completed.`;
 }
 
+export function describeBrokenRetryRule(name: string, error: unknown): string {
+  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated: ${messageOf(error)}`;
+}
+
+export function describePause({ name, paused }: JobStatus): string {
+  return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}.`;
+}
+
+export function describeIgnoredPause(name: string): string {
+  return `An earlier release of nestjs-fenced-lock has run ${name} last. Its instances ignore the pause, so update or stop them.`;
+}
+
 export function describeHandover(name: string, time: number): string {
   return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. Within \`catchUp\`, another instance starts it again.`;
 }
@@ -205,9 +219,11 @@ export function describeInterruptedCaller(name: string, time: number): string {
   );
 }
 
-export function describeOmittedCall(name: string, key: string, time: number): string {
+export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time: number): string {
+  const fact = `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped, and no other instance has completed it so far. `;
+  if (catchUpMs) return `${fact}\`catchUp\` repeats it, if the job has attempts left.`;
   return (
-    `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped, and no other instance has completed it so far. ` +
+    fact +
     'To outlast other work with this key, or a crashed holder, give its @WithLock a `wait` longer than that work and the `ttl`. A call that has crashed then starts again.'
   );
 }

@@ -15,6 +15,8 @@ import type { JobRecords, KnownJob } from './storage/job-records.js';
 const SOON_MS = 1000;
 /** While another instance runs a job. This asks only for its key. */
 export const WATCH_MS = 2000;
+/** The end of a run is recorded before its key is released, which usually takes less than this. */
+const RELEASE_MS = 100;
 /** A timer can be slightly early. */
 const TIMER_SLACK_MS = 10;
 
@@ -81,6 +83,7 @@ export class JobMonitor {
     const job = this.jobs.records.of(label);
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
+    if (plan.start) this.check(label, RELEASE_MS);
     this.#follow(job, plan);
   }
 
@@ -183,6 +186,8 @@ export class JobMonitor {
     return (
       JSON.stringify(incomplete) !== JSON.stringify(this.#agendaOf(job.id).incomplete) ||
       earlier.length > 0 ||
+      // The next time of a backlog needs its entry first.
+      view.times.length !== job.record.times.length ||
       view.times.some(isLost) ||
       view.schedules[0]?.seenAt !== job.record.schedules[0]?.seenAt
     );
@@ -257,11 +262,13 @@ export class JobMonitor {
     if (!own || !plan.start || !ownJobs.host!.isReady()) return;
     const activity = ownJobs.activityOf(own.job);
     if (activity.tokens.size > 0 || this.#now < activity.pausedUntil) return;
-    const isLocked = own.job.key !== undefined && (await context.store.inspect?.(own.job.key))?.locked;
+    // A calling job has other keys in each call.
+    const key = own.job.kind === 'called' ? undefined : own.job.key;
+    const isLocked = key !== undefined && (await context.store.inspect?.(key))?.locked;
     if (isLocked || stopped.aborted || !own.trigger.switch()?.isOn) return;
     // Another decorator may keep the tick from the method, and must not be called every few seconds.
     activity.pausedUntil = this.#now + IDLE_CHECK_MS;
-    own.trigger.fire(plan.start);
+    void own.trigger.fire(plan.start);
   }
 
   /** A record says nothing about the time after it was read. */

@@ -2,16 +2,18 @@ import { LockOptionsError } from '../common/errors.js';
 import { latestEntry, toIncompleteRun } from './incomplete-run.js';
 import { toAttention, type Attention, type WatchedJob } from './job-attention.js';
 import { toNoteEvent, type JobInspector } from './job-inspector.js';
-import { RETRY_REMEDY } from './job-messages.js';
+import { describeIgnoredPause, RETRY_REMEDY } from './job-messages.js';
 import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './job-record.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from './job-status.js';
-import { decided, forgotten, withEntry } from './job-transitions.js';
+import { decided, forgotten, paused, resumed, withEntry, type Transition } from './job-transitions.js';
 import type { JobContext } from './job.js';
 import type { OwnJobs } from './own-jobs.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
 const MAX_AGE_MS = 55_000;
+/** The text must fit into an entry of a log, even if JSON takes six characters for each of its own. */
+const LONGEST_REQUESTER = 70;
 
 export interface ListedJob extends JobState {
   readonly id: string;
@@ -102,6 +104,19 @@ export class JobOverview {
     );
     await this.#save(job);
     return job.record;
+  }
+
+  /** @param by undefined resumes the job. Returns undefined if there is no job with this name. */
+  async setPause(name: string, by: string | undefined): Promise<JobRecord | undefined> {
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const change: Transition = (current, now) =>
+      by === undefined ? resumed(current, now) : paused(current, by.slice(0, LONGEST_REQUESTER), now);
+    const record = this.records.change(job.record.label, change);
+    await this.#save(job);
+    const lastRun = job.events.findLast(({ run }) => run);
+    if (by !== undefined && lastRun && !lastRun.recorded) this.context.log.warn(describeIgnoredPause(name));
+    return record;
   }
 
   async #find(name: string): Promise<ListedJob | undefined> {

@@ -1,5 +1,14 @@
 import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
-import { findTime, isSettled, START_GRACE_MS, type JobRecord, type TimeEntry } from './job-record.js';
+import {
+  findTime,
+  isInPause,
+  isPaused,
+  isSettled,
+  recordIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+  type TimeEntry,
+} from './job-record.js';
 import { hasCommonTimes } from './job-transitions.js';
 import type { JobSchedule, TimedTick } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
@@ -39,23 +48,42 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const latest = latestEntry(record, now);
   const incomplete = latest && toIncompleteRun(record, latest, now);
   const running = entries.filter(({ state }) => state === 'running');
-  const settledBefore = findSettledTime(entries, now);
+  const next = findNextCatchUp(record, now);
+  const settledBefore = Math.min(findSettledTime(entries, now), next?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
     // A tick has found no way to start, but another instance still can.
     ...record.times.map(({ time, attempts }) => (attempts === 0 ? time + START_GRACE_MS : Infinity)),
-    active && latest && awaitsOperator(record, latest, now) ? now + URGENT_CHECK_MS : Infinity,
+    active && !isPaused(record) && (next || (latest && awaitsOperator(record, latest, now)))
+      ? now + URGENT_CHECK_MS
+      : Infinity,
+    next?.retryAt ?? Infinity,
   ];
+  const toStart = next ?? (incomplete && latest);
   return {
-    start: active && incomplete && toRepeat(incomplete, latest, active.schedule, now),
+    start: active && toStart && !isPaused(record) ? toRepeat(record, toStart, active.schedule, now) : undefined,
     incomplete,
     earlier: [...earlierTimes].flatMap((time) => toIncompleteRun(record, decidingEntry(entries, time), now) ?? []),
     settledBefore,
     running: running.filter(({ aliveUntil }) => aliveUntil === undefined),
     checkAt: Math.min(...checks.filter((at) => at > now)),
   };
+}
+
+/** Whether a pause keeps the job from starting for this time. */
+export function isHeldBack(record: JobRecord, time: number): boolean {
+  return isPaused(record) || isInPause(record, time);
+}
+
+/** Whether `catchUp` has to run an earlier time first. The caller holds the key, so no attempt is still running. */
+export function hasEarlierWork(record: JobRecord, time: number, now: number): boolean {
+  const times = record.times.map((entry): TimeEntry =>
+    entry.state === 'running' ? { ...entry, state: 'lost' } : entry,
+  );
+  const next = findNextCatchUp({ ...record, times }, now);
+  return next !== undefined && next.time < time && isInBacklog(record, next);
 }
 
 /** Returns the key of a run for this time that is other work, because the key function has returned another result. */
@@ -79,23 +107,41 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   if (reason === 'decorator') return !isSettled(record, entry);
   if (!incomplete) return false;
   // A run for a later time may have covered the work, for example in another time zone.
-  if (reason === 'catchUp' && latestEntry(record, now)?.time !== tick.time) return false;
+  if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
   if (reason !== undefined) return incomplete.retry === reason && entry.token === tick.repeat!.afterToken;
   if (entry.attempts === 0 || incomplete.retry === 'catchUp') return true;
   return mayRerun && entry.state === 'lost' && entry.catchUpUntil === undefined;
 }
 
-function toRepeat(
-  { retry: reason }: IncompleteRun,
-  { time, token }: TimeEntry,
-  schedule: JobSchedule,
-  now: number,
-): TimedTick | undefined {
+function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry): boolean {
+  return backlog !== undefined && current?.catchesUpAll === true;
+}
+
+/** Returns the oldest entry that `catchUp` repeats. Without a backlog, it repeats only the latest time. */
+function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
+  const latestTime = latestEntry(record, now)?.time;
+  return owedEntries(record, now).find(
+    (entry) =>
+      (entry.time === latestTime || isInBacklog(record, entry)) &&
+      toIncompleteRun(record, entry, now)?.retry === 'catchUp',
+  );
+}
+
+function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, now: number): TimedTick | undefined {
+  const { time, token, state, retryAt = 0 } = entry;
+  const reason = toIncompleteRun(record, entry, now)?.retry;
   if (!reason || !schedule.timeAfter || now < time) return undefined;
   const nextTime = schedule.timeAfter(time);
   // A request can be for a run of an earlier schedule, whose next time says nothing.
-  if (reason === 'catchUp' && now >= nextTime) return undefined;
-  return { time, nextTime, schedule, repeat: { reason, afterToken: token } };
+  if (reason === 'requested') return { time, nextTime, schedule, repeat: { reason, afterToken: token } };
+  const isInTurn = isInBacklog(record, entry)
+    ? !record.times.some((other) => other.time < time && other.state === 'running')
+    : now < nextTime;
+  if (!isInTurn || now < retryAt) return undefined;
+  const previous = JOB_KINDS[record.label.kind].hasOneRun
+    ? { afterToken: token, ...((state === 'failed' || entry.hasFailed) && { hasFailed: true }) }
+    : { afterToken: (findTime(record, time) ?? entry).attempts, recordId: recordIdOf(record.label) };
+  return { time, nextTime, schedule, repeat: { reason, ...previous } };
 }
 
 /** Only a time with a run settles earlier ones, because a time without one can be that of a visitor. */

@@ -52,6 +52,10 @@ export interface RecordedSchedule {
   /** The job is overdue after this time, unless a run succeeds. */
   readonly overdueAt?: number | undefined;
   readonly catchUpMs?: number | undefined;
+  /** Set if `catchUp` is an object. Then a run that has begun is also completed after the window. */
+  readonly catchUpAttempts?: number | undefined;
+  /** `catchUp` has `times: 'all'`. */
+  readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
   /** The application has disabled or stopped the job. */
@@ -90,6 +94,13 @@ export interface TimeEntry {
   readonly mark?: string | undefined;
   /** Why the time was missed, if an instance knows that. */
   readonly cause?: MissCause | undefined;
+  /** The last error is one that `catchUp` repeats, from this time on. */
+  readonly retryAt?: number | undefined;
+  /**
+   * With `times: 'all'`: the `since` of the schedule. All times between two entries with the same value are owed, because
+   * the job was neither off nor paused in between.
+   */
+  readonly backlog?: number | undefined;
 }
 
 export interface Decision {
@@ -98,6 +109,14 @@ export interface Decision {
   /** The token of the last attempt at that moment, or 0. */
   readonly afterToken: number;
   readonly at: number;
+}
+
+export interface Pause {
+  readonly at: number;
+  readonly by: string;
+  readonly since: number;
+  /** Undefined until the job is resumed. */
+  readonly until?: number | undefined;
 }
 
 export interface JobRecord {
@@ -113,6 +132,8 @@ export interface JobRecord {
   readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
   /** The last one of an operator. */
   readonly decision?: Decision | undefined;
+  /** The last one, also after its end. */
+  readonly pause?: Pause | undefined;
 }
 
 export type RecordPart = Partial<JobRecord>;
@@ -144,6 +165,28 @@ export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): 
   return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
 }
 
+/** Whether `catchUp` has yet to make the first attempt for this time. */
+export function isWaiting({ attempts, catchUpUntil }: TimeEntry): boolean {
+  return attempts === 0 && catchUpUntil !== undefined;
+}
+
+export function isFinalFailure({ state, retryAt }: Pick<TimeEntry, 'state' | 'retryAt'>): boolean {
+  return state === 'failed' && retryAt === undefined;
+}
+
+export function isPaused({ pause }: JobRecord): boolean {
+  return pause !== undefined && pause.until === undefined;
+}
+
+export function isInPause({ pause }: JobRecord, time: number): boolean {
+  return pause !== undefined && pause.since <= time && time < (pause.until ?? Infinity);
+}
+
+/** Whether the times of this schedule say nothing: the job is paused, or no instance has seen the end of the pause. */
+export function isSuspended({ pause }: JobRecord, { since }: RecordedSchedule): boolean {
+  return pause !== undefined && since < (pause.until ?? Infinity);
+}
+
 /** Returns the record with the facts of all parts. It keeps the id of `record`. */
 export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
   const all = [record, ...parts];
@@ -151,7 +194,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
   const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
-  const latestFact = <Name extends 'success' | 'decision'>(name: Name): JobRecord[Name] => {
+  const latestFact = <Name extends 'success' | 'decision' | 'pause'>(name: Name): JobRecord[Name] => {
     const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
     return highest(facts, ({ at }) => [at]) as JobRecord[Name];
   };
@@ -175,6 +218,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     forgottenAt,
     success: latestFact('success'),
     decision: latestFact('decision'),
+    pause: latestFact('pause'),
   };
   return compact(merged, now);
 }
@@ -198,7 +242,7 @@ function mergeTimes(copies: readonly TimeEntry[]): TimeEntry[] {
 
 /** Keeps the record small, however long the job runs or fails. */
 function compact(record: JobRecord, now: number): JobRecord {
-  const entries = withFewCalls(record.times);
+  const entries = withFewCalls(withoutRepeatedCalls(record));
   const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ attempts }) => attempts > 0);
@@ -222,16 +266,27 @@ function nthLastTime(entries: readonly TimeEntry[], count: number): number {
 function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
   return entries.filter((entry, index) => {
     const isMiss = (other: TimeEntry | undefined): boolean =>
-      other?.attempts === 0 && other.schedule === entry.schedule;
+      other?.attempts === 0 &&
+      other.schedule === entry.schedule &&
+      other.backlog === entry.backlog &&
+      (entry.backlog === undefined || isWaiting(other) === isWaiting(entry));
     return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
   });
+}
+
+/** Another attempt of a calling job makes its calls again, except those that have failed for good. */
+function withoutRepeatedCalls(record: JobRecord): TimeEntry[] {
+  return record.times.filter(
+    (entry) =>
+      !entry.isCall || isFinalFailure(entry) || entry.attempts >= (findTime(record, entry.time)?.attempts ?? 0),
+  );
 }
 
 function withFewCalls(entries: readonly TimeEntry[]): TimeEntry[] {
   return groupBy(entries, ({ time }) => String(time)).flatMap((ofTime) => {
     const further = ofTime.filter(({ isCall, key }) => isCall && key !== FURTHER_CALLS).slice(MOST_CALLS);
     const kept = ofTime.filter((entry) => !further.includes(entry));
-    const unsettled = further.find(({ state }) => state !== 'done');
+    const unsettled = further.find(isFinalFailure) ?? further.find(({ state }) => state !== 'done');
     if (!unsettled || kept.some(({ key }) => key === FURTHER_CALLS)) return kept;
     return [...kept, { ...unsettled, key: FURTHER_CALLS, mark: undefined }];
   });

@@ -2,14 +2,15 @@ import { toUnavailableError } from '../common/errors.js';
 import { waitAtMost } from '../common/promises.js';
 import { podName } from '../stores/owner.js';
 import { holderOf, workName } from './job-identity.js';
-import { describeCompletion, describeHandover } from './job-messages.js';
+import { describeBrokenRetryRule, describeCompletion, describeHandover } from './job-messages.js';
 import type { JobMonitor, MonitorContext } from './job-monitor.js';
-import { findOtherKey, mayStart } from './job-planner.js';
+import { findOtherKey, hasEarlierWork, isHeldBack, mayStart } from './job-planner.js';
 import { START_GRACE_MS, type TimeEntry } from './job-record.js';
 import {
   ended,
   handedOver,
   nextAttempt,
+  reached,
   started,
   succeeded,
   withEntry,
@@ -25,7 +26,7 @@ import {
   type Tick,
   type TickScope,
 } from './job.js';
-import type { CallingJobs } from './kinds/calling-jobs.js';
+import { attemptOf, type CallingJobs } from './kinds/calling-jobs.js';
 import { CALLER_LEASE_MS } from './kinds/job-kind.js';
 import type { OverlappingRuns } from './overlapping-runs.js';
 import type { RecordedRun } from './storage/job-events.js';
@@ -33,6 +34,11 @@ import { toEvent } from './storage/job-history.js';
 
 /** How long a run waits for each read or write of its record. It also runs while nothing can be recorded. */
 const LONGEST_REQUEST_MS = 500;
+
+/** The pauses before `catchUp` repeats an error. A few attempts outlast the restart of a database. */
+const FIRST_RETRY_MS = 5000;
+const RETRY_FACTOR = 4;
+const LONGEST_RETRY_MS = 3_600_000;
 
 export interface RunnerContext extends MonitorContext {
   readonly monitor: JobMonitor;
@@ -49,6 +55,8 @@ export function ignoresMarks(repeat: Repeat | undefined): boolean {
 /** One attempt of a job under its lock: asks the record, calls the method, and records the outcome. */
 export class JobRunner {
   hasStarted = false;
+  /** Whether a pause has kept the method from starting. */
+  isPaused = false;
   /** The tick with which a decorator can call the method again. */
   retryTick: Tick;
   readonly #own: ScheduledJob;
@@ -73,7 +81,7 @@ export class JobRunner {
     const { context, ownJobs, monitor, overlappingRuns, stopped } = this.jobs;
     const { job } = this.call;
     overlappingRuns.ended(job.name, lock.key);
-    if (job.kind !== 'called' && !(await this.#claim(lock))) return { result: 'declined' };
+    if (!(await (job.kind === 'called' ? this.#mayCall() : this.#claim(lock)))) return { result: 'declined' };
     const { tokens } = ownJobs.activityOf(job);
     const handOver = (): void => this.#handOver();
     tokens.add(lock.fencingToken);
@@ -99,20 +107,53 @@ export class JobRunner {
     return this.tick.repeat?.reason === 'catchUp' || this.tick.repeat?.reason === 'requested';
   }
 
+  async #mayCall(): Promise<boolean> {
+    const { callers, history } = this.jobs;
+    const { time = history.now } = this.tick;
+    const isPaused = await callers.isPaused(this.#own, time, this.scope!, () => this.#readRecord(time));
+    return !isPaused || this.#declineForPause();
+  }
+
+  #declineForPause(): false {
+    this.isPaused = true;
+    if (this.scope) this.scope.isPaused = true;
+    return false;
+  }
+
+  async #readRecord(time: number): Promise<void> {
+    const { context, history, records, inspector } = this.jobs;
+    const known = [records.of(this.call.job)];
+    if (this.#isFromMonitor) return void (await inspector.inspect(known));
+    if (history.isPaused) return;
+    // Before a late start, an earlier release can have had an attempt, which only the history shows.
+    const isLate = history.now > time + START_GRACE_MS;
+    await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
+  }
+
+  /** Records the time as one that `catchUp` runs later, if it has to run an earlier one first. */
+  #joinsBacklog(time: number): boolean {
+    const { history, records, monitor } = this.jobs;
+    const { job } = this.call;
+    if (!job.catchUpRules?.isForAllTimes || this.tick.isSimulated) return false;
+    const record = records.change(job, (current, now) => reached(current, this.#own, time - 1, now));
+    if (!hasEarlierWork(record, time, history.now)) return false;
+    void this.#update((current, now) => reached(current, this.#own, time, now)).then(() => monitor.changed(job));
+    return true;
+  }
+
   /** Returns false if the record allows no attempt. */
   async #claim({ fencingToken: token, key }: JobLock): Promise<boolean> {
-    const { context, history, records, inspector } = this.jobs;
+    const { history, records } = this.jobs;
     const { job, settings } = this.call;
-    const { time = history.now } = this.tick;
-    const known = [records.of(job)];
-    if (this.#isFromMonitor) await inspector.inspect(known);
-    else if (!history.isPaused) {
-      // Before a late start, an earlier release can have had an attempt, which only the history shows.
-      const isLate = history.now > time + START_GRACE_MS;
-      await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
+    const { time = history.now, repeat } = this.tick;
+    await this.#readRecord(time);
+    // A decorator only continues a run, which a pause lets finish.
+    if (repeat?.reason !== 'decorator') {
+      if (isHeldBack(records.of(job).record, time)) return this.#declineForPause();
+      if (this.#joinsBacklog(time)) return false;
     }
     const [{ record }, { now }] = [records.of(job), history];
-    const otherKey = this.tick.repeat ? undefined : findOtherKey(record, time, key);
+    const otherKey = repeat ? undefined : findOtherKey(record, time, key);
     if (otherKey !== undefined) this.jobs.warnOfSharedState(job.name, key, otherKey);
     else if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
     const holder = holderOf({ pod: podName(), pid: process.pid });
@@ -200,13 +241,20 @@ export class JobRunner {
     const end = { ...run, error, transferred: lock.isTransferred || undefined };
     const event = toEvent(this.#own, run.startedAt + run.durationMs!, end);
     records.remember(job, { ...event, type, name: job.name });
+    const retryAt =
+      settled?.status === 'rejected' && type === 'failed' ? this.#findRetryTime(settled.reason) : undefined;
     // A failed call is marked, unless the method names its work itself.
     const mark = type === 'failed' ? settings.once : (settings.once ?? marks[0]);
     const written = Promise.all([
       history.record(job.name, type, event),
       this.#entry
-        ? this.#endEntry(this.#entry, type, run.durationMs!)
-        : callers.ended(this.#own, this.scope!, { state: type, token: run.token, key: run.key, mark }),
+        ? this.#endEntry(type === 'failed' ? { ...this.#entry, retryAt } : this.#entry, type, run.durationMs!)
+        : callers.ended(
+            this.#own,
+            this.scope!,
+            { state: type, token: run.token, key: run.key, mark, retryAt },
+            result === 'handed over',
+          ),
     ]);
     // A free key without an end looks like a crash. But the mark of a success is more urgent, and shows the end too.
     if (type !== 'done' || marks.length === 0 || ignoresMarks(repeat))
@@ -219,7 +267,26 @@ export class JobRunner {
     if (type === 'lost' || marks.length === 0) return;
     if (ignoresMarks(repeat)) await Promise.allSettled(marks.map((each) => lock.addMark(each)));
     // Otherwise, each instance would repeat a failing job.
-    if (type === 'failed') await lock.complete().catch(() => undefined);
+    if (type !== 'failed') return;
+    // The last mark of such a call counts only for this attempt of its job.
+    const isRepeatedCall = job.kind === 'called' && retryAt !== undefined;
+    await (isRepeatedCall ? lock.addMark(marks.at(-1)!) : lock.complete()).catch(() => undefined);
+  }
+
+  /** Returns undefined if the error is final. */
+  #findRetryTime(error: unknown): number | undefined {
+    const { context, history } = this.jobs;
+    const { name, catchUpRules } = this.call.job;
+    try {
+      const answer = catchUpRules?.retriesError?.(error) ?? false;
+      if (typeof answer !== 'boolean') throw new TypeError('It must return true or false, and not a promise.');
+      if (!answer) return undefined;
+    } catch (failure) {
+      context.log.error(describeBrokenRetryRule(name, failure));
+      return undefined;
+    }
+    const attempts = this.#entry ? this.#entry.attempts - this.#entry.handovers : attemptOf(this.scope!.tick);
+    return history.now + Math.min(FIRST_RETRY_MS * RETRY_FACTOR ** (attempts - 1), LONGEST_RETRY_MS);
   }
 
   #endEntry(entry: TimeEntry, state: 'done' | 'failed' | 'lost', durationMs: number): Promise<void> {

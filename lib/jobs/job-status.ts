@@ -1,5 +1,5 @@
 import { findIncompleteRun, latestEntry, type IncompleteRun } from './incomplete-run.js';
-import { isSettled, recordIdOf, START_GRACE_MS, type JobRecord } from './job-record.js';
+import { isPaused, isSettled, isSuspended, recordIdOf, START_GRACE_MS, type JobRecord } from './job-record.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from './storage/job-events.js';
 
 /** One run of a scheduled job. */
@@ -43,7 +43,7 @@ export interface JobStatus {
   readonly name: string;
   /** The cron expression, or the interval. */
   readonly schedule: string;
-  /** The next scheduled time. If it is in the past, no run has started then. Undefined while the job is off. */
+  /** The next scheduled time. If it is in the past, no run has started then. Undefined while the job is off or paused. */
   readonly nextAt?: Date;
   /** No run has succeeded for two periods and a minute, and no operator has resolved the latest one. */
   readonly overdue: boolean;
@@ -51,6 +51,8 @@ export interface JobStatus {
   readonly incomplete?: IncompleteRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
   readonly resolved?: true;
+  /** Set while an operator has paused the job. */
+  readonly paused?: { readonly by: string; readonly since: Date };
   /** When the last successful run has ended. */
   readonly lastSuccess?: Date;
   /** The last runs, latest first. */
@@ -79,7 +81,8 @@ export function toUniqueNames(records: readonly JobRecord[]): string[] {
 
 /** The state comes from the record. The history adds the past runs. The job must have a schedule. */
 export function toStatus(name: string, { record, events, now }: JobState): JobStatus {
-  const { text, nextAt } = record.schedules[0]!;
+  const current = record.schedules[0]!;
+  const nextAt = isSuspended(record, current) ? undefined : current.nextAt;
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
   const incomplete = withLostCall(findIncompleteRun(record, now), runs);
@@ -90,20 +93,25 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const lacksRun = latest?.attempts === 0 && latest.state !== 'running';
   return {
     name,
-    schedule: text,
+    schedule: current.text,
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
     overdue: now > overdueTimeOf(record) && !hasCurrentDecision,
     ...(incomplete ? { incomplete } : {}),
     ...(isResolved ? { resolved: true } : {}),
+    ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
     missed: withFirstMiss(findMissedTimes(events, lacksRun, now), incomplete),
   };
 }
 
-/** The last success decides, or a later change of the schedule. Infinity if the job is off, or has a date. */
-export function overdueTimeOf({ schedules: [current], success }: JobRecord): number {
-  if (current?.overdueAt === undefined) return Infinity;
+/** The last success decides, or a later change of the schedule. Infinity if the job is off or paused, or has a date. */
+export function overdueTimeOf(record: JobRecord): number {
+  const {
+    schedules: [current],
+    success,
+  } = record;
+  if (current?.overdueAt === undefined || isSuspended(record, current)) return Infinity;
   // During a deployment, an instance with the previous schedule can run the job after the change.
   const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;
   return Math.max(current.overdueAt, afterSuccess);

@@ -1,8 +1,12 @@
+import { advanceBacklog, findBacklogStart, leftOut, LONGEST_BACKLOG } from './job-backlog.js';
 import {
   CLOCK_TOLERANCE_MS,
   emptyRecord,
   findTime,
+  isPaused,
   isSameSchedule,
+  isSuspended,
+  isWaiting,
   merge,
   scheduleIdOf,
   START_GRACE_MS,
@@ -62,16 +66,17 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const registered = stored && !stored.isOff ? record : confirmed(record, own, now, newSchedule(own, from, now));
   const causeOf: CauseOf = (time) => (time === own.busyAt ? 'busy' : time < since ? 'absent' : undefined);
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
-  const next = withoutCoveredTimes(passed, own, now);
+  const next = withCurrentBacklog(passed, own, now);
   const [current] = next.schedules;
-  const isCurrent = current === findSchedule(next, own) && current!.catchUpMs === own.job.catchUpMs;
+  const hasRules = Object.entries(toRules(own.job)).every(([name, value]) => Reflect.get(current!, name) === value);
+  const isCurrent = current === findSchedule(next, own) && hasRules;
   return isCurrent ? next : confirmed(next, own, now, findSchedule(next, own)!);
 }
 
 /** No instance is known to have the job, so only its stored next time shows a missed run. */
 export function presumed(record: JobRecord, now: number): JobRecord {
   const [current, ...others] = record.schedules;
-  if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return record;
+  if (current?.nextAt === undefined || !hasCommonTimes(record, current) || isSuspended(record, current)) return record;
   const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
   // Until a run decides between two schedules, either of them can be that of a visitor.
   const rivals = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
@@ -98,11 +103,14 @@ export function nextAttempt(record: JobRecord, own: ScheduledJob, attempt: Attem
     attempts: (last?.attempts ?? 0) + 1,
     handovers: last?.handovers ?? 0,
     hasFailed,
+    retryAt: last?.retryAt,
+    ...(last?.backlog !== undefined && { backlog: last.backlog }),
   };
 }
 
 /** Returns the entry of a time for which this instance has started nothing. */
-export function newEntry(record: JobRecord, { job, schedule }: ScheduledJob, time: number, now: number): TimeEntry {
+export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now: number): TimeEntry {
+  const { job, schedule } = own;
   return {
     time,
     state: 'missed',
@@ -112,7 +120,13 @@ export function newEntry(record: JobRecord, { job, schedule }: ScheduledJob, tim
     handovers: 0,
     token: 0,
     catchUpUntil: job.catchUpMs && time + job.catchUpMs,
+    backlog: job.catchUpRules?.isForAllTimes ? findSchedule(record, own)?.since : undefined,
   };
+}
+
+/** The scheduler has come to this time, so the record must cover the times up to it. */
+export function reached(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
+  return withCurrentBacklog(withPassedTimes(record, own, time, now), own, now);
 }
 
 /** An attempt has started, or a calling job shows that it still runs. */
@@ -170,14 +184,23 @@ export function foundDone(record: JobRecord, own: ScheduledJob, time: number, no
   return succeeded(marked(started(record, own, entry, now), entry, now), own.schedule, 0, now);
 }
 
-/** A time that is done stays done, also for a job that runs on each instance. */
+/** A time that is done stays done, also for a job that runs on each instance. Only a calling job can have calls left. */
 export function withEntry(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
-  const last = entry.isCall ? undefined : findTime(record, entry.time);
+  const last = entry.isCall || record.label.kind === 'called' ? undefined : findTime(record, entry.time);
   return last?.state === 'done' && last.token !== entry.token ? record : merge(record, [{ times: [entry] }], now);
 }
 
 export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: number): JobRecord {
   return merge(record, [{ decision: { ...decision, at: nextStamp(record, now) } }], now);
+}
+
+export function paused(record: JobRecord, by: string, now: number): JobRecord {
+  return isPaused(record) ? record : merge(record, [{ pause: { at: nextStamp(record, now), by, since: now } }], now);
+}
+
+export function resumed(record: JobRecord, now: number): JobRecord {
+  if (!isPaused(record)) return record;
+  return merge(record, [{ pause: { ...record.pause!, at: nextStamp(record, now), until: now } }], now);
 }
 
 /** The incomplete times before this one are reported. */
@@ -214,12 +237,16 @@ function newSchedule({ schedule }: ScheduledJob, from: number, now: number): Rec
   return { text, zone, since: now, seenAt: now, nextAt: timeAfter?.(from), overdueAt: overdueTime(schedule, now, 0) };
 }
 
+function toRules({ catchUpMs, catchUpRules }: Job): Partial<RecordedSchedule> {
+  return { catchUpMs, catchUpAttempts: catchUpRules?.attempts, catchesUpAll: catchUpRules?.isForAllTimes || undefined };
+}
+
 /** Makes this schedule the current one. */
 function confirmed(record: JobRecord, { job }: ScheduledJob, now: number, schedule: RecordedSchedule): JobRecord {
   const at = nextStamp(record, now);
   const part: RecordPart = {
     label: { ...emptyRecord(job).label, at },
-    schedules: [{ ...schedule, seenAt: at, catchUpMs: job.catchUpMs }],
+    schedules: [{ ...schedule, seenAt: at, ...toRules(job) }],
   };
   return merge(record, [part], now);
 }
@@ -231,12 +258,12 @@ function confirmed(record: JobRecord, { job }: ScheduledJob, now: number, schedu
 function afterDowntime(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
   const stored = findSchedule(record, own)!;
   const { nextAt = Infinity, overdueAt = Infinity } = stored;
-  if (nextAt >= since || overdueAt > (record.success?.overdueAt ?? 0)) return record;
+  if (isSuspended(record, stored) || nextAt >= since || overdueAt > (record.success?.overdueAt ?? 0)) return record;
   if (!isFrequent(now, own.schedule.timeAfter!(now))) return record;
   return confirmed(record, own, now, { ...stored, overdueAt: overdueTime(own.schedule, now, 0) });
 }
 
-/** Adds the first and the last time of this schedule until `until` that the record does not cover. */
+/** Adds the times of this schedule until `until` that the record does not cover. The end of a pause is a new registration. */
 function withPassedTimes(
   record: JobRecord,
   own: ScheduledJob,
@@ -245,27 +272,53 @@ function withPassedTimes(
   causeOf?: CauseOf,
 ): JobRecord {
   const stored = findSchedule(record, own);
+  if (!stored || stored.isOff || !isSuspended(record, stored)) return withMisses(record, own, until, now, causeOf);
+  const { since, until: end } = record.pause!;
+  const before = withMisses(record, own, Math.min(until, since), now, causeOf);
+  if (end === undefined) return before;
+  const schedule = { ...newSchedule(own, end, now), since: Math.max(end, now) };
+  return withMisses(confirmed(before, own, now, schedule), own, until, now, causeOf);
+}
+
+/** The first and the last time stand for all. A backlog that is too long also needs the two times at its limit. */
+function withMisses(record: JobRecord, own: ScheduledJob, until: number, now: number, causeOf?: CauseOf): JobRecord {
+  const stored = findSchedule(record, own);
   const { timeAfter } = own.schedule;
   if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
     return record;
-  const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
-  const times = toMissedEntries(record, stored, [stored.nextAt, last], now, causeOf);
+  const first = stored.nextAt;
+  const last = timeAfter(first) > until ? first : latestTime(timeAfter, until);
+  const { start, before } = stored.catchesUpAll
+    ? findBacklogStart(timeAfter, first, last)
+    : { start: first, before: first };
+  const entries = toMissedEntries(record, stored, [first, before, start, last], now, causeOf);
+  const times = entries.map((entry) => (entry.time < start ? leftOut(entry) : entry));
   const schedule = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
   return merge(record, [{ times, schedules: [schedule] }], now);
+}
+
+/** Leaves out the times that `catchUp` must not start, until the oldest one that remains has an entry. */
+function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
+  let current = withoutCoveredTimes(record, own, now);
+  // Each time can take two steps: one adds its entry, and one leaves it out.
+  for (let step = 0; step <= 2 * LONGEST_BACKLOG; step++) {
+    const next = own.schedule.timeAfter && advanceBacklog(current, own.schedule.timeAfter, now);
+    if (!next) break;
+    current = withoutCoveredTimes(next, own, now);
+  }
+  return current;
 }
 
 /** A run of another schedule since the previous time may have done the work of the same period, so `catchUp` must not. */
 function withoutCoveredTimes(record: JobRecord, { schedule }: ScheduledJob, now: number): JobRecord {
   const otherRuns = record.schedules.flatMap((other) => (isSameSchedule(other, schedule) ? [] : (other.lastRun ?? [])));
-  const isCovered = ({ time, attempts, catchUpUntil, schedule: id }: TimeEntry): boolean =>
-    attempts === 0 &&
-    catchUpUntil !== undefined &&
-    id === scheduleIdOf(schedule) &&
-    otherRuns.some((lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= time);
-  const times = record.times
-    .filter(isCovered)
-    .map((entry) => ({ ...entry, at: entry.at + 1, catchUpUntil: undefined }));
-  return merge(record, [{ times }], now);
+  const isCovered = (entry: TimeEntry): boolean =>
+    isWaiting(entry) &&
+    entry.schedule === scheduleIdOf(schedule) &&
+    otherRuns.some(
+      (lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= entry.time,
+    );
+  return merge(record, [{ times: record.times.filter(isCovered).map(leftOut) }], now);
 }
 
 /** Leaves out times that the record has, or that a later one has replaced. */
@@ -278,7 +331,7 @@ function toMissedEntries(
 ): TimeEntry[] {
   const schedule = scheduleIdOf(stored);
   const known = record.times.filter(
-    (entry) => entry.time <= now && (entry.attempts > 0 || entry.schedule === schedule),
+    (entry) => entry.time <= now && (entry.attempts > 0 || (entry.schedule === schedule && !stored.catchesUpAll)),
   );
   return times
     .filter((time) => known.every((entry) => entry.time < time))
@@ -294,6 +347,7 @@ function toMissedEntries(
         token: 0,
         catchUpUntil: stored.catchUpMs && time + stored.catchUpMs,
         cause: causeOf?.(time),
+        backlog: stored.catchesUpAll ? stored.since : undefined,
       };
     });
 }
@@ -304,7 +358,7 @@ function overdueTime({ timeAfter }: JobSchedule, now: number, durationMs: number
 }
 
 /** Returns a time that makes a new fact replace those in the record, also if clocks differ a little. */
-function nextStamp({ label, schedules, success, decision, forgottenAt }: JobRecord, now: number): number {
-  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, forgottenAt];
+function nextStamp({ label, schedules, success, decision, pause, forgottenAt }: JobRecord, now: number): number {
+  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, pause?.at, forgottenAt];
   return Math.max(now, ...stamps.map((stamp = 0) => stamp + 1));
 }

@@ -103,7 +103,8 @@ export class JobWarnings {
   /** A job that is both overdue and incomplete has one problem. */
   #findLatestNews({ id, job }: Finding): News[] {
     const logged = this.#loggedOf(id);
-    const { overdue, incomplete } = job;
+    const { overdue, incomplete, paused } = job;
+    if (paused) return [];
     const lastSuccess = Number(job.lastSuccess ?? 0);
     const wasOverdue = logged.overdue;
     logged.overdue = overdue ? (wasOverdue ?? { lastSuccess }) : undefined;

@@ -1,5 +1,6 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { checkChoice, type OptionParsers, type Parsed } from '../common/options.js';
+import { toCatchUp, type CatchUpOptions } from './catch-up.options.js';
 
 /** The options of `@WithLock` for scheduled methods. */
 export interface JobOptions {
@@ -31,16 +32,18 @@ export interface JobOptions {
   /**
    * For how long after its scheduled time the latest run of a `@Cron` method is started again if it was interrupted or
    * missed, up to three attempts. Each attempt starts from the beginning, so the method must skip what is done already:
-   * use `@ScheduledTime()` as its idempotency key. An error of the method is final. Default: such a run is only reported.
+   * use `@ScheduledTime()` as its idempotency key. An error of the method is final. An object changes these rules.
+   * With `oncePerTick: true`, the cron job that calls the method is started again, and completed calls are skipped.
+   * Default: such a run is only reported.
    */
-  readonly catchUp?: Duration;
+  readonly catchUp?: Duration | CatchUpOptions;
 }
 
 export const JOB_OPTIONS = {
   onBusy: (value) => checkChoice('onBusy', value, ['throw', 'skip', 'rerun']),
   oncePerTick: (value) => checkChoice('oncePerTick', value, [true, false]),
   retryFor: (value) => (value === undefined ? undefined : toMs('retryFor', value)),
-  catchUp: (value) => (value === undefined ? undefined : toMs('catchUp', value, 1000)),
+  catchUp: (value) => (value === undefined ? undefined : toCatchUp(value)),
 } satisfies OptionParsers<JobOptions>;
 
 /** Checked options, with durations in ms. */

@@ -3,6 +3,7 @@ import { formatDuration } from '../common/errors.js';
 import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
+import type { CatchUp } from './catch-up.options.js';
 import type { JobLabel } from './job-record.js';
 import type { JobSettings } from './job.options.js';
 
@@ -36,15 +37,17 @@ export interface Tick {
   readonly isSimulated?: boolean;
   /** The name of the cron job that has this tick. */
   readonly caller?: string | undefined;
-  readonly repeat?: Repeat;
+  readonly repeat?: Repeat | undefined;
 }
 
 /** Another attempt of a run. */
 export interface Repeat {
   /** `decorator`: a decorator above `@WithLock` calls the method again after an error. */
   readonly reason: 'catchUp' | 'requested' | 'decorator' | 'test';
-  /** The token of the previous attempt. */
+  /** The token of the previous attempt. A calling job holds no lock, so the number of its attempts stands for it. */
   readonly afterToken: number;
+  /** The record that asks for the attempt. A calling job has one for each method that it calls. */
+  readonly recordId?: string;
   /** Whether that attempt has left the marks of the scheduled time. */
   readonly hasFailed?: boolean;
 }
@@ -64,6 +67,8 @@ export interface TickScope {
   hasWorked?: boolean;
   /** Resolves when the scheduled code has ended. Undefined if it has returned no promise. */
   ended?: Promise<unknown>;
+  /** Whether a call was skipped because an operator has paused its job. */
+  isPaused?: boolean;
   /** Whether only one instance runs this code for the tick. */
   readonly isInRun?: boolean;
   /** Whether `catchUp` or an operator can start that run again. */
@@ -76,9 +81,7 @@ export function runWithTick<T>(tick: Tick | undefined, work: () => T): T {
   return currentTick.run(tick && { tick, calls: new Map() }, work);
 }
 
-export interface Job extends JobLabel {
-  readonly catchUpMs: number | undefined;
-}
+export type Job = JobLabel & CatchUp;
 
 /** Whether the scheduler of one instance starts a job, and since when. */
 export interface Switch {
@@ -92,8 +95,8 @@ export interface JobTrigger {
   schedule(): JobSchedule | undefined;
   /** Has the time of this process. Undefined while the scheduler delays the start of the job. */
   switch(): Switch | undefined;
-  /** Calls the method as the scheduler does, through all its decorators. */
-  fire(tick: Tick): void;
+  /** Calls the method as the scheduler does, through all its decorators. The promise resolves at its end. */
+  fire(tick: Tick): Promise<unknown> | undefined;
 }
 
 /** A scheduled method with a lock. */

@@ -31,6 +31,8 @@ export interface Activity {
 /** The jobs of this instance, by the ids of their records. */
 export class OwnJobs {
   host: JobHost | undefined;
+  /** The methods with `oncePerTick`, by their ids. Only a call reveals which job calls them. */
+  readonly calledMethods = new Map<string, Job>();
   #jobs = new Map<string, OwnJob>();
   readonly #activities = new Map<string, Activity>();
 
@@ -56,7 +58,8 @@ export class OwnJobs {
     const ids = labels.length > 0 ? this.identities.ids : undefined;
     const called = labels.flatMap((label) => {
       const trigger = label.variant !== undefined && ids!.has(label.id) && host.findCaller(label.variant);
-      return trigger ? this.#toOwnJob({ ...label, catchUpMs: undefined }, trigger, true) : [];
+      const { catchUpMs, catchUpRules } = this.calledMethods.get(label.id) ?? {};
+      return trigger ? this.#toOwnJob({ ...label, catchUpMs, catchUpRules }, trigger, true) : [];
     });
     const scheduled = host.jobs.flatMap((each) =>
       this.#toOwnJob(this.place(each.describe()), each.trigger, each.hasOwnZone),

@@ -73,7 +73,11 @@ export class ScheduledJobs {
 
   /** Resolves with undefined if another instance has done the run. Rejects if the call does not get its lock. */
   run(call: JobCall, tick: Tick): Promise<unknown> {
-    return new ScheduledRun(this, { ...call, job: this.ownJobs.place(call.job) }, tick).start();
+    const job = this.ownJobs.place(call.job);
+    const isRepeatedCall = job.kind === 'called' && tick.repeat?.reason === 'catchUp';
+    if (isRepeatedCall && !this.callers.takesPart(job, tick)) return Promise.resolve(undefined);
+    // The calling job is repeated, but each of its calls is made as in the first attempt.
+    return new ScheduledRun(this, { ...call, job }, isRepeatedCall ? { ...tick, repeat: undefined } : tick).start();
   }
 
   /** Must be called if a scheduled job without a lock calls a locked method that does not run once for each tick. */
@@ -99,6 +103,13 @@ export class ScheduledJobs {
   /** Records the decision of an operator about the incomplete run of a job. */
   async decide(name: string, decision: Decision['kind'], scheduledAt: Date | undefined): Promise<boolean> {
     const record = await this.overview.decide(name, decision, scheduledAt);
+    if (record) this.monitor.check(record.label, 0);
+    return record !== undefined;
+  }
+
+  /** @param by undefined resumes the job. Returns false if there is no job with this name. */
+  async setPause(name: string, by: string | undefined): Promise<boolean> {
+    const record = await this.overview.setPause(name, by);
     if (record) this.monitor.check(record.label, 0);
     return record !== undefined;
   }

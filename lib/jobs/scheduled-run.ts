@@ -7,7 +7,8 @@ import type { JobOutages } from './job-outages.js';
 import { recordIdOf, type MissCause } from './job-record.js';
 import { ignoresMarks, JobRunner, type RunnerContext } from './job-runner.js';
 import { foundDone, newEntry, withEntry, type ScheduledJob, type Transition } from './job-transitions.js';
-import { currentTick, type JobCall, type JobSchedule, type RunSettings, type Tick } from './job.js';
+import { currentTick, type Job, type JobCall, type JobSchedule, type RunSettings, type Tick } from './job.js';
+import { attemptOf } from './kinds/calling-jobs.js';
 import type { SkippedCalls } from './skipped-calls.js';
 
 const HOUR_MS = 3_600_000;
@@ -63,7 +64,7 @@ export class ScheduledRun {
     if (job.kind === 'called' && time !== undefined) callers.called(this.#own, time, this.#scope!);
     try {
       const result = await this.#attemptAsConfigured();
-      if (!this.#runner.hasStarted && time !== undefined) this.#onDone(time);
+      if (!this.#runner.hasStarted && !this.#runner.isPaused && time !== undefined) this.#onDone(time);
       return result;
     } catch (error) {
       if (this.#scope && job.kind !== 'called') this.#scope.retryTick = this.#runner.retryTick;
@@ -95,7 +96,8 @@ export class ScheduledRun {
     if (job.kind === 'called') return callers.foundDone(this.#own, time, this.#scope!, settings.once !== undefined);
     if (this.tick.repeat) return monitor.check(job);
     if (settings.once === undefined) {
-      ownJobs.activityOf(job).doneBefore = this.tick.nextTime;
+      // A failed run leaves the mark too, and this instance may have to repeat it.
+      if (!job.catchUpRules?.retriesError) ownJobs.activityOf(job).doneBefore = this.tick.nextTime;
       return monitor.changed(job);
     }
     // Other instances can't tell that from a missed time.
@@ -109,7 +111,8 @@ export class ScheduledRun {
     const { history, ownJobs, callers, skippedCalls } = this.jobs;
     const { job, keys, settings } = this.call;
     const { once: mark = this.#marks[0], minHoldMs = 0 } = settings;
-    const call = mark === undefined ? undefined : { keys, mark, until: this.tick.nextTime };
+    const call =
+      mark === undefined ? undefined : { keys, mark, until: Math.max(this.tick.nextTime, time + (job.catchUpMs ?? 0)) };
     if (error instanceof LockShutdownError) return;
     if (job.kind === 'called') return callers.skipped(this.#own, time, this.#scope!, call);
     // The record shows the time as missed, unless the store has lost it during the outage.
@@ -145,12 +148,18 @@ export class ScheduledRun {
     const formerNames = job.kind === 'cron' ? this.jobs.ownJobs.formerNames(recordIdOf(job)) : [];
     const names = new Set([job.name, id, ...formerNames]);
     this.#marks = [...names].map((name) => workName(name, time) + (count > 1 ? `, call ${count}` : ''));
+    if (job.kind === 'called' && job.catchUpRules?.retriesError)
+      this.#marks = [...this.#marks, `${this.#marks.at(-1)}, attempt ${attemptOf(this.#scope!.tick)}`];
     const [once, ...aliases] = this.#marks;
     // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
     const lasting = (attemptsMs: number): number =>
       Math.min(Math.max(2 * Math.min(attemptsMs, nextTime - time), HOUR_MS), LONGEST_MS);
     const usualMs = settings.rememberForMs ?? lasting(Math.max(settings.retryFor ?? 0, LONGEST_WAIT_MS));
-    const rememberForMs = Math.max(usualMs, job.catchUpMs ? lasting(job.catchUpMs) : 0);
+    const rememberForMs = Math.max(
+      usualMs,
+      job.catchUpMs ? lasting(job.catchUpMs) : 0,
+      callMemoryOf(job, nextTime - time),
+    );
     // A failed run has its marks already.
     const name = ignoresMarks(repeat) ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
     return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
@@ -212,6 +221,12 @@ export class ScheduledRun {
     this.#waitMs = Math.floor(leftMs);
     return 0;
   }
+}
+
+/** Only its mark keeps a completed call from running again, for as long as `catchUp` can repeat the calling job. */
+function callMemoryOf({ kind, catchUpMs = 0, catchUpRules }: Job, periodMs: number): number {
+  if (kind !== 'called' || !catchUpRules) return 0;
+  return Math.min(2 * Math.max(periodMs, catchUpRules.isForAllTimes ? catchUpMs : 0), LONGEST_MS);
 }
 
 /** For intervals, and for cron jobs whose completed runs can't be remembered. */

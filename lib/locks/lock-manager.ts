@@ -274,6 +274,27 @@ export class LockManager {
   }
 
   /**
+   * Keeps all instances from starting a job of `jobs()` until `resumeJob`. A run that has begun continues. The times in
+   * the pause are neither reported nor caught up. Instances of earlier releases of this package ignore the pause.
+   * @param requestedBy who wants the pause. Only the first 70 characters are kept. Default: a call of `pauseJob()`.
+   * @returns whether there is a job with this name
+   * @throws LockUnavailableError if the pause may not be stored.
+   */
+  async pauseJob(name: string, requestedBy = 'a call of `pauseJob()`'): Promise<boolean> {
+    if (typeof requestedBy !== 'string') throw new LockOptionsError('requestedBy', requestedBy, 'give a string.');
+    return this.scheduledJobs.setPause(name, requestedBy);
+  }
+
+  /**
+   * Ends the pause of a job. It runs again from its next scheduled time.
+   * @returns whether there is a job with this name
+   * @throws LockUnavailableError if the job may still be paused.
+   */
+  async resumeJob(name: string): Promise<boolean> {
+    return this.scheduledJobs.setPause(name, undefined);
+  }
+
+  /**
    * Removes a job from `jobs()` until it runs again, because it was removed from the application on purpose.
    * @returns whether there was a job with this name
    * @throws LockUnavailableError if the store doesn't answer.

@@ -16,10 +16,17 @@ export function findJobs(
 ): RegisteredJob[] {
   const methodsOf = (instance: object): LockedMethod[] =>
     lockedMethodsOf(instance).filter((method) => method.manager === manager);
+  const instances = [...instancesOf(modules), ...scheduled.map((each) => each.instance)];
   // The id of a job depends on the other jobs with its key, also on those that this instance does not run.
-  for (const instance of [...instancesOf(modules), ...scheduled.map((each) => each.instance)]) {
+  for (const instance of instances) {
     for (const method of methodsOf(instance))
       if (roleOf(method).kind) jobs.identities.add(describeJob(method, instance));
+  }
+  for (const instance of instances) {
+    for (const method of methodsOf(instance).filter((each) => roleOf(each).kind === 'called')) {
+      const job = toJob(jobs, method, instance);
+      jobs.ownJobs.calledMethods.set(job.id, job);
+    }
   }
   return scheduled.flatMap(({ instance, method: name, trigger }) => {
     const method = methodsOf(instance).find((each) => each.name === name);

@@ -88,10 +88,11 @@ function checkClass(classPrototype: object | null | undefined): void {
       if (onBusy === 'rerun' && (!oncePerTick || workOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
       }
-      if (locked.catchUp !== undefined && (kind !== 'cron' || typeof schedule !== 'string')) {
+      const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workOf;
+      if (locked.catchUp !== undefined && !isRepeatable) {
         throw misuse(
           locked,
-          '`catchUp` needs @Cron with an expression on the same method, and works neither with `once` nor with `oncePerTick: false`.',
+          '`catchUp` needs @Cron with an expression on the same method, or `oncePerTick: true` on a method that a cron job calls. It works neither with `once` nor with `oncePerTick: false`.',
         );
       }
       const option = parallelOption(locked.options);

@@ -1,5 +1,5 @@
 import { AssertionError } from 'node:assert';
-import type { Duration } from '../common/duration.js';
+import { toMs, type Duration } from '../common/duration.js';
 import type { Runtime } from '../common/runtime.js';
 import { runWithTick, type Tick } from '../jobs/job.js';
 import { LockManager } from '../locks/lock-manager.js';
@@ -8,6 +8,7 @@ import { managerProperty } from '../nest/decorators/inject-lock-manager.decorato
 import type { LockStore } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { KeyedListeners } from '../stores/support/keyed-listeners.js';
+import { catchUpAtOnce, findOwnJob } from './simulated-downtime.js';
 
 /** A memory store that can take a lock from its holder, as PostgreSQL does when its connection breaks. */
 export class RevocableStore extends MemoryStore {
@@ -78,6 +79,26 @@ export class TestLocks {
   /** Like `runScheduled`, but as another attempt, as after a crash. The method also runs if it has completed before. */
   async repeatScheduled<T>(time: Date | string, call: () => Promise<T>): Promise<T | undefined> {
     return runWithTick({ ...tickAt(time), repeat: { reason: 'test', afterToken: ++this.repeats } }, call);
+  }
+
+  /**
+   * Acts as if no instance had run until now, and makes all attempts that `catchUp` makes then, without their pauses:
+   * `catchUp('BillingService.bill', '2d')`. The test must import `ScheduleModule.forRoot()`.
+   * @param job the name in `locks.jobs()`
+   * @param caller for a method with `oncePerTick`: the name of the cron job that calls it
+   * @throws AssertionError if the scheduler has no such job
+   */
+  async catchUp(job: string, downtime: Duration, { caller }: { readonly caller?: string } = {}): Promise<void> {
+    const downtimeMs = toMs('downtime', downtime);
+    const { scheduledJobs } = this.setup.locks;
+    const own = await findOwnJob(scheduledJobs, job, caller);
+    if (!own?.switch?.isOn) {
+      throw failure(
+        `The scheduler runs no job ${JSON.stringify(job)}. Import ScheduleModule.forRoot(), call app.init(), and give the class and the method, ` +
+          "such as 'BillingService.bill'. For a method with `oncePerTick`, also give the name of its cron job as `caller`.",
+      );
+    }
+    await catchUpAtOnce(scheduledJobs, own, downtimeMs);
   }
 
   /** @throws AssertionError if the key is free at the moment */

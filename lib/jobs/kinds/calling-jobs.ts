@@ -1,9 +1,19 @@
 import { toVariant } from '../job-identity.js';
 import { describeInterruptedCaller, describeOmittedCall } from '../job-messages.js';
 import type { JobMonitor, MonitorContext } from '../job-monitor.js';
-import { findTime, FURTHER_CALLS, recordIdOf, type JobRecord, type TimeEntry } from '../job-record.js';
+import { isHeldBack } from '../job-planner.js';
+import {
+  findTime,
+  FURTHER_CALLS,
+  isFinalFailure,
+  isInPause,
+  recordIdOf,
+  type JobRecord,
+  type TimeEntry,
+} from '../job-record.js';
 import {
   ended,
+  handedOver,
   newEntry,
   started,
   succeeded,
@@ -12,7 +22,7 @@ import {
   type Transition,
 } from '../job-transitions.js';
 import { QUIET_MS } from '../job-warnings.js';
-import type { TickScope } from '../job.js';
+import type { Job, Tick, TickScope } from '../job.js';
 import type { SkippedCall, SkippedCalls } from '../skipped-calls.js';
 import { ifShort } from '../storage/record-format.js';
 import { CALLER_LEASE_MS } from './job-kind.js';
@@ -26,12 +36,19 @@ interface CallersContext extends MonitorContext {
   readonly skippedCalls: SkippedCalls;
 }
 
-type CallResult = Pick<TimeEntry, 'state' | 'token' | 'key' | 'mark'>;
+type CallResult = Pick<TimeEntry, 'state' | 'token' | 'key' | 'mark' | 'retryAt'>;
 
 /** The calls of one method that a job makes on this instance for one tick. */
 interface Loop {
   readonly own: ScheduledJob;
   readonly time: number;
+  /** From 1. All instances that make the same attempt share it. */
+  readonly attempt: number;
+  /** Whether `catchUp` has started the job for this method. */
+  readonly isRepeated: boolean;
+  /** Decided at the first call, so that a pause lets the loop finish. */
+  isPaused?: Promise<boolean>;
+  isHandedOver?: true;
   /** How long after the scheduled time the first call came. Undefined until then. */
   delayMs?: number;
   hasWorked?: true;
@@ -44,6 +61,11 @@ interface Loop {
   cancelHeartbeat?: () => void;
 }
 
+/** Returns which attempt of a calling job this tick is. */
+export function attemptOf({ repeat }: Tick): number {
+  return repeat?.reason === 'catchUp' ? repeat.afterToken + 1 : 1;
+}
+
 /**
  * Follows the jobs without a lock that call methods with `oncePerTick`. The record has one entry for the calling job, and
  * one for each call that is not completed.
@@ -53,18 +75,41 @@ export class CallingJobs {
   readonly #loops = new WeakMap<TickScope, Map<string, Loop>>();
   /** By the id of the record: the last scheduled time whose keys were logged. */
   readonly #logged = new Map<string, number>();
+  readonly #updates = new Set<Promise<void>>();
 
   constructor(private readonly jobs: CallersContext) {}
 
   /** Must be called when the scheduler has started the code of a cron job. */
   ticked(scope: TickScope): void {
-    const { time, caller, isFalseStart } = scope.tick;
+    const { time, caller, isFalseStart, repeat } = scope.tick;
     if (time === undefined || caller === undefined || isFalseStart || !scope.ended) return;
     const variant = toVariant(caller);
     for (const own of this.jobs.ownJobs.all) {
-      if (own.job.kind === 'called' && own.job.variant === variant)
+      const isDue = !repeat || repeat.recordId === recordIdOf(own.job);
+      if (own.job.kind === 'called' && own.job.variant === variant && isDue)
         this.#loopOf({ job: own.job, schedule: scope.tick.schedule }, time, scope);
     }
+  }
+
+  /** Whether a method runs when `catchUp` repeats its calling job. Outside of its own window, its marks may be gone. */
+  takesPart(job: Job, { time, repeat }: Tick): boolean {
+    return repeat!.recordId === recordIdOf(job) || this.jobs.history.now < time! + (job.catchUpMs ?? -Infinity);
+  }
+
+  /** @param readRecord is called once for all calls of the tick */
+  isPaused(own: ScheduledJob, time: number, scope: TickScope, readRecord: () => Promise<void>): Promise<boolean> {
+    const decide = (): boolean => {
+      const { record } = this.jobs.records.of(own.job);
+      // Another instance can have begun the loop before the pause.
+      return scope.tick.repeat || scope.tick.isSimulated ? isHeldBack(record, time) : isInPause(record, time);
+    };
+    return (this.called(own, time, scope).isPaused ??= readRecord().then(decide));
+  }
+
+  /** Resolves when the records have the ends of all loops that have returned. */
+  async settled(): Promise<void> {
+    await Promise.resolve();
+    await Promise.all(this.#updates);
   }
 
   called(own: ScheduledJob, time: number, scope: TickScope): Loop {
@@ -87,6 +132,7 @@ export class CallingJobs {
       if (kind === 'interrupted') {
         // Its entry expires, unless another instance renews or completes it.
         loop.cancelHeartbeat?.();
+        void this.#handOver(loop);
         context.log.warn(describeInterruptedCaller(own.job.name, loop.time));
       }
       return history.note(own, { kind, scheduledAt: loop.time, delayMs });
@@ -96,8 +142,9 @@ export class CallingJobs {
   }
 
   /** Must be called at the end of each call that has run on this instance. Never rejects. */
-  async ended(own: ScheduledJob, scope: TickScope, call: CallResult): Promise<void> {
+  async ended(own: ScheduledJob, scope: TickScope, call: CallResult, isHandedOver: boolean): Promise<void> {
     const loop = this.#loops.get(scope)!.get(recordIdOf(own.job))!;
+    if (isHandedOver) await this.#handOver(loop);
     if (call.state !== 'done') loop.failedKeys.add(call.key);
     else this.#succeed(loop);
     // A decorator can repeat a call that has failed.
@@ -121,6 +168,7 @@ export class CallingJobs {
     if (!call) return;
     const [[key], mark] = [call.keys, ifShort(call.mark)];
     const onMissing = async (isHeld: boolean): Promise<void> => {
+      if (isInPause(await this.#read(loop), time)) return;
       if (!isHeld) this.#warn(loop, key);
       const noted = this.jobs.history.note(own, { kind: 'omitted', scheduledAt: time, mark }, key);
       await Promise.all([noted, this.#recordCall(loop, { state: 'missed', token: 0, key, mark })]);
@@ -132,9 +180,12 @@ export class CallingJobs {
     const loops = this.#loops.get(scope) ?? new Map<string, Loop>();
     const found = loops.get(recordIdOf(own.job));
     if (found) return found;
-    const loop: Loop = { own, time, failedKeys: new Set() };
+    const isRepeated = scope.tick.repeat?.recordId === recordIdOf(own.job);
+    const loop: Loop = { own, time, attempt: attemptOf(scope.tick), isRepeated, failedKeys: new Set() };
     this.#loops.set(scope, loops.set(recordIdOf(own.job), loop));
     loop.cancelHeartbeat = this.jobs.context.runtime.timers.start(() => this.#beat(loop), PREPARATION_MS);
+    // The attempt also counts if the job fails before its first call.
+    if (isRepeated) this.#beat(loop);
     // The scheduled code returns its promise only after a call that it makes at once.
     void Promise.resolve()
       .then(() => scope.ended)
@@ -151,9 +202,9 @@ export class CallingJobs {
     if (loop.hasWorked) void history.note(loop.own, { kind: 'heartbeat', scheduledAt: loop.time });
     void this.#update(loop, (record, now) => {
       const entry = toRunningEntry(record, loop, now);
-      const { state, attempts = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
+      const { attempts = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
       const isRecent = attempts >= entry.attempts && aliveUntil > entry.aliveUntil! - HEARTBEAT_MS / 2;
-      return state === 'done' || isRecent || loop.time < record.settledBefore
+      return isDone(record, loop) || isRecent || loop.time < record.settledBefore
         ? record
         : started(record, loop.own, entry, now);
     });
@@ -188,10 +239,14 @@ export class CallingJobs {
     const { own, time } = loop;
     return this.#update(loop, (record, now) => {
       const entry = toRunningEntry(record, loop, now);
-      const isDone = findTime(record, time)?.state === 'done';
-      const next = isDone
+      const next = isDone(record, loop)
         ? record
-        : ended(started(record, own, entry, now), { ...entry, attempts: 1, aliveUntil: undefined }, 'done', now);
+        : ended(
+            started(record, own, entry, now),
+            { ...entry, attempts: loop.attempt, token: loop.attempt - 1, aliveUntil: undefined },
+            'done',
+            now,
+          );
       const isNews = loop.hasSucceeded && (next.success?.at ?? 0) < time;
       return isNews ? succeeded(next, own.schedule, Math.max(0, now - time), now) : next;
     });
@@ -199,18 +254,40 @@ export class CallingJobs {
 
   async #recordCall(loop: Loop, { key, mark, ...call }: CallResult): Promise<void> {
     const { own, time } = loop;
-    // Thousands of calls can fail for the same reason.
-    if (this.jobs.records.of(own.job).record.times.some((entry) => entry.time === time && entry.key === FURTHER_CALLS))
-      return;
-    const names = { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
+    const { times } = this.jobs.records.of(own.job).record;
+    const further = times.find((entry) => entry.time === time && entry.key === FURTHER_CALLS);
+    // Thousands of calls can fail for the same reason. But a final failure must outlast the next attempt.
+    if (further && (isFinalFailure(further) || !isFinalFailure(call))) return;
+    const names = further ? { key: FURTHER_CALLS } : { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
+    const fields = { ...call, ...names, attempts: loop.attempt, isCall: true };
     await this.#update(loop, (record, now) =>
-      withEntry(record, { ...newEntry(record, own, time, now), ...call, ...names, attempts: 1, isCall: true }, now),
+      withEntry(record, { ...newEntry(record, own, time, now), ...fields }, now),
     );
   }
 
-  async #update({ own: { job } }: Loop, transition: Transition): Promise<void> {
+  /** A shutdown has interrupted the job, so its attempt does not count. */
+  async #handOver(loop: Loop): Promise<void> {
+    if (loop.isHandedOver || !loop.own.job.catchUpMs) return;
+    loop.isHandedOver = true;
+    await this.#update(loop, (record, now) => {
+      const entry = findTime(record, loop.time);
+      return entry && entry.handovers < entry.attempts ? withEntry(record, handedOver(entry), now) : record;
+    });
+  }
+
+  async #read({ own: { job } }: Loop): Promise<JobRecord> {
+    const { history, records } = this.jobs;
+    await history.inBackground(() => records.read([records.of(job)]));
+    return records.of(job).record;
+  }
+
+  async #update({ own: { job }, time }: Loop, transition: Transition): Promise<void> {
     const { history, records, monitor } = this.jobs;
-    await history.inBackground(() => records.update(job, transition));
+    const unlessPaused: Transition = (record, now) => (isInPause(record, time) ? record : transition(record, now));
+    const update = history.inBackground(() => records.update(job, unlessPaused));
+    this.#updates.add(update);
+    await update;
+    this.#updates.delete(update);
     monitor.changed(job);
   }
 
@@ -218,11 +295,29 @@ export class CallingJobs {
     const last = this.#logged.get(recordIdOf(job)) ?? -Infinity;
     if (time !== last && time - last < QUIET_MS) return;
     this.#logged.set(recordIdOf(job), time);
-    this.jobs.context.log.warn(describeOmittedCall(job.name, key, time));
+    this.jobs.context.log.warn(describeOmittedCall(job, key, time));
   }
 }
 
-function toRunningEntry(record: JobRecord, { own, time, hasWorked }: Loop, now: number): TimeEntry {
-  const attempts = hasWorked ? 1 : 0;
-  return { ...newEntry(record, own, time, now), state: 'running', attempts, aliveUntil: now + CALLER_LEASE_MS };
+function isDone(record: JobRecord, { time, attempt }: Loop): boolean {
+  const entry = findTime(record, time);
+  return entry?.state === 'done' && entry.attempts >= attempt;
+}
+
+/** The token makes the entry replace those of earlier attempts. */
+function toRunningEntry(
+  record: JobRecord,
+  { own, time, attempt, hasWorked, isRepeated }: Loop,
+  now: number,
+): TimeEntry {
+  const { handovers = 0, backlog } = findTime(record, time) ?? {};
+  return {
+    ...newEntry(record, own, time, now),
+    ...(backlog !== undefined && { backlog }),
+    state: 'running',
+    attempts: hasWorked || isRepeated ? attempt : 0,
+    handovers,
+    token: hasWorked || isRepeated ? attempt - 1 : 0,
+    aliveUntil: now + CALLER_LEASE_MS,
+  };
 }

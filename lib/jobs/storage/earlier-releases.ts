@@ -1,4 +1,4 @@
-import { MOST_ATTEMPTS } from '../incomplete-run.js';
+import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
 import { holderOf } from '../job-identity.js';
 import {
   CLOCK_TOLERANCE_MS,
@@ -109,7 +109,7 @@ function importRun(events: JobEvents, time: number): TimeEntry[] {
   if (!last) return importTimeWithoutRun(events, time);
   const entry = toEntry(last);
   const isExhausted = notesOf(events, time, 'exhausted').length > 0;
-  const attempts = Math.max(entry.attempts, isExhausted ? MOST_ATTEMPTS : 0);
+  const attempts = Math.max(entry.attempts, isExhausted ? DEFAULT_ATTEMPTS : 0);
   const hasFailed = runs.some((run) => run !== last && run.type === 'failed') || undefined;
   return [{ ...entry, attempts, hasFailed }];
 }

@@ -1,4 +1,5 @@
-import { emptyRecord, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
+import { LONGEST_MS } from '../../common/duration.js';
+import { emptyRecord, isPaused, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
 import { emptied, type Transition } from '../job-transitions.js';
 import type { JobEvents, StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
@@ -189,8 +190,10 @@ export class JobRecords {
   }
 }
 
-/** As long as the history of the job. */
-function lifetimeOf({ schedules, success }: JobRecord, now: number): number {
+/** As long as the history of the job. A pause must also last if no instance runs meanwhile. */
+function lifetimeOf(record: JobRecord, now: number): number {
+  if (isPaused(record)) return LONGEST_MS;
+  const { schedules, success } = record;
   const times = schedules.flatMap(({ overdueAt = 0, nextAt = 0 }) => [overdueAt, nextAt]);
   return Math.max(now, success?.overdueAt ?? 0, ...times) - now + KEEP_OVERDUE_MS;
 }

@@ -4,6 +4,7 @@ import {
   type Decision,
   type JobLabel,
   type JobRecord,
+  type Pause,
   type RecordedSchedule,
   type RecordPart,
   type TimeEntry,
@@ -53,6 +54,8 @@ const ITEMS = {
     isCall: isFlag,
     mark: optional(isText),
     cause: optional((value) => MISS_CAUSES.some((cause) => cause === value)),
+    retryAt: optional(isTime),
+    backlog: optional(isTime),
   } satisfies Fields<TimeEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',
@@ -60,6 +63,7 @@ const ITEMS = {
     afterToken: Number.isFinite,
     at: isTime,
   } satisfies Fields<Decision>,
+  pause: { at: isTime, by: isText, since: isTime, until: optional(isTime) } satisfies Fields<Pause>,
   success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,
   schedule: {
     text: isText,
@@ -71,6 +75,8 @@ const ITEMS = {
     lastRun: optional(isTime),
     catchUpMs: optional(isTime),
     isOff: isFlag,
+    catchUpAttempts: optional(Number.isInteger),
+    catchesUpAll: isFlag,
   } satisfies Fields<RecordedSchedule>,
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
@@ -98,11 +104,12 @@ export function ifShort(text: string | undefined): string | undefined {
 
 /** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
-  const { label, times, decision, success, schedules } = record;
+  const { label, times, decision, pause, success, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times.map((entry) => encodeItem('time', { ...entry, key: ifShort(entry.key), mark: ifShort(entry.mark) })),
     ...(decision ? [encodeItem('decision', decision)] : []),
+    ...(pause ? [encodeItem('pause', pause)] : []),
     ...(success ? [encodeItem('success', success)] : []),
     ...schedules.map((schedule) => encodeItem('schedule', schedule)),
     encodeItem('limits', record),
@@ -141,6 +148,7 @@ function toPart(type: ItemType, fields: object): RecordPart {
     case 'schedule':
       return { schedules: [fields as RecordedSchedule] };
     case 'decision':
+    case 'pause':
     case 'success':
       return { [type]: fields };
     case 'limits':

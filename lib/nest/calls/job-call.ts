@@ -52,7 +52,7 @@ export function toJob(
   const job = {
     ...jobs.identities.identify(describeJob(method, instance)),
     key: keys?.[0],
-    catchUpMs: method.catchUp,
+    ...(method.catchUp ?? { catchUpMs: undefined }),
     kind,
   };
   if (kind === 'called') return { ...job, variant: tick?.caller && toVariant(tick.caller) };

@@ -78,9 +78,11 @@ export class LockedCall {
       jobs?.outages.responded();
       const reason = tick?.isFalseStart
         ? 'no run is due when the clocks change'
-        : tick
-          ? 'another instance has already run it'
-          : 'its work is done';
+        : scope?.isPaused
+          ? 'it is paused'
+          : tick
+            ? 'another instance has already run it'
+            : 'its work is done';
       logger.debug(`Skipped ${this.#instanceName}, because ${reason}.`);
       onSkip?.();
       return result;

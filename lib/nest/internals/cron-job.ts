@@ -99,6 +99,14 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
     noteSwitch();
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
+  // Jobs with a date often have a name that is used only once.
+  const fire = (tick: Tick | undefined, args: unknown[]): { result: unknown; ended: TickScope['ended'] } =>
+    runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
+      const result = fireOnTick(...args);
+      const scope = currentTick.getStore();
+      if (scope) listener.onTick(scope);
+      return { result, ended: scope?.ended };
+    });
   job.fireOnTick = (...args) => {
     const startedAt = overtaken ?? job.lastDate();
     overtaken = undefined;
@@ -106,12 +114,7 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
     const isScheduled = startedAt !== lastDate;
     lastDate = job.lastDate();
     const tick = isScheduled && startedAt ? tickAt(job.cronTime, startedAt.getTime(), schedule()) : undefined;
-    // Jobs with a date often have a name that is used only once.
-    return runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
-      const result = fireOnTick(...args);
-      if (tick) listener.onTick(currentTick.getStore()!);
-      return result;
-    });
+    return fire(tick, args).result;
   };
   // The first timer may be set already. Stopping the job would call its `onComplete`.
   if (isActive() && !job.cronTime.realDate && !job.onComplete) {
@@ -124,7 +127,7 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
   return {
     schedule,
     switch: () => state,
-    fire: (tick) => void runWithTick(tick, fireOnTick),
+    fire: (tick) => fire(tick, []).ended,
   };
 }
 

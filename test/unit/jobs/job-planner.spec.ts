@@ -33,6 +33,27 @@ describe('The plan for the latest time', () => {
     ['a failure that a decorator can still repeat', after([entry('failed', { aliveUntil: NOW + 1 })]), undefined],
     ['a failure whose decorator is silent', after([entry('failed', { aliveUntil: NOW })]), 'failed'],
     ['the lost retry of a failure', after([entry('lost', { hasFailed: true })]), 'lost'],
+    ['an error that is repeated', after([entry('failed', { retryAt: NOW })]), 'failed', 'catchUp'],
+    ['the lost attempt after it', after([entry('lost', { hasFailed: true, retryAt: T })]), 'lost', 'catchUp'],
+    [
+      'four of five attempts',
+      after([entry('lost', { attempts: 4 })], withSchedule({ catchUpAttempts: 5 })),
+      'lost',
+      'catchUp',
+    ],
+    ['all five attempts', after([entry('lost', { attempts: 5 })], withSchedule({ catchUpAttempts: 5 })), 'lost'],
+    [
+      'a run that outlasts its window',
+      after([entry('lost', { catchUpUntil: NOW })], withSchedule({ catchUpAttempts: 3 })),
+      'lost',
+      'catchUp',
+    ],
+    [
+      'a miss that does not',
+      after([entry('missed', { catchUpUntil: NOW })], withSchedule({ catchUpAttempts: 3 })),
+      'missed',
+    ],
+    ['a miss in a pause', after([entry('missed')], { pause: { at: T, by: 'x', since: T, until: T + 1 } }), undefined],
     ['a time without a window', after([entry('lost', { catchUpUntil: undefined })]), 'lost'],
     ['a window that has ended', after([entry('lost', { catchUpUntil: NOW })]), 'lost'],
     ['a window that was shortened', after([entry('lost')], withSchedule({ catchUpMs: HOUR })), 'lost'],
@@ -50,11 +71,11 @@ describe('The plan for the latest time', () => {
     ['a failure in the future while a run goes on', after([entry('running'), on(9, 'failed')]), 'failed'],
     ['only a failure in the future', after([on(9, 'failed')]), 'failed'],
     ['a call that has failed', called(entry('done'), call('failed')), 'failed'],
-    ['a call that was omitted', called(call('missed'), entry('done')), 'missed'],
+    ['a call that was omitted', called(call('missed'), entry('done')), 'missed', 'catchUp'],
     ['such a call while its job runs', called(call('failed'), entry('running', { aliveUntil: NOW + 1 })), undefined],
-    ['a lost calling job', called(entry('lost', { aliveUntil: T })), 'missed'],
-    ['a lost call of that job', called(entry('lost', { aliveUntil: T }), call('lost')), 'lost'],
-    ['a failed call of that job', called(call('failed'), entry('lost', { aliveUntil: T })), 'failed'],
+    ['a lost calling job', called(entry('lost', { aliveUntil: T })), 'missed', 'catchUp'],
+    ['a lost call of that job', called(entry('lost', { aliveUntil: T }), call('lost')), 'lost', 'catchUp'],
+    ['a failed call of that job', called(call('failed'), entry('lost', { aliveUntil: T, attempts: 3 })), 'failed'],
   ])('with %s', (...[, job, result, reason]) => {
     const { incomplete, start } = planJob(job, ACTIVE, NOW);
     expect([incomplete?.result, incomplete?.retry, start?.repeat?.reason]).toEqual([result, reason, reason]);
@@ -76,7 +97,9 @@ describe('The plan for the latest time', () => {
   });
 
   it('can only be resolved for other kinds of jobs, and counts a miss after a few seconds', () => {
-    expect(planJob(after([entry('lost')], {}, { kind: 'once' }), ACTIVE, NOW).incomplete).toEqual({
+    expect(
+      planJob(after([entry('lost', { catchUpUntil: undefined })], {}, { kind: 'once' }), ACTIVE, NOW).incomplete,
+    ).toEqual({
       scheduledAt: new Date(T),
       result: 'lost',
       attempts: 1,

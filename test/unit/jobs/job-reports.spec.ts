@@ -117,7 +117,7 @@ describe('Healthy operation causes no alert, and at most one warning for each in
     await pass(2000);
     for (let tick = 0; tick < 5; tick++) {
       await pass(3000);
-      registered!.trigger.fire({
+      void registered!.trigger.fire({
         time: undefined,
         nextTime: Date.now() + 3000,
         schedule: registered!.trigger.schedule()!,

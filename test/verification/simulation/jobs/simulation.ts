@@ -1,5 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { formatTime } from '../../../../lib/common/errors.js';
+import { toCatchUp } from '../../../../lib/jobs/catch-up.options.js';
 import type { Job, JobCall, RegisteredJob, Tick } from '../../../../lib/jobs/job.js';
 import { leaveUndone, type HeldLock } from '../../../../lib/locks/held-lock.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
@@ -25,7 +26,12 @@ const USUAL = daily('daily', 'UTC', 0);
 const WITHDRAWN = daily('later', 'UTC', 120_000);
 /** A visitor comes after its own time, or leaves before it. */
 const VISITORS = [daily('daily', 'East', -25_000), daily('daily', 'West', 60_000), daily('canary', 'UTC', -20_000)];
-const CATCH_UP_MS = { billing: 3_600_000, report: undefined };
+const CATCH_UPS = {
+  billing: toCatchUp('1h'),
+  report: { catchUpMs: undefined },
+  ledger: toCatchUp({ within: '3d', attempts: 20, retryErrors: true, times: 'all' }),
+};
+const KEYS = ['billing', 'report', 'ledger'] as const;
 const METHODS = ['acquire', 'renew', 'release', 'markDone', 'isDone', 'inspect', 'appendToLog', 'readLogs'] as const;
 const NIGHTS = {
   calm: 8,
@@ -41,12 +47,14 @@ const NIGHTS = {
   visit: 3,
   rollback: 2,
   'slow start': 2,
+  'days off': 1,
+  pause: 1,
 };
 
-const RECOVERABLE = ['calm', 'crash', 'deploy', 'downtime', 'visit', 'rollback', 'slow start'];
+const RECOVERABLE = ['calm', 'crash', 'deploy', 'downtime', 'visit', 'rollback', 'slow start', 'days off', 'pause'];
 
 type Night = keyof typeof NIGHTS;
-type Key = keyof typeof CATCH_UP_MS;
+type Key = (typeof KEYS)[number];
 interface Instance {
   readonly process: SimulatedProcess;
   readonly locks: LockManager;
@@ -67,9 +75,12 @@ interface Run {
   handovers: number;
   isCompleted?: true;
   isMarked?: true;
+  isPaused?: true;
+  /** No instance was running at its time. */
+  isOwed?: true;
 }
 
-/** Three instances with real lock managers run two daily jobs, one of them with `catchUp`. Their clocks are up to 16 s apart. */
+/** Three instances with real lock managers run three daily jobs, two of them with `catchUp`. Their clocks are up to 16 s apart. */
 class Simulation {
   readonly violations: string[] = [];
   grants = 0;
@@ -102,9 +113,12 @@ class Simulation {
       this.#night = this.scenario.night ?? pickNight();
       this.#warnings = [];
       this.#log(`a night with: ${this.#night}`);
+      const firstDay = day;
+      if (this.#night === 'days off') day += await this.#stayAway();
       this.#planFaults();
       await this.#advance(AWAKE_MS);
       for (const key of ['billing', 'report'] as const) this.#check(key, EPOCH_MS + day * DAY_MS + DUE_MS);
+      this.#checkLedger(firstDay, day);
       // A crash loop would go on for the whole day.
       if (this.violations.length > 0) return;
       for (const { process } of this.#instances) process.pause(DAY_MS - AWAKE_MS);
@@ -126,6 +140,38 @@ class Simulation {
       this.violations.push(`run was not caught up: ${key}`);
   }
 
+  /** Each day is completed, also after an error or a downtime, unless the job was paused or the store has lost it. */
+  #checkLedger(firstDay: number, lastDay: number) {
+    for (let day = firstDay; day <= lastDay; day++) {
+      const dueAt = EPOCH_MS + day * DAY_MS + DUE_MS;
+      const run = this.#runOf('ledger', dueAt);
+      if (run.isCompleted || run.isPaused) continue;
+      const isReported = this.#warnings.some(
+        (line) => line.includes('.ledger ') && line.includes(formatTime(new Date(dueAt))),
+      );
+      if (!['data loss', 'snapshot'].includes(this.#night)) this.violations.push('run was not caught up: ledger');
+      else if (!isReported) this.violations.push('run is neither completed nor reported: ledger');
+    }
+  }
+
+  /** Returns the number of days without any instance. */
+  async #stayAway() {
+    for (const day of [0, 1]) this.#runOf('ledger', EPOCH_MS + this.#timeline.nowMs + day * DAY_MS).isOwed = true;
+    // The first instances have to register their jobs.
+    await this.#advance(5000);
+    for (const instance of this.#instances) void this.#replace(instance, 'shutdown', 2 * DAY_MS - 5000);
+    await this.#advance(2 * DAY_MS - 5000);
+    return 2;
+  }
+
+  async #pauseLedger() {
+    const { locks } = [...this.#instances][0]!;
+    const { name } = (await locks.jobs()).find((job) => job.name.endsWith('.ledger'))!;
+    this.#runOf('ledger', EPOCH_MS + this.#timeline.nowMs).isPaused = true;
+    await locks.pauseJob(name);
+    this.#timeline.schedule(60_000, () => void locks.resumeJob(name));
+  }
+
   #planFaults() {
     const { prng } = this;
     const has = (fault: string) => this.#night === fault || this.#night === 'everything';
@@ -143,6 +189,7 @@ class Simulation {
     // Each instance that takes a run over is the next one that the deployment stops.
     if (this.#night === 'deploy') for (const ms of [20_000, 28_000, 36_000]) at(ms, ms, () => this.#replaceAll());
     if (this.#night === 'rollback') at(20_000, 50_000, () => this.#replaceAll());
+    if (this.#night === 'pause') at(-20_000, -12_000, () => this.#pauseLedger());
     if (has('visit')) at(-15_000, 90_000, () => this.#visit());
     if (has('outage')) {
       at(-15_000, 10_000, () => (this.#isDown = true));
@@ -203,7 +250,7 @@ class Simulation {
     if (!isVisitor) this.#instances.add(instance);
     locks.scheduledJobs.start(
       {
-        jobs: (['billing', 'report'] as const).map((key) => this.#schedule(instance, key, schedule)),
+        jobs: KEYS.map((key) => this.#schedule(instance, key, schedule)),
         findCaller: () => undefined,
         isReady: () => instance.isReady || this.scenario.ignoresStartup === true,
       },
@@ -223,7 +270,7 @@ class Simulation {
       givenName: undefined,
       schedule: schedule.text,
     });
-    const job: Job = { ...identity, key, catchUpMs: CATCH_UP_MS[key], kind: 'cron' };
+    const job: Job = { ...identity, key, ...CATCH_UPS[key], kind: 'cron' };
     const fire = (tick: Tick) => {
       const withLock: JobCall['withLock'] = (changes, run) =>
         locks.withSettings([key], { ...locks.context.defaults, ...changes }, async (lock) => {
@@ -231,14 +278,14 @@ class Simulation {
           if (result !== 'done') leaveUndone(lock);
           if (settled?.status === 'rejected') throw settled.reason;
         });
-      locks.scheduledJobs
+      return locks.scheduledJobs
         .run({ job, keys: [key], settings: {} as JobCall['settings'], withLock }, tick)
         .catch(() => undefined);
     };
     const plan = (time: number) =>
       process.timers.start(() => {
         plan(timeAfter(time));
-        fire({ time, nextTime: timeAfter(time), schedule });
+        void fire({ time, nextTime: timeAfter(time), schedule });
       }, time - process.clock.wall());
     if (!instance.isVisitor) plan(timeAfter(process.clock.wall()));
     const state = { isOn: true, since: process.clock.wall() };
@@ -251,25 +298,31 @@ class Simulation {
     this.grants++;
     this.#log(`${instance.process.name} starts ${key} for ${formatTime(new Date(time!))}`);
     // No store can know what it has lost.
-    const mayRepeat = key === 'billing' && this.#night === 'snapshot';
+    const mayRepeat = key !== 'report' && this.#night === 'snapshot';
     if ((run.time ??= time!) !== time) violation('two scheduled times for one day');
-    if (run.isMarked && !mayRepeat) violation('run that is marked as done started again');
+    if (run.isMarked && !mayRepeat && (key !== 'ledger' || run.isCompleted))
+      violation('run that is marked as done started again');
     if (repeat && !instance.isReady) violation('run started during the startup');
-    if (++run.starts - run.handovers > (key === 'billing' ? 3 : 1)) violation('too many attempts');
+    if (run.isPaused) violation('run started for a time in a pause');
+    const dayBefore = this.#runOf(key, time! - DAY_MS);
+    if (key === 'ledger' && this.#night === 'days off' && dayBefore.isOwed && !dayBefore.isCompleted)
+      violation('run started before an older one');
+    if (++run.starts - run.handovers > { billing: 3, report: 1, ledger: 30 }[key]) violation('too many attempts');
     if (key === 'billing') instance.billing = run;
     if (key === 'billing' && instance.isStopping) run.handovers++;
     try {
-      await this.#doSteps(instance, signal);
+      await this.#doSteps(instance, signal, key === 'ledger' && run.starts > 1);
       run.isCompleted = true;
     } finally {
       if (key === 'billing') instance.billing = undefined;
     }
   }
 
-  async #doSteps(instance: Instance, signal: AbortSignal) {
+  async #doSteps(instance: Instance, signal: AbortSignal, isRepaired: boolean) {
     for (let step = this.prng.below(12); step >= 0; step--) {
       await new Promise<void>((resolve) => instance.process.timers.start(resolve, 1000));
       signal.throwIfAborted();
+      if (isRepaired) continue;
       if (this.#night === 'error') throw new RangeError();
       if (this.#night === 'poison') await new Promise(() => void this.#replace(instance, 'crash', 3000));
     }

@@ -1,0 +1,44 @@
+import { isWaiting, merge, type JobRecord, type TimeEntry } from './job-record.js';
+import { latestTime, type TimeAfter } from './scheduled-times.js';
+
+/*
+ * With `times: 'all'`, the missed times of a job are its backlog. The record has only the first and the last of them, so
+ * that it stays small. When the first one has started or is left out, the next one gets an entry.
+ */
+
+/** Of one downtime. */
+export const LONGEST_BACKLOG = 100;
+
+/** Returns the oldest of the missed times from `first` to `last` that is caught up, and the time before it. */
+export function findBacklogStart(timeAfter: TimeAfter, first: number, last: number): { start: number; before: number } {
+  let [start, gapMs] = [last, timeAfter(last) - last];
+  for (let count = 1; start > first; count++) {
+    // Most schedules are regular, which saves the search.
+    const guess = start - gapMs;
+    const isRight = timeAfter(guess - 1000) === guess && timeAfter(guess) === start;
+    const before = isRight ? guess : latestTime(timeAfter, start - 1000);
+    if (count === LONGEST_BACKLOG) return { start, before };
+    [start, gapMs] = [before, start - before];
+  }
+  return { start: first, before: first };
+}
+
+/** Leaves out the times whose window has ended, and adds the entry of one time that is next in its backlog. */
+export function advanceBacklog(record: JobRecord, timeAfter: TimeAfter, now: number): JobRecord | undefined {
+  const entries = record.times.filter(({ backlog, isCall }) => backlog !== undefined && !isCall);
+  const expired = entries.filter((entry) => isWaiting(entry) && entry.catchUpUntil! <= now);
+  if (expired.length > 0) return merge(record, [{ times: expired.map(leftOut) }], now);
+  for (const [index, last] of entries.entries()) {
+    const previous = entries[index - 1];
+    if (!previous || previous.backlog !== last.backlog || isWaiting(previous) || !isWaiting(last)) continue;
+    const time = timeAfter(previous.time);
+    if (time >= last.time) continue;
+    return merge(record, [{ times: [{ ...last, time, catchUpUntil: last.catchUpUntil! - last.time + time }] }], now);
+  }
+  return undefined;
+}
+
+/** The time is only reported. */
+export function leftOut(entry: TimeEntry): TimeEntry {
+  return { ...entry, at: entry.at + 1, catchUpUntil: undefined };
+}

@@ -1,0 +1,48 @@
+import { toVariant } from '../jobs/job-identity.js';
+import { planJob } from '../jobs/job-planner.js';
+import { isSameSchedule, merge, recordIdOf, type JobRecord } from '../jobs/job-record.js';
+import type { OwnJob } from '../jobs/own-jobs.js';
+import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
+
+/** Returns a job of the scheduler by its name. With `caller`, returns the method as that cron job calls it. */
+export async function findOwnJob(jobs: ScheduledJobs, name: string, caller?: string): Promise<OwnJob | undefined> {
+  const variant = caller === undefined ? undefined : toVariant(caller);
+  const method = [...jobs.ownJobs.calledMethods.values()].find((job) => job.name === name);
+  // Otherwise only its first call would reveal which job calls the method.
+  if (method && variant !== undefined) jobs.records.of({ ...method, variant });
+  await jobs.overview.readAll();
+  return jobs.ownJobs.all.find(({ job }) => job.name === name && (variant === undefined || job.variant === variant));
+}
+
+/** Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses. */
+export async function catchUpAtOnce(jobs: ScheduledJobs, own: OwnJob, downtimeMs: number): Promise<void> {
+  const { records, inspector } = jobs;
+  records.change(own.job, (record, now) => withDowntime(record, own, now - downtimeMs, now));
+  for (let previous: string | undefined; ;) {
+    const job = records.find(recordIdOf(own.job))!;
+    await inspector.inspect([job]);
+    const record = records.change(own.job, (current) => withoutPauses(current, job.readAt));
+    const { start } = planJob(record, { ...own, doneBefore: 0 }, job.readAt);
+    const attempt = start && `${start.time} ${start.repeat!.afterToken}`;
+    // The same attempt again means that it can't start, for example because the test holds the key.
+    if (!start || attempt === previous) return;
+    previous = attempt;
+    await own.trigger.fire(start);
+    await jobs.callers.settled();
+  }
+}
+
+function withDowntime(record: JobRecord, { schedule }: OwnJob, since: number, now: number): JobRecord {
+  const stored = record.schedules.find((each) => isSameSchedule(each, schedule));
+  if (!stored) return record;
+  return merge(
+    record,
+    [{ schedules: [{ ...stored, nextAt: schedule.timeAfter!(since), seenAt: stored.seenAt + 1 }] }],
+    now,
+  );
+}
+
+function withoutPauses(record: JobRecord, now: number): JobRecord {
+  const pausing = record.times.filter(({ retryAt = 0 }) => retryAt > now);
+  return merge(record, [{ times: pausing.map((entry) => ({ ...entry, retryAt: now, at: entry.at + 1 })) }], now);
+}
