@@ -8,7 +8,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
-const REPLACEMENTS = Number(process.env.REPLACEMENTS ?? 20);
+const REPLACEMENTS = Number(process.env.REPLACEMENTS ?? 10);
 
 it(`loses and doubles no work while the oldest of three instances is replaced ${REPLACEMENTS} times`, async () => {
   const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);

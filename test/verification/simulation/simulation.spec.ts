@@ -16,7 +16,9 @@ interface Campaign {
 }
 
 function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): void {
-  it.each(scenarios.SCENARIOS)('violates no invariant: $name', async ({ name, runs }) => {
+  it.each(scenarios.SCENARIOS)('violates no invariant: $name', async ({ name, runs: allRuns }) => {
+    // `npm run simulate` runs many more seeds.
+    const runs = Math.ceil(allRuns / 2);
     const result = await call('run', name, 100_001, runs);
     expect(await call('explain', name, result)).toBe('');
     expect(result.grants).toBeGreaterThan(minGrantsPerRun * runs);
