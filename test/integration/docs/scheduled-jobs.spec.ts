@@ -1,7 +1,8 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
+import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { fencingSchemaSql } from 'nestjs-fenced-lock';
-import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
+import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
 import pg from 'pg';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { Snippets } from './snippets.js';
@@ -32,4 +33,32 @@ it('The page on scheduled jobs shows a job that can be repeated, and its test', 
   await billing.bill(period);
   await expect(billing.bill()).rejects.toThrow('Pass the period');
   expect(await invoices()).toEqual([1, 2].map((customer) => ({ customer, period })));
+
+  const { billNextBatch } = await snippets.claim('billNextBatch').load<any>();
+  await pool.query(`DELETE FROM invoices; INSERT INTO customers SELECT generate_series(3, 600);
+    CREATE TABLE billing_cursors (period timestamptz PRIMARY KEY, last_customer int NOT NULL)`);
+  const attempt = () => app.get(LockManager).withLock('job:billing', {}, (lock) => billNextBatch(pool, lock, period));
+  expect([await attempt(), await attempt(), await attempt()]).toEqual([true, true, false]);
+  expect((await invoices()).map(({ customer }) => customer)).toEqual(
+    Array.from({ length: 600 }, (_, index) => index + 1),
+  );
+});
+
+it('The page on scheduled jobs shows a schedule from the configuration that is caught up', async () => {
+  const snippets = new Snippets('docs/scheduled-jobs.md');
+  await snippets.write();
+  const { ReportsService } = await snippets.claim('class ReportsService').load<any>();
+  const log = jest.spyOn(console, 'log').mockReturnValue();
+  const app = await Test.createTestingModule({
+    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot({ clock: new ManualRuntime() })],
+    providers: [ReportsService],
+  }).compile();
+  onTestFinished(() => Promise.all([app.close(), snippets.remove()]).then(() => log.mockRestore()));
+  await app.init();
+  await app.get(TestLocks).catchUp('ReportsService.send', '2d', { caller: 'reports' });
+  expect(log.mock.calls.flat()).toEqual(
+    ['30', '31'].flatMap((day) =>
+      ['north', 'south'].map((tenant) => `Report of ${tenant} for 2029-12-${day}T03:00:00.000Z`),
+    ),
+  );
 });
