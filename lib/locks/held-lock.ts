@@ -101,8 +101,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   #renewalCallers: ((error: unknown) => void)[] | undefined = undefined;
   #ending: Ending | undefined = undefined;
   #abortController: AbortController | undefined = undefined;
-  /** Whether the work has looked at the state of its lock. Otherwise an abort can't make it stop. */
-  #isWatched = false;
+  /** Whether a shutdown has asked the work to stop. The next check of the lock then reports its loss. */
+  #isInterrupted = false;
   #reentry: Reentry | undefined = undefined;
   #call: HoldingCall | undefined = undefined;
   readonly #stopWatchingLoss: (() => void) | undefined;
@@ -141,12 +141,16 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   get held(): boolean {
-    this.#isWatched = true;
+    this.#deliverInterruption();
+    return this.#isValid;
+  }
+
+  get #isValid(): boolean {
     return !this.hasEnded && this.#endReason(now(this.context.clock)) === undefined;
   }
 
   get remaining(): number {
-    this.#isWatched = true;
+    this.#deliverInterruption();
     const at = now(this.context.clock);
     if (this.hasEnded || this.#endReason(at)) return 0;
     return Math.min(this.#lease.expiresAt(at) - at.monotonic, this.context.client.sessionRemainingMs);
@@ -160,6 +164,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
 
   get signal(): AbortSignal {
     if (!this.#abortController) {
+      this.#deliverInterruption();
       this.#abortController = new AbortController();
       const { loss } = this;
       if (loss) this.#abortController.abort(loss);
@@ -217,7 +222,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   addHolder(): () => Promise<boolean> {
     const reentry = (this.#reentry ??= { holders: 0 });
     reentry.holders++;
-    return async () => (--reentry.holders === 0 && reentry.leftAtRenewal !== undefined ? this.release() : this.held);
+    return async () =>
+      --reentry.holders === 0 && reentry.leftAtRenewal !== undefined ? this.release() : this.#isValid;
   }
 
   /** A lock is settled when it is released or lost. After an abort by a shutdown, only the release counts. */
@@ -227,9 +233,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   assertHeld(): void {
-    this.#isWatched = true;
-    if (!this.#endIfExpired(now(this.context.clock))) return;
-    throw this.#ending?.loss ?? this.toLostError('released');
+    this.#deliverInterruption();
+    this.#throwIfEnded();
   }
 
   async renew(): Promise<void> {
@@ -254,7 +259,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     if (once === undefined) {
       throw new LockOptionsError('once', once, 'pass the name of the work when you acquire the lock.');
     }
-    this.assertHeld();
+    this.#throwIfEnded();
     const isOwner = await this.context.completedWork.add(this, once, this.settings);
     this.awaitsMark = false;
     if (isOwner) return;
@@ -268,14 +273,16 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   transfer(options: TransferOptions): Promise<string> {
+    // Work that hands its lock over stops in this process, as a shutdown asks it to.
+    this.#isInterrupted = false;
     return this.context.transfer(this, this.settings, options);
   }
 
   release(): Promise<boolean> {
-    if (this.awaitsMark && this.held) this.context.listener.onEarlyRelease(this);
+    if (this.awaitsMark && this.#isValid) this.context.listener.onEarlyRelease(this);
     else if (this.isReentered) this.#reentry!.leftAtRenewal ??= this.renewals;
     else return this.#ending?.release ?? this.#sendRelease();
-    return Promise.resolve(this.held);
+    return Promise.resolve(this.#isValid);
   }
 
   /** Like `release`, but `send` sends the request that ends the lock. */
@@ -289,11 +296,12 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   /**
-   * Asks the work to stop for a shutdown. Work that can't notice keeps its lock: if it returns in time, it is complete,
-   * and a loss would make it run twice.
+   * Asks the work to stop for a shutdown. The lock is lost as soon as the work can know that: at once through its
+   * signal, or else with its next check. Work that returns without knowing is complete, and a loss would repeat it.
    */
   interrupt(): void {
-    if (this.#isWatched || this.#abortController) this.abort('shutdown');
+    this.#isInterrupted = true;
+    if (this.#abortController) this.abort('shutdown');
   }
 
   /** Ends the lock now, whatever the store says. */
@@ -341,6 +349,15 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
       if (!this.#renewalCallers && !this.#endIfExpired(at)) this.context.listener.onRequestFailed(this, 'renew', error);
     }
     this.#answerRenewalCallers(error ?? 'unknown');
+  }
+
+  /** Work that is told to stop may return early, so from here on it must not count as complete. */
+  #deliverInterruption(): void {
+    if (this.#isInterrupted) this.abort('shutdown');
+  }
+
+  #throwIfEnded(): void {
+    if (this.#endIfExpired(now(this.context.clock))) throw this.#ending?.loss ?? this.toLostError('released');
   }
 
   /** Why the lock is no longer valid, or undefined while it is. */

@@ -22,7 +22,7 @@ export interface Work extends Indexed {
 /**
  * What the end of the timeout does to a held lock.
  * - `ends`: the work is interrupted, and then loses its lock.
- * - `interrupts`: only work that watches its lock is stopped.
+ * - `interrupts`: the work is stopped through its signal, or by its next check of the lock.
  * - `spares`: the work continues.
  */
 export type TimeoutEffect = 'ends' | 'interrupts' | 'spares';

@@ -1,6 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockShutdownError } from '../../../lib/common/errors.js';
+import { pause } from '../../../lib/common/promises.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
+import type { Lock } from '../../../lib/locks/lock.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 import { withMethods, manualLocks, watch } from '../../support/manual-locks.js';
@@ -171,6 +173,36 @@ describe('LockManager.shutdown', () => {
     expect(await Promise.all(['1', '2', 'batch'].map((key) => memory.isDone(key, 'x')))).toEqual([true, false, false]);
   });
 
+  describe.each<[string, (lock: Lock) => unknown]>([
+    ['held', (lock) => lock.held],
+    ['remaining', (lock) => lock.remaining],
+    ['assertHeld()', (lock) => lock.assertHeld()],
+  ])('with work that ends in the last second, and checks `%s`', (_, check) => {
+    async function run(checkAtMs: number) {
+      const { runtime, memory, locks } = closable();
+      const call = watch(
+        locks.withLock('a', { once: 'x' }, async (lock) => {
+          await pause(runtime, checkAtMs);
+          check(lock);
+          await pause(runtime, 9500 - checkAtMs);
+          return 'billed';
+        }),
+      );
+      await runtime.advance(0);
+      void locks.shutdown(10_000);
+      await runtime.advance(10_000);
+      return { ...(call.outcome as object), isDone: await memory.isDone('a', 'x') };
+    }
+
+    it('ignores a check from before it asks the work to stop', async () => {
+      expect(await run(8999)).toEqual({ value: 'billed', isDone: true });
+    });
+
+    it('tells a later check that the lock is lost, and does not count that work as done', async () => {
+      expect(await run(9001)).toMatchObject({ error: { code: 'LOCK_LOST', reason: 'shutdown' }, isDone: false });
+    });
+  });
+
   it('gives the whole timeout to a call that arrives after the first step', async () => {
     const { runtime, locks } = closable();
     await locks.context.shutdown.begin(10_000);
@@ -179,7 +211,7 @@ describe('LockManager.shutdown', () => {
     await runtime.advance(8999);
     expect(lock.held).toBe(true);
     await runtime.advance(1);
-    expect(lock.loss?.reason).toBe('shutdown');
+    expect([lock.held, lock.loss?.reason]).toEqual([false, 'shutdown']);
   });
 
   it('makes work that ends later fail with `LockLostError`', async () => {
