@@ -16,7 +16,9 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
       // A handler that sends the response itself may wait until the client has received it.
       let removeLimits = response.isSentByHandler ? limitResponse(call, response, lock) : undefined;
       try {
-        const result = await call.invokeAsync(lock);
+        const invoke = (): Promise<unknown> => call.invokeAsync(lock);
+        // Only work with `once` needs to know whether it has failed.
+        const result = await (call.method.workOf ? response.watchHandler(invoke) : invoke());
         if (response.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);

@@ -4,14 +4,16 @@ import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { isObservable } from 'rxjs';
 import type { LockManager } from '../../locks/lock-manager.js';
+import { FIRST_ERROR_STATUS, HandlerStatus } from './handler-status.js';
 import { markAsEndless } from './open-requests.js';
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
-const FIRST_ERROR_STATUS = 400;
 
 /** The response of a route handler with `@WithLock`. The lock is held until the response has been sent. */
 export class HttpResponse {
+  #handlerStatus: HandlerStatus | undefined;
+
   constructor(
     private readonly response: ServerResponse,
     /** Whether the handler sends the response through `@Res()` or `@Next()`. Otherwise Nest sends its result. */
@@ -20,9 +22,17 @@ export class HttpResponse {
     private readonly isKnownToHandler: boolean,
   ) {}
 
+  /** Runs the handler, and keeps its status apart from that of other code, for `hasHandlerFailed`. */
+  watchHandler(handler: () => Promise<unknown>): Promise<unknown> {
+    if (!this.isKnownToHandler) return handler();
+    this.#handlerStatus = new HandlerStatus(this.response);
+    return this.#handlerStatus.watch(handler);
+  }
+
   /** Whether the body is still being sent after the handler has returned `result`. */
   isStreamed(result: unknown): boolean {
-    return this.isSentByHandler ? !this.response.writableEnded : isStream(result) || isObservable(result);
+    if (!this.isSentByHandler) return isStream(result) || isObservable(result);
+    return !this.response.writableEnded && this.#handlerStatus?.statusIfReplaced === undefined;
   }
 
   /** Whether the client may have received a part of the response. */
@@ -36,8 +46,10 @@ export class HttpResponse {
    */
   hasHandlerFailed(result: unknown): boolean {
     if (isWebResponse(result)) return result.status >= FIRST_ERROR_STATUS;
-    const isOwnStatus = this.isSentByHandler || (this.isKnownToHandler && !this.hasStarted);
-    return isOwnStatus && this.hasErrorStatus;
+    // The handler has left the answer to Nest, and no other code has sent one.
+    if (!this.isSentByHandler && !this.hasStarted) return this.isKnownToHandler && this.hasErrorStatus;
+    const status = this.#handlerStatus?.statusIfReplaced;
+    return status === undefined ? this.isSentByHandler && this.hasErrorStatus : status >= FIRST_ERROR_STATUS;
   }
 
   get hasErrorStatus(): boolean {

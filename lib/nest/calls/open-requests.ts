@@ -18,6 +18,11 @@ export function trackRequests(server: Server): () => AwaitedRequest | undefined 
   };
 }
 
+/** Whether the running code is known to belong to the request of this response. */
+export function runsForRequest(response: ServerResponse): boolean {
+  return currentResponse.getStore() === response;
+}
+
 /** For an event stream. It never ends by itself, so a shutdown has to end it. */
 export function markAsEndless(response: ServerResponse): void {
   endless.add(response);

@@ -1,0 +1,99 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { ServerResponse } from 'node:http';
+import { nextTick } from '../../common/runtime.js';
+import { runsForRequest } from './open-requests.js';
+
+export const FIRST_ERROR_STATUS = 400;
+
+/** Streams emit these in the context of their connection, although the listeners belong to the handler. */
+const BODY_EVENTS: readonly (string | symbol)[] = ['data', 'readable', 'end', 'error', 'close'];
+/** These throw or emit an error when the response has been sent. */
+const WRITING_METHODS = ['setHeader', 'appendHeader', 'removeHeader', 'writeHead', 'write', 'end'] as const;
+
+const runningHandler = new AsyncLocalStorage<HandlerStatus>();
+
+/**
+ * Keeps the status of a route handler apart from an error that other code sends in its place, such as the 408 of a
+ * timeout interceptor. Both write to the same response, so the async context of each write tells them apart.
+ */
+export class HandlerStatus {
+  #statusIfReplaced: number | undefined;
+  #isRunning = false;
+
+  constructor(private readonly response: ServerResponse) {}
+
+  /** The status that the handler has set, if other code has answered in its place. Otherwise undefined. */
+  get statusIfReplaced(): number | undefined {
+    return this.#statusIfReplaced;
+  }
+
+  async watch(handler: () => Promise<unknown>): Promise<unknown> {
+    // A timeout can also answer while the call acquires its lock.
+    if (this.response.headersSent && this.response.statusCode >= FIRST_ERROR_STATUS) this.#replace(200);
+    this.#watchStatus();
+    this.#claimBodyEvents();
+    this.#isRunning = true;
+    try {
+      return await runningHandler.run(this, handler);
+    } finally {
+      this.#isRunning = false;
+    }
+  }
+
+  /** A callback can lose its context. Its status then counts as the handler's, so that failed work is never done. */
+  get #isOtherCode(): boolean {
+    return this.#isRunning && runningHandler.getStore() !== this && runsForRequest(this.response);
+  }
+
+  #watchStatus(): void {
+    const { response } = this;
+    const prototype = Object.getPrototypeOf(response) as object;
+    // HTTP/2 has an accessor for the status on its prototype.
+    const plain = response.req.httpVersionMajor === 1 ? { statusCode: response.statusCode } : undefined;
+    Object.defineProperty(response, 'statusCode', {
+      configurable: true,
+      enumerable: true,
+      get: (): unknown => Reflect.get(plain ?? prototype, 'statusCode', response),
+      set: (status: number): void => {
+        this.#onStatus(status);
+        Reflect.set(plain ?? prototype, 'statusCode', status, plain ?? response);
+      },
+    });
+  }
+
+  #onStatus(status: number): void {
+    if (this.#statusIfReplaced === undefined) {
+      if (status >= FIRST_ERROR_STATUS && this.#isOtherCode) this.#replace(this.response.statusCode);
+    } else if (!this.#isOtherCode) {
+      this.#statusIfReplaced = status;
+    }
+  }
+
+  #claimBodyEvents(): void {
+    const { req: request } = this.response;
+    const emit = request.emit.bind(request) as (event: string | symbol, ...args: unknown[]) => boolean;
+    request.emit = (event: string | symbol, ...args: unknown[]) =>
+      BODY_EVENTS.includes(event) ? runningHandler.run(this, emit, event, ...args) : emit(event, ...args);
+  }
+
+  /**
+   * Discards the late answer of the handler, as Fastify does. With Express, it would throw in the middle of the handler,
+   * and nobody could know whether the work is complete.
+   */
+  #replace(status: number): void {
+    this.#statusIfReplaced = status;
+    const { response } = this;
+    const methods = response as unknown as Record<string, ((...args: unknown[]) => unknown) | undefined>;
+    for (const name of WRITING_METHODS) {
+      const write = methods[name]?.bind(response);
+      if (!write) continue;
+      methods[name] = (...args) => {
+        if (!response.writableEnded) return write(...args);
+        if (name === 'writeHead') this.#onStatus(args[0] as number);
+        const callback = args.at(-1);
+        if (typeof callback === 'function') nextTick(callback as () => void);
+        return name === 'write' || response;
+      };
+    }
+  }
+}
