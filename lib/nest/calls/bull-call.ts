@@ -1,25 +1,35 @@
-import { isBullHandler } from '../internals/handler-metadata.js';
 import { lockParameters } from '../decorators/lock-parameter.decorators.js';
-import { decoratedMethod, type LockedMethod } from '../locked-method.js';
+import { isBullHandler } from '../internals/handler-metadata.js';
+import type { LockedCall } from './locked-call.js';
 
-type Done = (error: unknown, result?: unknown) => void;
+type Done = (error?: unknown, result?: unknown) => void;
 
-/**
- * Bull passes a callback to a processor with two or more parameters, and then ignores its promise. A lock parameter
- * counts as well. Returns that callback, and frees its place in `args` if a lock parameter is there.
- */
-export function takeBullCallback({ prototype, name }: LockedMethod, args: unknown[]): Done | undefined {
-  const done = args[1];
-  if (typeof done !== 'function' || !isBullHandler(decoratedMethod(prototype, name))) return undefined;
-  const parameters = lockParameters(prototype).get(name) ?? [];
-  if (parameters.some(({ index }) => index === 1)) args[1] = undefined;
-  return done as Done;
+/** Bull passes a callback to a processor with two or more parameters, and then ignores its promise. */
+export function hasBullCallback(call: LockedCall, args: readonly unknown[]): boolean {
+  return typeof args[1] === 'function' && isBullHandler(call.handler);
 }
 
-/** Ends the job with the call, which otherwise stays active for ever. If the method has ended it, Bull ignores this. */
-export function reportToBull(call: Promise<unknown>, done: Done): Promise<void> {
-  return call.then(
-    (result) => done(null, result),
-    (error: unknown) => done(error),
-  );
+/**
+ * Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run.
+ * @param args the arguments of `call`, in which this replaces the callback
+ */
+export function callForBull(call: LockedCall, args: unknown[]): Promise<void> {
+  const done = args[1] as Done;
+  const parameters = lockParameters(call.method.prototype).get(call.method.name) ?? [];
+  let report!: Done;
+  const reported = new Promise<Parameters<Done>>((resolve) => (report = (...outcome) => resolve(outcome)));
+  args[1] = parameters.some(({ index }) => index === 1) ? undefined : report;
+  return call
+    .withLock(async (lock) => {
+      const returned = await call.invokeAsync(lock);
+      // Bull also counts lock parameters, so such a method may not expect a callback. An earlier report has priority.
+      if (parameters.length > 0) report(null, returned);
+      const [error, result] = await reported;
+      if (error) throw error as Error;
+      return result;
+    })
+    .then(
+      (result) => done(null, result),
+      (error: unknown) => done(error),
+    );
 }

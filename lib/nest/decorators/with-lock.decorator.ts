@@ -4,7 +4,7 @@ import { Observable } from 'rxjs';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
 import { refuseSeveralKeys } from '../../common/lock-key.js';
 import { LONGEST_LABEL } from '../../locks/lock.options.js';
-import { reportToBull, takeBullCallback } from '../calls/bull-call.js';
+import { callForBull, hasBullCallback } from '../calls/bull-call.js';
 import { callForRequest } from '../calls/http-call.js';
 import { LockedCall } from '../calls/locked-call.js';
 import { callAsObservable } from '../calls/observable-call.js';
@@ -132,8 +132,7 @@ function callLocked(method: LockedMethod, instance: unknown, args: unknown[]): u
   const call = new LockedCall(method, instance, args);
   if (method.returnsObservable) return callAsObservable(call);
   if (call.response) return callForRequest(call, call.response);
-  const done = takeBullCallback(method, args);
-  return done ? reportToBull(callAsPromise(call), done) : callAsPromise(call);
+  return hasBullCallback(call, args) ? callForBull(call, args) : callAsPromise(call);
 }
 
 /** Returns the default label, which appears in metrics. Unlike keys, there are only a few, of limited length. */
