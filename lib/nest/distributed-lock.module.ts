@@ -43,6 +43,7 @@ import {
   findElections,
   warnOfSharedKeys,
 } from './lock-explorer.js';
+import { refuseMissingManagers } from './manager-injection.js';
 
 /** The interface of a class for `useClass` or `useExisting` of `forRootAsync()`. */
 export interface DistributedLockOptionsFactory {
@@ -163,6 +164,8 @@ export class DistributedLockModule
   private bindNewModules(): NestModule[] {
     const modules = [...this.modules.values()].filter((module) => !this.boundModules.has(module));
     for (const module of modules) this.boundModules.add(module);
+    // Nest 12 creates no instance of a request-scoped class at startup.
+    refuseMissingManagers(this.modules);
     bindLockManagers(modules);
     if (this.manager) checkStoreSupport(modules, this.name.value, this.manager.context.capabilities);
     return modules;

@@ -13,7 +13,7 @@ import { bindMethods } from './bind-methods.js';
 import { checkManagerName, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { toSettings, type DistributedLockModuleOptions, type LockModuleSettings } from './distributed-lock.options.js';
 import { LockLastHooksModule } from './hooks.modules.js';
-import { type NestModule } from './internals/container.js';
+import { excludeFromHookOrder, type NestModule } from './internals/container.js';
 import { lockLabels } from './lock-explorer.js';
 
 /** Options of `forRoot()` and `forRootAsync()`. With `forRootAsync()`, put them next to `useFactory`. */
@@ -117,6 +117,7 @@ export async function openManager(
   modules: ModulesContainer,
   runtime = systemRuntime,
 ): Promise<LockManager> {
+  excludeFromHookOrder(modules, lockManagerToken(name));
   const log = { warn: (message: string) => logger.warn(message), info: (message: string) => logger.log(message) };
   const telemetry = settings.telemetry ? await createTelemetry(runtime.clock) : undefined;
   if (settings.telemetry && !telemetry) {

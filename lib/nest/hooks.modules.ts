@@ -3,6 +3,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { moveToEnd } from './internals/container.js';
 import { SchedulerObserver } from './internals/scheduler.js';
+import { checkInternals } from './internals/startup-check.js';
 
 /**
  * An application has two modules whose hooks run before and after all others. Both have the same shutdown hooks, because
@@ -11,7 +12,7 @@ import { SchedulerObserver } from './internals/scheduler.js';
 abstract class ShutdownHooks {
   constructor(
     @Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown,
-    @Inject(ModulesContainer) modules: ModulesContainer,
+    @Inject(ModulesContainer) protected readonly modules: ModulesContainer,
   ) {
     moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
     moveToEnd(modules, LockLastHooksModule, 'startsLast');
@@ -29,6 +30,7 @@ abstract class ShutdownHooks {
 @Module({ providers: [ApplicationShutdown, SchedulerObserver], exports: [ApplicationShutdown, SchedulerObserver] })
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
+    checkInternals(this.modules);
     this.shutdown.setStartingUp(true);
     this.shutdown.watchRequests();
   }

@@ -9,6 +9,7 @@ import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lo
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
 import { receivesAllMessageArguments } from './internals/handler-metadata.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
+import { checkMessageHandler } from './internals/startup-check.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
 import { roleOf } from './method-role.js';
 
@@ -83,6 +84,7 @@ function checkClass(classPrototype: object | null | undefined): void {
       }
     }
     for (const locked of declaredLockedMethods(prototype)) {
+      checkMessageHandler(decoratedMethod(prototype, locked.name));
       const { kind, schedule, isScheduled, isBackground } = roleOf(locked);
       const { oncePerTick = kind === 'cron', onBusy, workOf } = locked;
       if (onBusy === 'rerun' && (!oncePerTick || workOf)) {

@@ -12,12 +12,9 @@ export function lockManagerToken(name?: string): InjectionToken<LockManager> {
   return Symbol.for(`nestjs-fenced-lock: the manager of ${importOf(checkManagerName(name))}`);
 }
 
-/** The property of an instance with its lock manager. If that is missing, Nest's error contains this description. */
+/** The property of an instance with its lock manager. */
 export function managerProperty(name?: string): symbol {
-  return Symbol.for(
-    `lock manager: in a test, import ${testingImportOf(name)} from nestjs-fenced-lock/testing; ` +
-      `in the application, import ${importOf(name)} in the root module`,
-  );
+  return Symbol.for(`nestjs-fenced-lock: the injected manager of ${importOf(name)}`);
 }
 
 /** The import that provides the manager in an application, for messages. */

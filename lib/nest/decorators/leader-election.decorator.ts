@@ -1,9 +1,8 @@
 import { LockOptionsError } from '../../common/errors.js';
 import type { LeaderElectionOptions, OnLeadershipAcquired } from '../../locks/leader-election.js';
 import { toLockSettings } from '../../locks/lock.options.js';
-import { managerProperty } from './inject-lock-manager.decorator.js';
+import { injectManager } from '../manager-injection.js';
 import { KeyTemplate } from './key-template.js';
-import { injectManager } from './with-lock.decorator.js';
 
 /** Options of `@LeaderElection`. */
 export interface LeaderElectionDecoratorOptions extends LeaderElectionOptions {
@@ -50,7 +49,7 @@ export function LeaderElection(
   return (target) => {
     const { prototype } = target;
     Reflect.defineMetadata(ELECTION, { key: template, manager, options } satisfies ElectionDefinition, prototype);
-    injectManager({ prototype, manager, managerProperty: managerProperty(manager) });
+    injectManager(prototype as object, manager);
   };
 }
 

@@ -1,4 +1,3 @@
-import { Inject } from '@nestjs/common';
 import { isAsyncFunction } from 'node:util/types';
 import { Observable } from 'rxjs';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
@@ -11,7 +10,6 @@ import { callAsObservable } from '../calls/observable-call.js';
 import { callAsPromise } from '../calls/promise-call.js';
 import { requestField } from '../internals/handler-metadata.js';
 import { ResponseArgument } from '../internals/response-argument.js';
-import { makeOptionalInTests } from '../internals/testing-injector.js';
 import {
   addLockedMethod,
   decoratedMethod,
@@ -19,7 +17,8 @@ import {
   lockedMethods,
   type LockedMethod,
 } from '../locked-method.js';
-import { lockManagerToken, managerProperty } from './inject-lock-manager.decorator.js';
+import { injectManager } from '../manager-injection.js';
+import { managerProperty } from './inject-lock-manager.decorator.js';
 import { KeyTemplate, KeyValueError } from './key-template.js';
 import { lockParameters } from './lock-parameter.decorators.js';
 import { splitOptions, type WithLockDecoratorOptions } from './with-lock.options.js';
@@ -108,7 +107,7 @@ export function WithLock<A extends any[], I extends object = object>(
     };
     copyPropertiesAndMetadata(method.original, wrapper);
     addLockedMethod(method);
-    injectManager(method);
+    injectManager(prototype, settings.manager);
     descriptor.value = wrapper as never;
   };
 }
@@ -216,17 +215,4 @@ function copyPropertiesAndMetadata(original: object, wrapper: object): void {
   for (const key of Reflect.getOwnMetadataKeys(original)) {
     Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, original), wrapper);
   }
-}
-
-/** Makes Nest inject the lock manager into all instances of the class, once for each class and manager. */
-export function injectManager({
-  prototype,
-  manager,
-  managerProperty: property,
-}: Pick<LockedMethod, 'prototype' | 'manager' | 'managerProperty'>): void {
-  const marker = Symbol.for(`nestjs-fenced-lock: injected ${String(property)}`);
-  if (Reflect.hasOwnMetadata(marker, prototype)) return;
-  Reflect.defineMetadata(marker, true, prototype);
-  Inject(lockManagerToken(manager))(prototype, property);
-  makeOptionalInTests(property);
 }

@@ -1,15 +1,34 @@
 import type { InjectionToken, Type } from '@nestjs/common';
-import type { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
+import { ModuleRef, type LazyModuleLoader, type ModulesContainer } from '@nestjs/core';
 
 export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
 export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
 type Factory = (...dependencies: unknown[]) => unknown;
+
+const FACTORY_MEMBERS = [
+  'isNotMetatype',
+  'isFactory',
+  'isTransient',
+  'isDependencyTreeStatic',
+  'getStaticTransientInstances',
+];
 
 /** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
 export function instancesOf(modules: Iterable<NestModule>): object[] {
   return [...modules]
     .flatMap(({ providers }) => [...providers.values()])
     .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
+}
+
+/** Returns the modules of the application. Undefined for a mock, as tools create it that mock all dependencies. */
+export function modulesOf(moduleRef: unknown): ModulesContainer | undefined {
+  if (!(moduleRef instanceof ModuleRef)) return undefined;
+  return (moduleRef as unknown as { container?: { getModules?(): ModulesContainer } }).container?.getModules?.();
+}
+
+/** Whether `Test.createTestingModule()` has created this module. */
+export function isTestingModule({ metatype }: NestModule): boolean {
+  return metatype.name === 'RootTestModule';
 }
 
 /** Returns what Nest would inject for `token` in `module`: its own provider, or one that an imported module exports. */
@@ -33,9 +52,13 @@ function findExportedProvider(
   return undefined;
 }
 
+export function canBindFactories(wrapper: object): boolean {
+  return FACTORY_MEMBERS.every((member) => member in wrapper);
+}
+
 /** Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later. */
 export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: unknown) => unknown): void {
-  if (!wrapper.isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
+  if (!canBindFactories(wrapper) || !wrapper.isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
     return void bind(wrapper.instance);
   // Nest calls the factory again for each request, or for each provider that injects the instance.
   const factory = wrapper.metatype as Factory;
@@ -43,10 +66,27 @@ export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: un
   for (const transient of wrapper.getStaticTransientInstances()) bind(transient?.instance);
 }
 
+/**
+ * Keeps a provider from changing the order of hooks in the modules that inject it. Nest sorts the hooks of a module by
+ * the depth of each provider's dependencies, so an injected lock manager would move a class behind its neighbors.
+ * Call it before the provider has its instance.
+ */
+export function excludeFromHookOrder(modules: ModulesContainer, token: InjectionToken): void {
+  for (const { providers } of modules.values()) {
+    const wrapper = providers.get(token);
+    if (wrapper) Object.defineProperty(wrapper, 'hierarchyLevel', { get: () => 0, set: () => {}, configurable: true });
+  }
+}
+
 /** Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. */
 export function afterLazyLoad(loader: LazyModuleLoader, hook: () => Promise<void>): void {
   const load = loader.load.bind(loader);
   loader.load = (...args) => load(...args).then((loaded) => hook().then(() => loaded));
+}
+
+/** Looks at the class, because `moveToEnd` would create the property on the module itself. */
+export function canOrderHooks(module: NestModule): boolean {
+  return 'distance' in Object.getPrototypeOf(module);
 }
 
 /**

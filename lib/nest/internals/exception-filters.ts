@@ -1,4 +1,4 @@
-import type { ArgumentsHost } from '@nestjs/common';
+import { Catch, type ArgumentsHost } from '@nestjs/common';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
 
 /** An exception filter, as Nest stores it for a handler. */
@@ -11,18 +11,36 @@ export interface FilterEntry {
 /** Receives the filters of a handler in the order in which Nest tries them. */
 type FilterFactory = (filters: readonly FilterEntry[]) => FilterEntry | undefined;
 
+interface FilterContext {
+  createContext: (...args: unknown[]) => FilterEntry[];
+  createConcreteContext?: (filters: object[]) => Partial<FilterEntry>[];
+}
+
 const installed = new WeakSet<FilterFactory>();
+const prototype = BaseExceptionFilterContext.prototype as unknown as FilterContext;
+
+/** Whether Nest has the method to patch, and stores a filter as a `FilterEntry`. */
+export function canPrependFilter(): boolean {
+  @Catch(RangeError)
+  class Sample {
+    catch(): void {}
+  }
+  if (typeof prototype.createContext !== 'function') return false;
+  try {
+    const [entry] = (Object.create(prototype) as FilterContext).createConcreteContext?.([new Sample()]) ?? [];
+    return typeof entry?.func === 'function' && entry.exceptionMetatypes?.[0] === RangeError;
+  } catch {
+    return false;
+  }
+}
 
 /**
  * Puts a filter before all other filters of each handler. Nest has no API for that. A global interceptor would slow
  * down all routes, and miss the errors of guards and middleware.
  */
 export function prependFilter(create: FilterFactory): void {
-  if (installed.has(create)) return;
+  if (installed.has(create) || !canPrependFilter()) return;
   installed.add(create);
-  const prototype = BaseExceptionFilterContext.prototype as unknown as {
-    createContext: (...args: unknown[]) => FilterEntry[];
-  };
   const { createContext } = prototype;
   prototype.createContext = function (...args) {
     const filters = createContext.apply(this, args);

@@ -1,13 +1,13 @@
 // The names of these constants are those of Nest's source code. Their packages are optional, so they aren't imported.
-const SCHEDULER_TYPE = 'SCHEDULER_TYPE';
-const SCHEDULE_CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
-const SCHEDULE_INTERVAL_OPTIONS = 'SCHEDULE_INTERVAL_OPTIONS';
-const SCHEDULER_NAME = 'SCHEDULER_NAME';
-const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
+export const SCHEDULER_TYPE = 'SCHEDULER_TYPE';
+export const SCHEDULE_CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
+export const SCHEDULE_INTERVAL_OPTIONS = 'SCHEDULE_INTERVAL_OPTIONS';
+export const SCHEDULER_NAME = 'SCHEDULER_NAME';
+export const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
 const PATTERN_HANDLER_METADATA = 'microservices:handler_type';
 const MESSAGE_METADATA = 'message';
 const SSE_METADATA = '__sse__';
-const BULL_MODULE_QUEUE_PROCESS = 'bull:module_queue_process';
+export const BULL_MODULE_QUEUE_PROCESS = 'bull:module_queue_process';
 const METHOD_METADATA = 'method';
 export const ROUTE_ARGS_METADATA = '__routeArguments__';
 
@@ -73,6 +73,14 @@ export function isServerSentEvents(handler: object): boolean {
 /** Whether the method has `@MessagePattern`, `@EventPattern` or `@SubscribeMessage`. */
 function isMessageHandler(handler: object): boolean {
   return [PATTERN_HANDLER_METADATA, MESSAGE_METADATA].some((key) => Reflect.hasOwnMetadata(key, handler));
+}
+
+/** Whether the method has other metadata of a message handler, but not the key that `isMessageHandler` knows. */
+export function hasUnknownMessageMetadata(handler: object): boolean {
+  const keys = Reflect.getOwnMetadataKeys(handler) as unknown[];
+  return (
+    !isMessageHandler(handler) && keys.some((key) => /^(microservices:pattern|websockets:message)/.test(String(key)))
+  );
 }
 
 /** Whether Nest passes all arguments of a message, because no parameter has a decorator such as `@Payload`. */

@@ -1,5 +1,5 @@
 /** `@Processor` of `@nestjs/bullmq` stores its options under this key. The package is optional, so it isn't imported. */
-const PROCESSOR_METADATA = 'bullmq:processor_metadata';
+export const PROCESSOR_METADATA = 'bullmq:processor_metadata';
 
 interface WorkerHost {
   /** Throws if the worker has not been created. */

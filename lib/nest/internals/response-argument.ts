@@ -64,6 +64,15 @@ export function removeInheritedResponse(controller: Type, name: string | symbol)
   setParameters(controller, name, parameters.length > 0 ? Object.fromEntries(parameters) : undefined, passthrough);
 }
 
+/** Whether this file understands the metadata of a method that has `@Res({ passthrough: true })` and then `@Next()`. */
+export function knowsResponseParameters(controller: Type, name: string): boolean {
+  const { parameters, passthrough } = declaredParameters(controller, name);
+  const indexOf = (key: string) => parameters.find(([each]) => each === key)?.[1].index;
+  return (
+    passthrough === true && indexOf(`${RouteParamtypes.RESPONSE}:0`) === 0 && indexOf(`${RouteParamtypes.NEXT}:1`) === 1
+  );
+}
+
 /** Returns the parameters and the `passthrough` without those that `ResponseArgument` has added. */
 function declaredParameters(controller: Type, name: string | symbol) {
   const all = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as RouteArguments;

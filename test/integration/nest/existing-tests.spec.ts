@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Injectable, Module, Scope } from '@nestjs/common';
+import { Injectable, Module, Scope, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
@@ -20,6 +20,7 @@ class Invoices {
 @Injectable({ scope: Scope.REQUEST })
 class ScopedInvoices extends Invoices {}
 
+const named = LockingTestingModule.forRoot({ name: 'other' });
 const FIX = /call of "Invoices\.send".*LockingTestingModule\.forRoot\(\)/;
 
 describe('Without the lock module', () => {
@@ -31,11 +32,14 @@ describe('Without the lock module', () => {
     await module.close();
   });
 
-  it('an application does not start', async () => {
-    @Module({ providers: [Invoices] })
+  it.each<[string, ModuleMetadata]>([
+    ['a singleton', { providers: [Invoices] }],
+    ['a request-scoped class, beside a manager with another name', { imports: [named], providers: [ScopedInvoices] }],
+  ])('an application does not start with %s', async (_, metadata) => {
+    @Module(metadata)
     class App {}
     const start = NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
-    await expect(start).rejects.toThrow(/import DistributedLockModule\.forRoot\(\)/);
+    await expect(start).rejects.toThrow(/Invoices.*import DistributedLockModule\.forRoot\(\)/);
   });
 });
 

@@ -1,0 +1,138 @@
+import { Body, Get, Logger, Next, Param, Res, Sse } from '@nestjs/common';
+import { ModuleRef, type ModulesContainer } from '@nestjs/core';
+import { canBindFactories, canOrderHooks, instancesOf, modulesOf } from './container.js';
+import { canPrependFilter } from './exception-filters.js';
+import {
+  BULL_MODULE_QUEUE_PROCESS,
+  EVENT_LISTENER_METADATA,
+  hasUnknownMessageMetadata,
+  isRouteHandler,
+  isServerSentEvents,
+  requestField,
+  SCHEDULE_CRON_OPTIONS,
+  SCHEDULE_INTERVAL_OPTIONS,
+  SCHEDULER_NAME,
+  SCHEDULER_TYPE,
+} from './handler-metadata.js';
+import { PROCESSOR_METADATA } from './queue-workers.js';
+import { knowsResponseParameters } from './response-argument.js';
+
+/** Private members of another package that one feature needs. */
+interface Requirement {
+  readonly packageName: string;
+  /** What doesn't work without them. */
+  readonly effect: string;
+  isMet(modules: ModulesContainer): boolean;
+}
+
+const REQUIREMENTS: readonly Requirement[] = [
+  {
+    packageName: '@nestjs/core',
+    effect: 'Shutdown hooks can close a database before the work under locks has ended.',
+    isMet: (modules) => [...modules.values()].every(canOrderHooks),
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'Locked methods can fail on instances from `useFactory` and `useValue`.',
+    isMet: (modules) => [...modules.values()].every(({ providers }) => [...providers.values()].every(canBindFactories)),
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'A missing import of the lock module can go unnoticed until a locked method is called.',
+    isMet: (modules) => modulesOf([...modules.values()][0]?.providers.get(ModuleRef)?.instance) !== undefined,
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'A filter for all exceptions can get lock errors without their status, and send their keys to clients.',
+    isMet: canPrependFilter,
+  },
+  {
+    packageName: '@nestjs/common',
+    effect: 'A route handler can release its lock before its response is sent, and `once` can miss a failed request.',
+    isMet: knowsRouteMetadata,
+  },
+  {
+    packageName: '@nestjs/schedule',
+    effect: 'Locked `@Cron` and `@Interval` methods can run on each instance in turn.',
+    isMet: readsMetadata({
+      getSchedulerType: SCHEDULER_TYPE,
+      getSchedulerName: SCHEDULER_NAME,
+      getCronMetadata: SCHEDULE_CRON_OPTIONS,
+      getIntervalMetadata: SCHEDULE_INTERVAL_OPTIONS,
+    }),
+  },
+  {
+    packageName: '@nestjs/event-emitter',
+    effect: 'A locked `@OnEvent` method fails on a busy key, instead of being skipped.',
+    isMet: readsMetadata({ getEventHandlerMetadata: EVENT_LISTENER_METADATA }),
+  },
+  {
+    packageName: '@nestjs/bullmq',
+    effect: 'Workers keep fetching jobs while a shutdown waits.',
+    isMet: readsMetadata({ getProcessorMetadata: PROCESSOR_METADATA }),
+  },
+  {
+    packageName: '@nestjs/bull',
+    effect: 'A job can stay active for ever if its locked processor has a second parameter.',
+    isMet: readsMetadata({ getProcessMetadata: BULL_MODULE_QUEUE_PROCESS }),
+  },
+];
+
+/** Warns of each feature that doesn't work, because a package has changed a private member. */
+export function checkInternals(modules: ModulesContainer): void {
+  for (const { packageName, effect, isMet } of REQUIREMENTS) if (!isMet(modules)) warn(packageName, effect);
+}
+
+/** @param handler a locked method with all its decorators */
+export function checkMessageHandler(handler: object): void {
+  if (!hasUnknownMessageMetadata(handler)) return;
+  const effect = 'A message without a field of the lock key gets an internal error, instead of the name of the field.';
+  warn('@nestjs/microservices or @nestjs/websockets', effect);
+}
+
+function warn(packageName: string, effect: string): void {
+  new Logger('WithLock').warn(
+    `This version of ${packageName} is not supported. ${effect} Update nestjs-fenced-lock, or install an earlier version of that package.`,
+  );
+}
+
+/** Applies the decorators of Nest to a method, and reads their metadata back. */
+function knowsRouteMetadata(): boolean {
+  class Sample {
+    handle(): void {}
+    stream(): void {}
+  }
+  const { prototype } = Sample;
+  const { handle, stream } = Object.getOwnPropertyDescriptors(prototype);
+  Get()(prototype, 'handle', handle);
+  Sse()(prototype, 'stream', stream);
+  const parameters = [Res({ passthrough: true }), Next(), Body('name'), Param('id')];
+  parameters.forEach((decorate, index) => decorate(prototype, 'handle', index));
+  return (
+    isRouteHandler(handle.value!) &&
+    isServerSentEvents(stream.value!) &&
+    knowsResponseParameters(Sample, 'handle') &&
+    [2, 3].every((index) => requestField(handle.value!, Sample, 'handle', index, []) !== undefined)
+  );
+}
+
+/**
+ * An optional package can't be imported. So this stores a value under each key, and asks the provider with which that
+ * package reads its metadata. An application without the package has no such provider.
+ * @param keys the metadata key for each method of that provider
+ */
+function readsMetadata(keys: Readonly<Record<string, string>>): Requirement['isMet'] {
+  const entries = Object.entries(keys);
+  const isReader = (instance: object): boolean =>
+    Object.getPrototypeOf(instance)?.constructor?.name.endsWith('MetadataAccessor') === true &&
+    entries.some(([method]) => method in instance);
+  const reads = (reader: object, [method, key]: [string, string]): boolean => {
+    const sample = (): void => {};
+    Reflect.defineMetadata(key, [{}], sample);
+    return Boolean((reader as Record<string, ((target: object) => unknown) | undefined>)[method]?.(sample));
+  };
+  return (modules) =>
+    instancesOf(modules.values())
+      .filter(isReader)
+      .every((reader) => entries.every((entry) => reads(reader, entry)));
+}

@@ -1,0 +1,62 @@
+import { Inject, Optional } from '@nestjs/common';
+import { ModuleRef, type ModulesContainer } from '@nestjs/core';
+import { LockOptionsError } from '../common/errors.js';
+import {
+  importOf,
+  lockManagerToken,
+  managerProperty,
+  testingImportOf,
+} from './decorators/inject-lock-manager.decorator.js';
+import { findProvider, isTestingModule, modulesOf, type InstanceWrapper } from './internals/container.js';
+
+/** The names of the lock managers that a class needs. Subclasses inherit them. */
+const MANAGERS = Symbol.for('nestjs-fenced-lock: managers of a class');
+const MANAGER_CHECK = Symbol.for('nestjs-fenced-lock: check of the managers');
+
+/**
+ * Makes Nest inject the lock manager into all instances of the class. It is optional, so that a test without the lock
+ * module can create the class. No hook of this package runs without that module, so a setter checks the application.
+ */
+export function injectManager(prototype: object, manager: string | undefined): void {
+  const managers = managersOf(prototype);
+  if (managers.includes(manager)) return;
+  Reflect.defineMetadata(MANAGERS, [...managers, manager], prototype);
+  Inject(lockManagerToken(manager))(prototype, managerProperty(manager));
+  Optional()(prototype, managerProperty(manager));
+  if (managers.length > 0) return;
+  Inject(ModuleRef)(prototype, MANAGER_CHECK);
+  Object.defineProperty(prototype, MANAGER_CHECK, { set: checkInstance, configurable: true });
+}
+
+/** Gets a `ModuleRef`, because a dependency on the `ModulesContainer` would change the order of hooks. */
+function checkInstance(this: object, moduleRef: unknown): void {
+  if (managersOf(this).every((manager) => managerProperty(manager) in this)) return;
+  const modules = modulesOf(moduleRef);
+  if (modules) refuseMissingManagers(modules);
+}
+
+/** @throws LockOptionsError if a class of an application can't inject its lock manager. In a test, only its calls fail. */
+export function refuseMissingManagers(modules: ModulesContainer): void {
+  if ([...modules.values()].some(isTestingModule)) return;
+  for (const module of modules.values()) {
+    const wrappers = [module.controllers, module.providers, module.injectables].flatMap(
+      (collection) => [...collection.values()] as InstanceWrapper[],
+    );
+    for (const { metatype, isNotMetatype } of wrappers) {
+      if (isNotMetatype || !metatype?.prototype) continue;
+      for (const manager of managersOf(metatype.prototype as object)) {
+        if (findProvider(module, lockManagerToken(manager))) continue;
+        throw new LockOptionsError(
+          'use of a lock in',
+          metatype.name,
+          `its module can't inject the lock manager; in a test, import ${testingImportOf(manager)} from nestjs-fenced-lock/testing; ` +
+            `in the application, import ${importOf(manager)} in the root module.`,
+        );
+      }
+    }
+  }
+}
+
+function managersOf(target: object): readonly (string | undefined)[] {
+  return (Reflect.getMetadata(MANAGERS, target) as (string | undefined)[] | undefined) ?? [];
+}
