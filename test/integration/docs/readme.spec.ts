@@ -1,4 +1,8 @@
 import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import nest11 from '../packed-package/applications/nest11-cjs/package.json' with { type: 'json' };
+import { root } from './root.js';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
@@ -9,6 +13,11 @@ await snippets.write();
 // These examples define tests.
 afterEach(() => void jest.restoreAllMocks());
 await snippets.claim("from 'vitest'").load();
+
+it('The README names the version of the scheduler that is tested with Nest 11 under Jest', () => {
+  const [major] = nest11.dependencies['@nestjs/schedule'].split('.');
+  expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`\`@nestjs/schedule@${major}\``);
+});
 
 describe('the snippets of the README', () => {
   afterAll(() => snippets.remove());
