@@ -22,7 +22,7 @@ interface Requirement {
   readonly packageName: string;
   /** What doesn't work without them. */
   readonly effect: string;
-  isMet(modules: ModulesContainer): boolean;
+  readonly isMet: (modules: ModulesContainer) => boolean;
 }
 
 const REQUIREMENTS: readonly Requirement[] = [
