@@ -26,13 +26,7 @@ import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock
 import { Observable, of, throwError } from 'rxjs';
 import { deferred } from './deferred.js';
 
-const HOOKS = [
-  'onModuleInit',
-  'onApplicationBootstrap',
-  'onModuleDestroy',
-  'beforeApplicationShutdown',
-  'onApplicationShutdown',
-];
+const HOOKS = ['onModuleInit', 'onApplicationBootstrap', 'onModuleDestroy', 'onApplicationShutdown'];
 
 export const PROVIDER_KINDS = ['singleton', 'request-scoped', 'transient', 'factory'];
 
@@ -56,9 +50,9 @@ export interface ComparedApplication {
 export function declareApplication(isLocked: boolean, probe: Probe): ComparedApplication {
   const Lock = (key: string) => (isLocked ? WithLock(key) : () => undefined) as MethodDecorator;
   const Hooks =
-    (name: string): ClassDecorator =>
+    (name: string, ...further: string[]): ClassDecorator =>
     ({ prototype }) => {
-      for (const hook of HOOKS) prototype[hook] = () => void probe.hooks.push(`${name}.${hook}`);
+      for (const hook of [...HOOKS, ...further]) prototype[hook] = () => void probe.hooks.push(`${name}.${hook}`);
     };
 
   @Injectable()
@@ -98,7 +92,7 @@ export function declareApplication(isLocked: boolean, probe: Probe): ComparedApp
   }
 
   @Controller()
-  @Hooks('Routes')
+  @Hooks('Routes', 'beforeApplicationShutdown')
   class Routes {
     constructor(@Inject(Worker) private readonly worker: Worker) {}
 
@@ -180,7 +174,7 @@ export function declareApplication(isLocked: boolean, probe: Probe): ComparedApp
     }
 
     @Controller(kind)
-    @Hooks(`${kind} controller`)
+    @Hooks(`${kind} controller`, 'beforeApplicationShutdown')
     class ServiceRoutes {
       constructor(@Inject(Service) private readonly service: Service) {}
 
