@@ -3,6 +3,7 @@ import { RequestTimeoutException, type NestInterceptor, type Type } from '@nestj
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { request } from 'node:http';
 import { map, throwError, timeout } from 'rxjs';
 import { declareApplication, Probe, PROVIDER_KINDS } from './compared-application.js';
@@ -61,12 +62,19 @@ function describeMethods({ prototype }: Type): unknown[] {
   });
 }
 
+/** The logger of Nest is global, and test files can share a process. This tells the lines of one observation apart. */
+const observation = new AsyncLocalStorage<object>();
+
 /** Starts an application, sends it requests, and closes it. Returns what its code, its clients and its operator see. */
 async function observe({ adapter, interceptor, moment, workMs }: Scenario, isLocked: boolean) {
   const probe = new Probe();
   const { metadata, classes, worker } = declareApplication(isLocked, probe);
   const warnings: string[] = [];
-  const warn = (message: unknown): void => void warnings.push(String(message));
+  const scope = observation.getStore();
+  const warn = (message: unknown): void => {
+    // @nestjs/observe logs random ids for work that outlasts its request.
+    if (observation.getStore() === scope && !String(message).includes('traceId')) warnings.push(String(message));
+  };
   const module = await Test.createTestingModule(metadata).compile();
   const app = module.createNestApplication(ADAPTERS[adapter](), { logger: { log: () => {}, warn, error: warn } });
   await app.useGlobalInterceptors(...INTERCEPTORS[interceptor]!).listen(0, '127.0.0.1');
@@ -87,6 +95,8 @@ async function observe({ adapter, interceptor, moment, workMs }: Scenario, isLoc
   while (probe.hookStartedAt === undefined) await jest.advanceTimersByTimeAsync(100);
   const portDuringHook = await send(`${url}/ping`);
   probe.hookMayEnd.resolve();
+  // Nest waits for requests, but not for a job.
+  if (job) await closed;
   await jest.advanceTimersByTimeAsync(workMs);
   await closed;
 
@@ -126,12 +136,13 @@ describe('An application with locks on free keys behaves as it does without the 
   afterEach(() => void jest.useRealTimers());
 
   it.each(SCENARIOS)('on $adapter with $interceptor interceptor, closed $moment of $workMs ms', async (scenario) => {
-    const plain = await observe(scenario, false);
+    const plain = await observation.run({}, observe, scenario, false);
     expect(plain).toMatchObject({
       responses: { 'echo/5': { status: 202 }, 'transient/works': { status: 200 }, 'factory/fails': { status: 500 } },
       port: { duringHook: { status: 200 } },
       hookDelayMs: 0,
+      warnings: expect.arrayContaining([expect.stringContaining('The factory provider failed.')]),
     });
-    expect(await observe(scenario, true)).toEqual(withListedDifferences(plain, scenario));
+    expect(await observation.run({}, observe, scenario, true)).toEqual(withListedDifferences(plain, scenario));
   });
 });
