@@ -2,7 +2,6 @@ import { Deadline, now } from '../common/deadline.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { addMethodAliases } from '../deprecated/store-methods.js';
 import {
-  tokenAfter,
   WAITING_WRITER_MS,
   type AcquireResult,
   type KeyPage,
@@ -15,6 +14,7 @@ import {
 import { managerOf } from './owner.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from './shared-logs.js';
 import { KeyedListeners } from './support/keyed-listeners.js';
+import { TokenCounter } from './support/token-counter.js';
 
 /** Work that is done under a key, with the time until which the store remembers it. */
 type DoneWork = Map<string, Deadline>;
@@ -40,15 +40,16 @@ export class MemoryStore implements LockStore {
   readonly #done = new Map<string, DoneWork>();
   readonly #logs = new Map<string, { readonly entries: readonly string[]; readonly lease: Deadline }>();
   readonly #listeners = new KeyedListeners();
-  /** One counter for all keys, so free keys need no memory. It follows the clock in µs, to rise across restarts. */
-  #lastToken = 0;
+  readonly #tokens: TokenCounter;
   #grants = 0;
 
   static {
     addMethodAliases(this.prototype);
   }
 
-  constructor(private readonly runtime: Runtime = systemRuntime) {}
+  constructor(private readonly runtime: Runtime = systemRuntime) {
+    this.#tokens = new TokenCounter(runtime.clock);
+  }
 
   async acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {
     const refusal = this.#refuse(key);
@@ -62,7 +63,7 @@ export class MemoryStore implements LockStore {
       return { acquired: false, retryAfterMs: longestLease(readers), shared: true };
     }
     this.#waitingWriters.delete(key);
-    const fencingToken = this.#nextToken();
+    const fencingToken = this.#nextToken(key);
     this.#entries.set(key, { owner, released: false, token: fencingToken, lease: this.#lease(ttlMs) });
     return { acquired: true, fencingToken };
   }
@@ -75,7 +76,7 @@ export class MemoryStore implements LockStore {
       if (waitMs > 0) return { acquired: false, retryAfterMs: waitMs, shared: true };
       const readers = this.#readers.get(key) ?? new Map<string, Deadline>();
       this.#readers.set(key, readers.set(owner, this.#lease(ttlMs)));
-      return { acquired: true, fencingToken: this.#nextToken() };
+      return { acquired: true, fencingToken: this.#nextToken(key) };
     },
     renew: async (key, owner, ttlMs) => {
       const readers = this.#readers.get(key);
@@ -124,7 +125,7 @@ export class MemoryStore implements LockStore {
     const entry = this.#findOwned(key, owner);
     if (!entry || entry.token > fencingToken) return false;
     entry.token = fencingToken;
-    this.#lastToken = Math.max(this.#lastToken, fencingToken);
+    this.#tokens.raise(key, fencingToken);
     return true;
   }
 
@@ -210,10 +211,10 @@ export class MemoryStore implements LockStore {
     return new Deadline(this.runtime.clock, now(this.runtime.clock), ms);
   }
 
-  /** The token does not depend on the key, so readers get one as well, which identifies them in events. */
-  #nextToken(): number {
+  /** Readers get a token as well, which identifies them in events. */
+  #nextToken(key: string): number {
     if (++this.#grants % SWEEP_EVERY === 0) this.#sweep();
-    return (this.#lastToken = tokenAfter(this.#lastToken, this.runtime.clock.wall()));
+    return this.#tokens.next(key);
   }
 
   /** Returns the refusal for a key that an exclusive owner holds. */
@@ -244,6 +245,7 @@ export class MemoryStore implements LockStore {
   }
 
   #sweep(): void {
+    this.#tokens.sweep();
     for (const [key, { lease }] of this.#entries) if (lease.remaining <= 0) this.#entries.delete(key);
     for (const byKey of [this.#readers, this.#waitingWriters]) {
       for (const [key, leases] of byKey) {

@@ -376,9 +376,10 @@ describe('FailoverStore', () => {
     it('sets the fence on Redis above the token, and raises both', async () => {
       const setup = await FailoverSetup.start();
       const { store, redis, postgres } = setup;
-      await postgres.acquire('other', 'x', TTL_MS);
+      await postgres.acquire('k', 'x', TTL_MS);
       const far = 2 ** 51;
-      await postgres.raiseFence('other', 'x', far);
+      await postgres.raiseFence('k', 'x', far);
+      await postgres.release('k', 'x');
       await setup.changeTo('BOTH');
       const token = tokenOf(await store.acquire('k', 'o', TTL_MS));
       expect(token).toBeGreaterThan(far);
