@@ -3,7 +3,7 @@ import type { AcquireResult, FailoverState, LockStore } from './lock-store.js';
 /** The failover state: one row in PostgreSQL that all instances share. See `failover/failover-state.ts`. */
 export interface FailoverRecord {
   readonly state: FailoverState;
-  /** Rises by 1 with each change of state. */
+  /** Rises by 1 with each change of state, and by more if the row was lost. */
   readonly epoch: number;
   /** Why the state was last changed. */
   readonly reason: string;
@@ -52,6 +52,30 @@ export interface InstanceReport {
   readonly countsForMs: number;
   /** Silent instances that can't have a lock on Redis any more. They are removed, unless they have reported again. */
   readonly expired: readonly SilentInstance[];
+  /** The record that this instance has read last. If the row was lost since, the new one continues from it. */
+  readonly last?: FailoverRecord | undefined;
+  /** Whether `last` has the state REDIS, and the lease on it still lasts. */
+  readonly hasRedisLease?: boolean;
+}
+
+/** The last token of a key. */
+export interface KeyToken {
+  readonly key: string;
+  readonly token: number;
+}
+
+/**
+ * Carries tokens from the future between the stores key by key. The floor and the ceiling are shared by all keys, so
+ * they would move every key into the future.
+ */
+export interface FutureTokens {
+  /**
+   * Makes the next token of the key higher than one that Redis has granted above the ceiling.
+   * @returns false unless the state is REDIS with this epoch
+   */
+  record(epoch: number, key: string, fencingToken: number): Promise<boolean>;
+  /** Returns the keys whose last token lies in the future, the highest first. */
+  list(limit: number): Promise<readonly KeyToken[]>;
 }
 
 /** A store that a `FallbackStore` can replace: Redis. */
@@ -69,6 +93,9 @@ export interface PrimaryStore extends LockStore {
  * on PostgreSQL.
  */
 export interface FallbackStore extends LockStore {
+  /** Without it, `sendReport` must raise the ceiling above any `highestToken`, also one from the future. */
+  readonly futureTokens?: FutureTokens;
+
   /** Like `acquire`, but grants a token above `tokenCeiling`. In POSTGRES, marks the lock as only on PostgreSQL. */
   acquireInState(
     state: 'POSTGRES' | 'BOTH',
@@ -104,7 +131,8 @@ export interface FallbackStore extends LockStore {
 
   /**
    * Registers the instance, saves its report and returns the failover state, at first REDIS with epoch 1. In REDIS, it
-   * also keeps `tokenCeiling` well above `tokenFloor`, `highestToken`, and the clock plus `tokenLead`.
+   * also keeps `tokenCeiling` well above `tokenFloor`, `highestToken`, and the clock plus `tokenLead`. If the state
+   * was lost while instances were running, it continues with DRAINING, or with REDIS for `hasRedisLease`.
    */
   sendReport(report: InstanceReport): Promise<FailoverRecord>;
 
@@ -124,6 +152,12 @@ export interface FallbackStore extends LockStore {
    * Changes the state if the epoch is still the same, and returns the failover state after that. Does not change to
    * REDIS while a lock is only on PostgreSQL. From BOTH to REDIS, `tokenFloor` becomes the highest token that
    * PostgreSQL has granted or reserved, and `tokenLead` its distance from the clock of PostgreSQL, at least 0.
+   * @param copiedKeys keys that don't count for the floor, because Redis has got their last token in this epoch
    */
-  changeState(epoch: number, to: FailoverState, reason: string): Promise<FailoverRecord>;
+  changeState(
+    epoch: number,
+    to: FailoverState,
+    reason: string,
+    copiedKeys?: readonly string[],
+  ): Promise<FailoverRecord>;
 }

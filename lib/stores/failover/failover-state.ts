@@ -19,6 +19,7 @@ import { Deadline, now, withClockDrift, validityMs } from '../../common/deadline
 import { messageOf } from '../../common/redact.js';
 import { LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
+import { isFromFuture, timeOfToken, TOKENS_PER_MS } from '../../common/token-time.js';
 import type { FailoverRecord, FallbackStore, InstanceReport, SilentInstance } from '../fallback-store.js';
 import type { FailoverState, FailoverStateChange } from '../lock-store.js';
 import type { FailoverSettings } from './failover.options.js';
@@ -64,8 +65,6 @@ export function failoverError(key: string, reason: string, untilMs?: number): Lo
 const REFRESHES_PER_LEASE = 3;
 /** Several instances may notice a failure at the same moment, and none sees the reports of the others at first. */
 const RECOUNT_MS = 250;
-/** Redis uses the wall clock in µs as the lowest token of a grant. */
-const TOKENS_PER_MS = 1000;
 
 /** The failover state as this instance knows it, and its lease: until that ends, this instance may use Redis. */
 export class FailoverLease {
@@ -94,6 +93,8 @@ export class FailoverLease {
    * could not be taken yet.
    */
   reserveLocks: (epoch: number) => Promise<boolean> = async () => true;
+  /** Copies the tokens from the future to Redis. Resolves with their keys, or with undefined if that has failed. */
+  copyFutureTokens: () => Promise<readonly string[] | undefined> = async () => [];
   readonly #observers = new Set<(change: FailoverStateChange) => void>();
 
   constructor(
@@ -185,6 +186,11 @@ export class FailoverLease {
     return record?.epoch === epoch && this.mayGrantOnRedis(0) && fencingToken <= record!.tokenCeiling;
   }
 
+  /** Whether the ceiling is so far below this token that only a wrong clock, or a long failover, explains it. */
+  isFarAboveCeiling(fencingToken: number): boolean {
+    return this.record !== undefined && isFromFuture(fencingToken, timeOfToken(this.record.tokenCeiling));
+  }
+
   /** Whether a held lock may move to PostgreSQL: in DRAINING, once no instance has a lease to use Redis. */
   get mayMigrate(): boolean {
     return this.record?.state === 'DRAINING' && this.#epochAgeMs >= withClockDrift(this.record.leaseMs);
@@ -233,12 +239,18 @@ export class FailoverLease {
       const isDrained = this.#epochAgeMs >= withClockDrift(record.leaseMs + record.ttlMs);
       const next = nextTransition(record, isDrained, this.health.downReason);
       if (this.#stopped) return record;
-      if (next) return this.#update(await this.fallback.changeState(record.epoch, next.to, next.reason));
+      if (next) return await this.#changeState(record, next.to, next.reason);
       return record.state === 'DRAINING' ? await this.#drain(record) : record;
     } catch (error) {
       this.#logFailure((error as Error).message);
       throw error;
     }
+  }
+
+  async #changeState(record: FailoverRecord, to: FailoverState, reason: string): Promise<FailoverRecord> {
+    const copiedKeys = record.state === 'BOTH' && to === 'REDIS' ? await this.copyFutureTokens() : [];
+    if (!copiedKeys) return record; // the next read tries again
+    return this.#update(await this.fallback.changeState(record.epoch, to, reason, copiedKeys));
   }
 
   get #isDrained(): boolean {
@@ -275,11 +287,15 @@ export class FailoverLease {
     return {
       ...{ instance, leaseMs, ttlMs: this.#ttlMs, highestToken, redis, countsForMs: leaseMs },
       expired: this.#expired,
+      last: this.record,
+      hasRedisLease: this.record?.state === 'REDIS' && (this.#redisLease?.remaining ?? 0) > 0,
     };
   }
 
   #update(record: FailoverRecord): FailoverRecord {
     const before = this.record;
+    // The reply to a change can come from a row that has replaced a lost one. The next report repairs that row.
+    if (before && record.epoch < before.epoch) throw new Error('its row was reset');
     this.record = record;
     if (before?.epoch !== record.epoch) {
       this.#epochSeenAt = this.runtime.clock.monotonic();

@@ -21,6 +21,7 @@ import { mergeLogs, type SharedLogs } from '../shared-logs.js';
 import type { DescribedStore } from '../support/describe-store.js';
 import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
 import { failoverError, type FailoverLease } from './failover-state.js';
+import { FailoverTokens } from './failover-tokens.js';
 
 /** The failover state rarely changes. An attempt that finds it changed this often fails. */
 const MAX_STATE_CHANGES = 3;
@@ -33,6 +34,7 @@ const CURSOR = /^([pr])(.*)$/s;
 export class FailoverStore implements LockStore {
   // Has no `takeHandOff`: Redis chooses its token alone, so it may be below one that PostgreSQL granted.
   readonly #locks: FailoverLocks;
+  readonly #tokens: FailoverTokens;
   readonly #ofRedis: Capabilities;
   readonly #ofPostgres: Capabilities;
   readonly leaveQueue?: (key: string, owner: string) => void;
@@ -51,6 +53,8 @@ export class FailoverStore implements LockStore {
   ) {
     [this.#ofRedis, this.#ofPostgres] = [new Capabilities(redis), new Capabilities(postgres)];
     this.#locks = new FailoverLocks(runtime.clock);
+    this.#tokens = new FailoverTokens(redis, postgres, lease, runtime);
+    lease.copyFutureTokens = () => this.#tokens.copyToRedis();
     lease.reserveLocks = (epoch) => this.#reserveLocks(epoch);
     if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
@@ -129,7 +133,7 @@ export class FailoverStore implements LockStore {
     const isLower = redisOwner !== undefined && lock.redisFence < fencingToken;
     if (isLower && !(await this.redis.raiseFence(key, redisOwner, fencingToken))) return false;
     lock.token = fencingToken;
-    return true;
+    return this.#tokens.confirmRaise({ key, token: fencingToken, location });
   }
 
   batch<T>(work: () => T): T {
@@ -222,14 +226,10 @@ export class FailoverStore implements LockStore {
     }
     if (!result.acquired) return result;
     const { fencingToken } = result;
-    if (!this.lease.isGrantValid(epoch, fencingToken)) {
-      // This process was paused in the meantime, or the token is above the range that Redis may use.
-      this.lease.addToNextReport(ttlMs, fencingToken);
-      await this.lease.readState(key).catch(() => undefined); // then the grant stays invalid
-      if (!this.lease.isGrantValid(epoch, fencingToken)) {
-        this.redis.release(key, owner).catch(() => undefined); // it expires
-        throw failoverError(key, 'Redis granted the lock, but no longer decides');
-      }
+    const isValid = this.lease.isGrantValid(epoch, fencingToken);
+    if (!isValid && !(await this.#tokens.confirmGrant(epoch, key, fencingToken, ttlMs))) {
+      this.redis.release(key, owner).catch(() => undefined); // it expires
+      throw failoverError(key, 'Redis granted the lock, but no longer decides');
     }
     this.#locks.add(key, owner, fencingToken, ttlMs).redisOwner = owner;
     return result;
@@ -349,9 +349,8 @@ export class FailoverStore implements LockStore {
 
   /** Takes a lock on Redis that PostgreSQL has. */
   async #takeOnRedis(lock: FailoverLock, ttlMs: number): Promise<AcquireResult> {
-    this.redis.proposeAbove(lock.token);
     const redisOwner = `${lock.owner}/${this.runtime.random.id()}`;
-    const result = await this.redis.acquire(lock.key, redisOwner, ttlMs);
+    const result = await this.#tokens.acquireOnRedis(lock, redisOwner, ttlMs);
     if (!result.acquired) return result;
     lock.redisOwner = redisOwner;
     lock.redisFence = result.fencingToken;

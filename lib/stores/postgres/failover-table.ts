@@ -2,24 +2,20 @@ import type { FailoverRecord, InstanceReport, SilentInstance } from '../fallback
 import type { FailoverState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
 import type { Session, Statement } from './session/session.js';
-import type { SqlNames } from './sql/schema.js';
+import { COLUMNS, createRowSql, HEADROOM_US, highestKnownToken, isBehind, MAX_LEAD_US } from './sql/failover-row.js';
+import type { AdvisoryId, SqlNames } from './sql/schema.js';
 import { CLOCK_US } from './sql/statements.js';
 
-/** How far the ceiling of Redis is set above all known tokens, in µs. It is raised when half of that is used up. */
-const HEADROOM_US = 60_000_000;
-/** The first report only creates rows. Another process may create the same row at the same moment. */
-const MAX_TRIES = 4;
 const MAX_SILENT = 100;
 
-const COLUMNS = 'state, epoch, reason, lease_ms, ttl_ms, token_floor, token_lead, token_ceiling';
 const INSTANCE_COUNTS = `
 select count(*) as instances,
   count(*) filter (where redis = 'down') as down,
   count(*) filter (where redis = 'up') as up`;
 
 /**
- * Writes the report of this instance, and reads the failover state, or creates its row. It writes to an existing row
- * only if a value must be raised, because locks can't be granted meanwhile.
+ * Writes the report of this instance, and reads the failover state. It writes to that row only if a value must be
+ * raised, because locks can't be granted meanwhile.
  * $1: instance, $2: whether it can reach Redis, $3: how long the report counts, in ms, $4: lease in ms, $5: ttl in ms,
  * $6: highest known token, $7: expired instances and when they last reported, as a JSON object.
  */
@@ -42,14 +38,7 @@ silent as (
 ),
 existing as materialized (select ${COLUMNS} from ${names.failover} where id = 1),
 known as materialized (
-  select greatest($6::bigint, ${CLOCK_US} + coalesce((select token_lead from existing), 0)) as token
-),
-created as (
-  insert into ${names.failover} (id, ${COLUMNS})
-  select 1, 'REDIS', 1, 'nothing has happened yet', $4::bigint, $5::bigint, 0, 0, token + ${HEADROOM_US}
-  from known where not exists (select from existing)
-  on conflict do nothing
-  returning ${COLUMNS}
+  select ${highestKnownToken('$6::bigint', 'token_lead')} as token from existing
 ),
 raised as (
   update ${names.failover} set
@@ -66,7 +55,6 @@ raised as (
 ),
 latest as (
   select * from raised
-  union all select * from created
   union all select * from existing where not exists (select from raised)
 ),
 counts as (
@@ -105,7 +93,13 @@ select ${COLUMNS}, counts.* from ${names.failover} cross join (
  *
  * The server also grants the exclusive lock to a session that has the shared one, so `pg_locks` is checked for both.
  */
-function changeStateSql(names: SqlNames, epoch: number, to: FailoverState, reason: string): string {
+function changeStateSql(
+  names: SqlNames,
+  epoch: number,
+  to: FailoverState,
+  reason: string,
+  copiedKeys: readonly AdvisoryId[],
+): string {
   const hasPostgresOnlyLock = (mode: 'ExclusiveLock' | 'ShareLock'): string => `exists (
     select from pg_locks where pid = pg_backend_pid() and locktype = 'advisory' and objsubid = 1 and mode = '${mode}'
       and granted and ((classid::bigint << 32) | objid::bigint) = ${names.postgresOnly}
@@ -113,7 +107,8 @@ function changeStateSql(names: SqlNames, epoch: number, to: FailoverState, reaso
   const changes = `state = '${to}', reason = ${textLiteral(reason)}`;
   if (to !== 'REDIS') return lockState(names) + updateState(names, epoch, changes) + readState(names);
   const fences = `(
-    select max(token) as highest, coalesce(bool_or(kept_until > clock_timestamp()), false) as kept from ${names.fences}
+    select max(token) filter (where id <> all('{${copiedKeys.join()}}'::bigint[])) as highest,
+      coalesce(bool_or(kept_until > clock_timestamp()), false) as kept from ${names.fences}
   ) as fences`;
   const floor = `case when state = 'BOTH' then greatest(token_floor, token_ceiling, highest) else token_floor end`;
   const tokens = `token_floor = ${floor},
@@ -158,16 +153,38 @@ ${readState(names)}`;
 const confirmationId = (instance: string, epoch: number): string =>
   `hashtextextended(${instance} || ' has confirmed epoch ${epoch}', 0)`;
 
-export async function sendReport(session: Session, report: InstanceReport): Promise<FailoverRecord> {
-  const { instance, redis, countsForMs, leaseMs, ttlMs, highestToken, expired } = report;
+/** It only tries, because another session holds the lock exclusively while it creates the first row. */
+const JOIN_STATE_READERS: Statement = {
+  text: (names) => `select pg_try_advisory_lock_shared(${names.stateReaders}) as locked`,
+};
+const stateReaders = new WeakSet<Session>();
+
+export async function sendReport(session: Session, given: InstanceReport): Promise<FailoverRecord> {
+  const { last } = given;
+  // If the row was lost, the instance with the longest lease or ttl may be frozen, and can't report it again.
+  const leaseMs = Math.max(given.leaseMs, last?.leaseMs ?? 0);
+  const report = { ...given, leaseMs, ttlMs: Math.max(given.ttlMs, last?.ttlMs ?? 0) };
+  let record = await writeReport(session, report);
+  if (!record) {
+    await session.query({ text: (names) => createRowSql(names, report) });
+    record = await writeReport(session, report);
+  }
+  if (!record) throw new Error('the row with the failover state could neither be read nor created');
+  if (!stateReaders.has(session)) {
+    const [row] = await session.query(JOIN_STATE_READERS);
+    if (row?.['locked'] === 't') stateReaders.add(session);
+  }
+  return record;
+}
+
+/** Returns undefined if the row with the state is missing, or is not the one that the instance has read last. */
+async function writeReport(session: Session, report: InstanceReport): Promise<FailoverRecord | undefined> {
+  const { instance, redis, countsForMs, leaseMs, ttlMs, highestToken, expired, last } = report;
   const numbers = [countsForMs, leaseMs, ttlMs, highestToken].map(Math.ceil);
   const lastReports = Object.fromEntries(expired.map(({ instance: name, seenAt }) => [name, seenAt]));
-  const values = [instance, redis, ...numbers, JSON.stringify(lastReports)];
-  for (let tries = 0; tries < MAX_TRIES; tries++) {
-    const [row] = await session.query(SEND_REPORT, values);
-    if (row) return toFailoverRecord(row);
-  }
-  throw new Error('the row with the failover state could neither be read nor created');
+  const [row] = await session.query(SEND_REPORT, [instance, redis, ...numbers, JSON.stringify(lastReports)]);
+  const record = row && toFailoverRecord(row);
+  return record && !isBehind(record, last) ? record : undefined;
 }
 
 /** Changes the failover state if that is permitted, and returns the state as it is then. */
@@ -176,8 +193,9 @@ export async function changeState(
   epoch: number,
   to: FailoverState,
   reason: string,
+  copiedKeys: readonly AdvisoryId[],
 ): Promise<FailoverRecord> {
-  return runOnState(session, (names) => changeStateSql(names, epoch, to, reason));
+  return runOnState(session, (names) => changeStateSql(names, epoch, to, reason, copiedKeys));
 }
 
 /** Confirms that the instance has no locks only on Redis. The last confirmation changes the state to POSTGRES. */
@@ -197,6 +215,29 @@ export async function confirmDrained(
   confirmedEpochs.set(session, epoch);
   return record;
 }
+
+/**
+ * Raises the token of a key that Redis has granted. It returns a row only if the state is REDIS, which can't change
+ * before the statement ends. $1: id of the lock, $2: readable key, $3: token, $4: expected epoch.
+ */
+export const RECORD_FUTURE_TOKEN: Statement = {
+  name: 'lock_record_future_token',
+  lowPriority: true,
+  text: (names) => `
+with failover as materialized (select state, epoch from ${names.failover} where id = 1 for share)
+insert into ${names.fences} as fence (id, key, token)
+select $1::bigint, $2::text, $3::bigint from failover where state = 'REDIS' and epoch = $4::bigint
+on conflict (id) do update set token = greatest(fence.token, excluded.token)
+returning token`,
+};
+
+/** Reads at most $1 keys. If the ceiling itself lies in the future, only tokens far above it count. */
+export const LIST_FUTURE_TOKENS: Statement = {
+  text: (names) => `
+select key, token from ${names.fences}
+where token > (select greatest(token_ceiling + ${HEADROOM_US}, ${CLOCK_US} + ${MAX_LEAD_US}) from ${names.failover})
+order by token desc limit $1::int`,
+};
 
 /** Removes the row of an instance that has stopped. */
 export const SIGN_OFF: Statement = { text: (names) => `delete from ${names.instances} where instance = $1::text` };

@@ -1,11 +1,12 @@
 import type { Runtime } from '../../common/runtime.js';
-import type { FailoverRecord, FallbackStore, InstanceReport } from '../fallback-store.js';
+import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport } from '../fallback-store.js';
 import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, QueueEntry } from '../lock-store.js';
 import type { SharedLocks } from '../lock-store.js';
 import { toStoreHealth, type StoreContext, type StoreHealth, type StoreObserver } from '../lock-store.js';
 import type { SharedLogs } from '../shared-logs.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
 import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
+import { LIST_FUTURE_TOKENS, RECORD_FUTURE_TOKEN } from './failover-table.js';
 import { forceRelease } from './force-release.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { listKeys, readLock, toLockState, toLogs, toResult } from './query-results.js';
@@ -25,6 +26,16 @@ const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
 /** Locks keys with advisory locks on one connection. If it breaks, all are lost, and their holders notified at once. */
 export class PostgresStore implements FallbackStore {
   readonly shared: SharedLocks;
+  readonly futureTokens: FutureTokens = {
+    record: async (epoch, key, fencingToken) => {
+      const values = [this.#locks.connection.idOf(key).lock, readableKey(key), fencingToken, epoch];
+      return (await this.#locks.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
+    },
+    list: async (limit) => {
+      const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, [limit]));
+      return rows.map(({ key, token }) => ({ key: key!, token: Number(token) }));
+    },
+  };
   readonly #locks: AdvisoryLocks;
   readonly #readers: ReaderLocks;
 
@@ -205,8 +216,14 @@ export class PostgresStore implements FallbackStore {
     return this.#onFailoverTable((session) => sendReport(session, report));
   }
 
-  changeState(epoch: number, to: FailoverState, reason: string): Promise<FailoverRecord> {
-    return this.#onFailoverTable((session) => changeState(session, epoch, to, reason));
+  changeState(
+    epoch: number,
+    to: FailoverState,
+    reason: string,
+    copiedKeys: readonly string[] = [],
+  ): Promise<FailoverRecord> {
+    const ids = copiedKeys.map((key) => this.#locks.connection.idOf(key).lock);
+    return this.#onFailoverTable((session) => changeState(session, epoch, to, reason, ids));
   }
 
   confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {

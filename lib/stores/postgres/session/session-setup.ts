@@ -2,6 +2,7 @@ import { LockOptionsError } from '../../../common/errors.js';
 import type { Runtime } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
 import type { PostgresSettings } from '../postgres.options.js';
+import { protectHeldLocksSql } from '../sql/failover-row.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
@@ -111,11 +112,12 @@ export async function createMissingTables(
   try {
     // Several statements in one query are one transaction, whose end releases the lock. New tables are created in the
     // schema of the existing ones, because roles with another search path have to find them.
-    const text = ({ fences }: SqlNames): string => `
+    const text = (names: SqlNames): string => `
 select set_config('lock_timeout', '${CREATE_TABLES_LIMIT_MS / 2}', true);
 select pg_advisory_xact_lock(${CREATE_TABLES_LOCK});
-select set_config('search_path', relnamespace::regnamespace::text, true) from pg_class where oid = to_regclass('${fences}');
-${schemaSql({ namespace })}`;
+select set_config('search_path', relnamespace::regnamespace::text, true) from pg_class where oid = to_regclass('${names.fences}');
+${schemaSql({ namespace })}
+${protectHeldLocksSql(names)}`;
     await session.query({ text }, [], { limitMs: CREATE_TABLES_LIMIT_MS });
   } catch (error) {
     if (!['42501', '3F000'].includes(codeOf(error))) throw error;

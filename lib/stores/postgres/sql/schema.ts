@@ -24,7 +24,7 @@ export function lockId(key: string, namespace?: string): LockId {
 }
 
 /** Returns the id of an advisory lock that belongs to no key. The names are hashed, so they must never change. */
-export function advisoryId(name: 'alone' | 'tables' | 'cleaning', namespace?: string): AdvisoryId {
+export function advisoryId(name: 'alone' | 'tables' | 'cleaning' | 'state', namespace?: string): AdvisoryId {
   return signed64(sha256(name, namespace, ''), 0);
 }
 
@@ -63,6 +63,8 @@ export interface SqlNames {
   readonly stateChanges: string;
   /** Locked in shared mode once for each lock that only Postgres has. While it is, Redis can't take over again. */
   readonly postgresOnly: AdvisoryId;
+  /** Locked in shared mode by each session that has read the failover state. It outlasts a drop of the tables. */
+  readonly stateReaders: AdvisoryId;
   /** Held by the one process that deletes old rows. */
   readonly cleanup: AdvisoryId;
 }
@@ -81,6 +83,7 @@ export function sqlNames(namespace?: string): SqlNames {
     forced: `distributed_lock_force${suffix}`,
     stateChanges: `distributed_lock_state${suffix}`,
     postgresOnly: advisoryId('alone', namespace),
+    stateReaders: advisoryId('state', namespace),
     cleanup: advisoryId('cleaning', namespace),
   };
 }

@@ -32,6 +32,8 @@ export interface RegisteredInstance {
 
 /** 60 s, in the unit of tokens (µs). */
 const TOKEN_RANGE = 60_000_000;
+/** Tokens that are further ahead of the clock are carried key by key. */
+const MAX_LEAD = 600_000_000;
 const NO_FENCE: Fence = { token: 0, keptUntil: 0 };
 
 /** The tables and statements of the Postgres store, in memory. Each method is one atomic statement. Mutations override the protected methods. */
@@ -147,6 +149,18 @@ export class SimulatedPostgres {
     return true;
   }
 
+  recordFutureToken(epoch: number, key: string, token: number): boolean {
+    if (this.#record.state !== 'REDIS' || this.#record.epoch !== epoch) return false;
+    const fence = this.#fences.get(key) ?? NO_FENCE;
+    this.#fences.set(key, { ...fence, token: Math.max(fence.token, token) });
+    return true;
+  }
+
+  listFutureTokens(): { key: string; token: number }[] {
+    const limit = Math.max(this.tokenCeiling + TOKEN_RANGE, this.#clockToken + MAX_LEAD);
+    return [...this.#fences].map(([key, { token }]) => ({ key, token })).filter(({ token }) => token > limit);
+  }
+
   markDone(session: Session, key: string, work: string): boolean {
     if (this.#lock(key)?.session !== session) return false;
     this.rememberDone(key, work);
@@ -166,7 +180,9 @@ export class SimulatedPostgres {
     record.leaseMs = Math.max(record.leaseMs, report.leaseMs);
     record.ttlMs = Math.max(record.ttlMs, report.ttlMs);
     if (record.state === 'REDIS') {
-      const highest = Math.max(this.#clockToken + this.tokenLead, report.highestToken, this.tokenFloor);
+      const clock = this.#clockToken + this.tokenLead;
+      const reported = report.highestToken <= clock + MAX_LEAD ? report.highestToken : 0;
+      const highest = Math.max(clock, reported, this.tokenFloor);
       this.tokenCeiling = Math.max(this.tokenCeiling, highest + TOKEN_RANGE);
     }
     for (const { instance, seenAt } of report.expired) {
@@ -200,7 +216,7 @@ export class SimulatedPostgres {
     return drainedEpoch === epoch && drainedBy !== undefined && this.checkSession(drainedBy);
   }
 
-  changeState(epoch: number, to: FailoverState, reason: string): FailoverRecord {
+  changeState(epoch: number, to: FailoverState, reason: string, copiedKeys: readonly string[] = []): FailoverRecord {
     const record = this.#record;
     const returnsToRedis = record.state === 'BOTH' && to === 'REDIS';
     const hasKeptKeys = [...this.#fences.values()].some(({ keptUntil }) => keptUntil > this.nowMs);
@@ -208,7 +224,8 @@ export class SimulatedPostgres {
       return this.#readRecord();
     }
     if (returnsToRedis) {
-      this.tokenFloor = this.nextTokenFloor([...this.#fences.values()].map(({ token }) => token));
+      const fences = [...this.#fences].filter(([key]) => !copiedKeys.includes(key));
+      this.tokenFloor = this.nextTokenFloor(fences.map(([, { token }]) => token));
       this.tokenLead = this.nextTokenLead(Math.max(0, this.tokenFloor - this.#clockToken));
     }
     Object.assign(record, { state: to, epoch: epoch + 1, reason });

@@ -1,5 +1,10 @@
 import { Deadline, now } from '../../../../lib/common/deadline.js';
-import type { FailoverRecord, FallbackStore, InstanceReport } from '../../../../lib/stores/fallback-store.js';
+import type {
+  FailoverRecord,
+  FallbackStore,
+  FutureTokens,
+  InstanceReport,
+} from '../../../../lib/stores/fallback-store.js';
 import type { AcquireResult, FailoverState, LockState } from '../../../../lib/stores/lock-store.js';
 import type { NetworkLink } from '../network-link.js';
 import type { SimulatedProcess } from '../simulated-process.js';
@@ -24,6 +29,10 @@ const HEARTBEAT_MS = 100;
 
 /** The Postgres store of one instance. It has one session, sends one query at a time, and loses all locks with the session. */
 export class SimulatedPostgresStore implements FallbackStore {
+  readonly futureTokens: FutureTokens = {
+    record: (epoch, key, token) => this.#query(() => this.server.recordFutureToken(epoch, key, token)),
+    list: () => this.#query(() => this.server.listFutureTokens()),
+  };
   readonly #locks = new Map<string, HeldLock>();
   readonly #queries: Query[] = [];
   #session: Session | undefined;
@@ -134,8 +143,13 @@ export class SimulatedPostgresStore implements FallbackStore {
     return this.#query(() => this.server.sendReport(report));
   }
 
-  changeState(epoch: number, to: FailoverState, reason: string): Promise<FailoverRecord> {
-    return this.#query(() => this.server.changeState(epoch, to, reason));
+  changeState(
+    epoch: number,
+    to: FailoverState,
+    reason: string,
+    copiedKeys?: readonly string[],
+  ): Promise<FailoverRecord> {
+    return this.#query(() => this.server.changeState(epoch, to, reason, copiedKeys));
   }
 
   confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {

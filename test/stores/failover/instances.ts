@@ -1,0 +1,68 @@
+import { expect } from '@jest/globals';
+import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
+import { FailoverLease } from '../../../lib/stores/failover/failover-state.js';
+import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
+import { FailoverStore } from '../../../lib/stores/failover/failover.store.js';
+import { RedisHealth } from '../../../lib/stores/failover/redis-health.js';
+import type { FailoverState } from '../../../lib/stores/lock-store.js';
+import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
+import { eventually } from '../../support/eventually.js';
+import type { RedisServer } from '../../support/redis-server.js';
+import type { PostgresLab } from '../postgres/postgres-lab.js';
+
+export const TTL_MS = 600_000;
+export const LEASE_MS = 600_000;
+
+/** An instance on real servers. It reads the failover state only when the test does, and reports what the test says. */
+export class Instance {
+  redis: RedisHealth['state'] = 'unsure';
+  /** How far the clocks of this instance are ahead. */
+  readonly aheadMs = { wall: 0, monotonic: 0 };
+  lease!: FailoverLease;
+  store!: FailoverStore;
+
+  static async start(lab: PostgresLab, { url }: RedisServer, name: string): Promise<Instance> {
+    const instance = new Instance();
+    const { clock } = systemRuntime;
+    const { aheadMs } = instance;
+    const runtime: Runtime = {
+      ...systemRuntime,
+      clock: { wall: () => clock.wall() + aheadMs.wall, monotonic: () => clock.monotonic() + aheadMs.monotonic },
+    };
+    const log = (): void => undefined;
+    const redis = await connectRedis({ nodes: [url], ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
+    const postgres = await lab.open();
+    const settings = toFailoverSettings({ lease: `${LEASE_MS}ms` });
+    const health = new RedisHealth(redis, settings, name, runtime);
+    Object.defineProperty(health, 'state', { get: () => instance.redis });
+    const withoutTimers = { ...runtime, timers: { ...runtime.timers, start: () => () => undefined } };
+    instance.lease = new FailoverLease(postgres, health, name, TTL_MS, settings, withoutTimers, log);
+    instance.store = new FailoverStore(redis, postgres, instance.lease, runtime);
+    lab.onEnd(() => instance.store.close());
+    await instance.lease.refresh();
+    return instance;
+  }
+
+  /** Returns the token of a lock that stays held. */
+  async hold(key: string): Promise<number> {
+    const result = await this.store.acquire(key, 'owner', TTL_MS);
+    if (!result.acquired) throw new Error(`${key} is busy`);
+    return result.fencingToken;
+  }
+
+  async nextToken(key: string): Promise<number> {
+    const token = await this.hold(key);
+    await this.store.release(key, 'owner');
+    return token;
+  }
+}
+
+/** Lets the instances report that Redis is down or up, until all have read this state. */
+export async function changeTo(state: FailoverState, ...instances: Instance[]): Promise<void> {
+  for (const instance of instances) instance.redis = state === 'POSTGRES' ? 'down' : 'up';
+  await eventually(async () => {
+    const states: FailoverState[] = [];
+    for (const { lease } of instances) states.push((await lease.refresh()).state);
+    expect(states).toEqual(instances.map(() => state));
+  });
+}
