@@ -4,6 +4,9 @@ const CAUSE_PROPERTIES = ['cause', 'driverError', 'meta', 'driverAdapterError', 
 const CODE_PROPERTIES = ['code', 'originalCode', 'errno'];
 const MOST_CAUSES = 5;
 
+/** PostgreSQL refuses all statements after a failed one. */
+export const IN_FAILED_TRANSACTION = '25P02';
+
 /** Whether the error of the server has one of these codes, however the library has wrapped it. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   return someCause(error, (fields) => CODE_PROPERTIES.some((name) => codes.includes(String(fields[name]))));

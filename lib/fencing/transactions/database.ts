@@ -27,6 +27,8 @@ export interface Guard {
   claim(claim: Claim): Promise<void>;
   /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
   beforeWork(): Promise<void>;
+  /** Runs the work, and keeps it from ending the transaction, as far as the client can. */
+  watch(work: () => Promise<unknown>): Promise<unknown>;
   /** Returns undefined only if the marked transaction is still open, and can commit. */
   verify(): Promise<Failure | undefined>;
   /** Undoes the effects of `beforeWork` that would outlast the transaction. */

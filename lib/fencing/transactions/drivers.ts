@@ -38,7 +38,7 @@ export function fromPostgresPool(pool: SqlPool): Database {
   return {
     handle: pool,
     transaction: (run) => postgresTransaction(pool, run),
-    guard: (client) => new SqlGuard(toSession(client), pool),
+    guard: (client) => new SqlGuard(toSession(client), pool, { statements: [[client, 'query']] }),
   };
 }
 
@@ -72,7 +72,10 @@ export function fromMysqlPool(pool: any): Database {
     handle: pool.pool ?? pool,
     transaction: (run) => mysqlTransaction(hasMethods(pool, 'promise') ? pool.promise() : pool, run),
     guard: (connection: MysqlConnection) =>
-      new MysqlGuard({ dialect: 'mysql', run: (sql, params) => connection.query(sql, params) }, pool),
+      new MysqlGuard({ dialect: 'mysql', run: (sql, params) => connection.query(sql, params) }, pool, {
+        statements: [[connection, 'query', 'execute']],
+        endings: [connection, 'beginTransaction', 'commit', 'rollback'],
+      }),
   };
 }
 
@@ -99,7 +102,7 @@ export function fromSqlite(db: SqliteDatabase, tx: object = db): Database {
     pool: db,
     isSingleConnection: true,
     transaction: (run) => sqliteTransaction(db, () => run(tx)),
-    guard: () => new SqlGuard(toSession(db), db),
+    guard: () => new SqlGuard(toSession(db), db, { statements: [[db, 'prepare', 'exec']] }),
   };
 }
 

@@ -120,7 +120,7 @@ class GuardedTransaction {
     await this.#claim(claim);
     try {
       await this.#guard.beforeWork();
-      const result = await this.#runAllWork(claim, work);
+      const result = await this.#guard.watch(() => this.#runAllWork(claim, work));
       const failure = (await this.#guard.verify()) ?? this.#joinedFailure;
       if (failure) throw toError(claim, failure);
       await this.#guard.beforeCommit();

@@ -3,16 +3,20 @@ import { hasMethods } from '../fence.js';
 import { dataSourceOf, dialectOf, queryRunnerOf, toSession } from '../sql-session.js';
 import type { Database } from './database.js';
 import { fromMysqlPool, fromPostgresPool, fromSqlite, SUPPORTED_DATABASES } from './drivers.js';
+import { outletsOfKnex, stopAtDeadlock } from './knex.js';
 import { fromMikroOrm } from './mikro-orm.js';
 import { fromMongoose } from './mongoose.js';
-import { MysqlGuard, stopAtDeadlock } from './mysql-guard.js';
+import { MysqlGuard } from './mysql-guard.js';
 import { fromPrisma } from './prisma.js';
 import { SqlGuard } from './sql-guard.js';
+import { createStandIn, methodsOf } from './stand-in.js';
+import type { Outlets } from './statement-filter.js';
 
 /** Recognizes libraries by their methods, because none of them is a dependency. */
 export function toDatabase(db: any): Database {
   if (hasMethods(db, '$queryRawUnsafe')) return fromPrisma(db);
   if (hasMethods(db, 'transaction', 'getRepository')) return fromTypeOrm(db);
+  if (hasMethods(db, 'findOneBy') && hasMethods(db.manager, 'transaction')) throw notTheDataSource();
   if (hasMethods(db, 'raw', 'queryBuilder')) return fromKnex(db);
   if (hasMethods(db, 'executeQuery', 'selectFrom')) return fromKysely(db);
   if (hasMethods(db?.dialect, 'sqlToQuery')) return fromDrizzle(db);
@@ -27,17 +31,27 @@ export function toDatabase(db: any): Database {
   throw new LockOptionsError('pool', db, SUPPORTED_DATABASES);
 }
 
-/**
- * Returns the parts that are equal for all libraries with a method `transaction(callback)`.
- * @param mayChangeSession whether the library meets the conditions of `MysqlGuard`
- */
-function withCallback(db: any, { mayChangeSession }: { readonly mayChangeSession: boolean }): Database {
+function notTheDataSource(): LockOptionsError {
+  const remedy =
+    'give the `DataSource`, which you can inject, or `repository.manager`. The work gets an `EntityManager`: ' +
+    'use `manager.getRepository(…)` or `manager.withRepository(repository)` there, because an injected repository works outside of the transaction.';
+  return new LockOptionsError('db', 'of the type Repository', remedy);
+}
+
+interface Traits {
+  /** Whether the library meets the conditions of `MysqlGuard`. */
+  readonly mayChangeSession: boolean;
+  readonly outlets: (tx: any) => Outlets;
+}
+
+/** Returns the parts that are equal for all libraries with a method `transaction(callback)`. */
+function withCallback(db: any, { mayChangeSession, outlets }: Traits): Database {
   return {
     handle: db,
     transaction: (run) => db.transaction(run),
     guard(tx) {
       const session = toSession(tx);
-      return new (session.dialect === 'mysql' && mayChangeSession ? MysqlGuard : SqlGuard)(session, db);
+      return new (session.dialect === 'mysql' && mayChangeSession ? MysqlGuard : SqlGuard)(session, db, outlets(tx));
     },
   };
 }
@@ -45,7 +59,10 @@ function withCallback(db: any, { mayChangeSession }: { readonly mayChangeSession
 function fromTypeOrm(db: any): Database {
   const dataSource = dataSourceOf(db);
   const hasCommitHook = dataSource.subscribers.some((each: unknown) => hasMethods(each, 'beforeTransactionCommit'));
-  const common = withCallback(dataSource, { mayChangeSession: !hasCommitHook });
+  const common = withCallback(dataSource, {
+    mayChangeSession: !hasCommitHook,
+    outlets: (manager) => ({ statements: [[manager.queryRunner, 'query']] }),
+  });
   if (dialectOf(dataSource.driver.options.type) !== 'sqlite') {
     return {
       ...common,
@@ -71,7 +88,7 @@ function fromTypeOrm(db: any): Database {
 
 function fromKnex(knex: any): Database {
   return {
-    ...withCallback(knex, { mayChangeSession: false }),
+    ...withCallback(knex, { mayChangeSession: false, outlets: outletsOfKnex }),
     isInTransaction: () => knex.isTransaction,
     transaction: (run) =>
       knex.transaction((trx: unknown) => {
@@ -83,7 +100,10 @@ function fromKnex(knex: any): Database {
 
 function fromKysely(db: any): Database {
   return {
-    ...withCallback(db, { mayChangeSession: true }),
+    ...withCallback(db, {
+      mayChangeSession: true,
+      outlets: (trx) => ({ statements: [[trx.getExecutor(), 'executeQuery']] }),
+    }),
     isInTransaction: () => db.isTransaction,
     transaction: (run) => db.transaction().execute(run),
   };
@@ -96,30 +116,51 @@ function fromDrizzle(db: any): Database {
   const isPgClient = hasMethods(client, 'escapeIdentifier');
   const isMysqlConnection = hasMethods(client, 'beginTransaction');
   return {
-    ...withCallback(db, { mayChangeSession: true }),
+    ...withCallback(db, { mayChangeSession: true, outlets: outletsOfDrizzle }),
     pool: client?.pool ?? client,
     isSingleConnection: db.resultKind !== undefined || isPgClient || isMysqlConnection,
     isInTransaction: () => hasMethods(db, 'rollback'),
   };
 }
 
+/** Each driver has its own client, but all statements are prepared by the session. The client of pg shows their errors. */
+function outletsOfDrizzle({ session }: any): Outlets {
+  const client = hasMethods(session?.client, 'escapeIdentifier') ? session.client : undefined;
+  return {
+    statements: [
+      [session, 'prepareQuery'],
+      [client, 'query'],
+    ],
+  };
+}
+
+/** `commit()` and `rollback()` finish the transaction before they send their statement, and end its further queries. */
+function outletsOfSequelize(transaction: any): Outlets {
+  return {
+    statements: [[transaction.connection, 'query', 'execute', 'all', 'run']],
+    takesCallbacks: true,
+    isFromWork: () => !transaction.finished,
+  };
+}
+
 function fromSequelize(sequelize: any): Database {
   return {
     // After a deadlock, Sequelize returns the connection at once, and refuses further queries of the transaction.
-    ...withCallback(sequelize, { mayChangeSession: false }),
+    ...withCallback(sequelize, { mayChangeSession: false, outlets: outletsOfSequelize }),
     isSingleConnection: dialectOf(sequelize.getDialect()) === 'sqlite',
   };
 }
 
 function fromPostgresJs(sql: any): Database {
   return {
-    ...withCallback(sql, { mayChangeSession: false }),
+    ...withCallback(sql, { mayChangeSession: false, outlets: (tx) => ({ statements: [methodsOf(tx)] }) }),
     // A reserved connection can't begin a transaction either.
     isInTransaction: () => hasMethods(sql, 'savepoint') || !hasMethods(sql, 'begin'),
-    transaction: (run) => sql.begin(run),
+    transaction: (run) => sql.begin((tx: unknown) => run(createStandIn(tx, 'unsafe'))),
   };
 }
 
 function fromPglite(db: any): Database {
-  return { ...withCallback(db, { mayChangeSession: false }), isSingleConnection: true };
+  const outlets = (tx: unknown): Outlets => ({ statements: [[tx, 'query', 'exec', 'sql']] });
+  return { ...withCallback(db, { mayChangeSession: false, outlets }), isSingleConnection: true };
 }

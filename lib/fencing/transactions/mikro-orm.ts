@@ -1,7 +1,7 @@
 import type { Claim } from '../fence.js';
 import { toSession } from '../sql-session.js';
 import type { Database, Failure } from './database.js';
-import { stopAtDeadlock } from './mysql-guard.js';
+import { outletsOfKnex, stopAtDeadlock } from './knex.js';
 import { SqlGuard } from './sql-guard.js';
 
 /** How many entities one query reads again. Databases limit the number of parameters. */
@@ -28,7 +28,11 @@ export function fromMikroOrm(given: any): Database {
 /** MikroORM reads entities from its identity map, and writes them after the callback. Both must happen under the claim. */
 class MikroOrmGuard extends SqlGuard {
   constructor(private readonly em: any) {
-    super(toSession(em), em.config);
+    // After `commit()` or `rollback()`, the entity manager sends its statements to the pool.
+    super(toSession(em), em.config, {
+      ...outletsOfKnex(em.getTransactionContext()),
+      endings: [em, 'commit', 'rollback'],
+    });
   }
 
   override async claim(claim: Claim): Promise<void> {

@@ -28,12 +28,21 @@ class MongoGuard implements Guard {
     return claimInMongo({ db: this.connection, session: this.session }, claim);
   }
 
-  /** After the end of its transaction, the session would save each write at once. So the work must not end it. */
   async beforeWork(): Promise<void> {
+    // The session knows its transaction, so that needs no mark.
+  }
+
+  /** After the end of its transaction, the session would save each write at once. So the work must not end it. */
+  async watch(work: () => Promise<unknown>): Promise<unknown> {
     const refuse = async (): Promise<never> => {
       throw (this.#refusal ??= new Error('Only fencedTransaction may end this transaction.'));
     };
     for (const name of ENDINGS) this.session[name] = refuse;
+    try {
+      return await work();
+    } finally {
+      for (const name of ENDINGS) delete this.session[name];
+    }
   }
 
   async verify(): Promise<Failure | undefined> {
@@ -50,11 +59,11 @@ class MongoGuard implements Guard {
   }
 
   async beforeCommit(): Promise<void> {
-    for (const name of ENDINGS) delete this.session[name];
+    // Nothing outlasts the transaction.
   }
 
-  beforeRollback(): Promise<void> {
-    return this.beforeCommit();
+  async beforeRollback(): Promise<void> {
+    // Nothing outlasts the transaction.
   }
 
   hasCaused(error: unknown): boolean {

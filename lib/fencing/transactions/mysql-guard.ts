@@ -44,13 +44,6 @@ export class MysqlGuard extends SqlGuard {
   }
 
   override hasCaused(error: unknown): boolean {
-    return this.#isSessionReadOnly && hasCode(error, READ_ONLY_TRANSACTION);
+    return super.hasCaused(error) || (this.#isSessionReadOnly && hasCode(error, READ_ONLY_TRANSACTION));
   }
-}
-
-/** Ends a transaction of Knex when MySQL has rolled it back, so that Knex refuses the next queries of the work. */
-export function stopAtDeadlock(trx: any): void {
-  trx.on?.('query-error', (error: unknown) => {
-    if (hasCode(error, MYSQL_DEADLOCK) && !trx.isCompleted()) trx.rollback().catch(() => undefined);
-  });
 }

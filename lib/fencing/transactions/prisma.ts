@@ -4,8 +4,10 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, toSession } from '../sql-session.js';
 import { FailedCommit, type Database } from './database.js';
 import { SqlGuard } from './sql-guard.js';
+import { createStandIn, methodsOf } from './stand-in.js';
 
 const CANNOT_BE_PREPARED = '1295';
+const RAW_METHODS = ['$queryRaw', '$queryRawUnsafe', '$executeRaw', '$executeRawUnsafe'];
 
 export function fromPrisma(prisma: any): Database {
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
@@ -16,8 +18,14 @@ export function fromPrisma(prisma: any): Database {
     // Clients with extensions share it.
     pool: prisma._engineConfig,
     isInTransaction: () => !hasMethods(prisma, '$connect'),
-    transaction: (run) => prisma.$transaction((tx: unknown) => (nests(tx) ? runInSavepoint(tx, run) : run(tx))),
-    guard: (tx) => new (nests(tx) ? GuardInSavepoint : PrismaGuard)(toSession(tx), prisma),
+    transaction(run) {
+      const runWithStandIn = (tx: unknown): Promise<void> => run(createStandIn(tx, ...RAW_METHODS));
+      return prisma.$transaction((tx: unknown) =>
+        nests(tx) ? runInSavepoint(tx, runWithStandIn) : runWithStandIn(tx),
+      );
+    },
+    guard: (tx) =>
+      new (nests(tx) ? GuardInSavepoint : PrismaGuard)(toSession(tx), prisma, { statements: [methodsOf(tx)] }),
   };
 }
 
@@ -37,8 +45,8 @@ class GuardInSavepoint extends SqlGuard {
     return Promise.resolve();
   }
 
-  override verify(): Promise<undefined> {
-    return Promise.resolve(undefined);
+  protected override removeMark(): Promise<void> {
+    return Promise.resolve();
   }
 }
 

@@ -1,9 +1,10 @@
 import { claimInSql } from '../claim-fence.js';
-import { hasCode, hasMessage } from '../database-errors.js';
+import { hasCode, hasMessage, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import type { Claim } from '../fence.js';
 import { evaluate } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
+import { StatementFilter, type Outlets } from './statement-filter.js';
 
 const MARK = 'fence_claimed';
 const COMMIT_REFUSED = 'Only fencedTransaction may commit this transaction';
@@ -26,20 +27,21 @@ const CURSOR: Mark = {
   remove: `CLOSE ${MARK}`,
 };
 
-/** PostgreSQL refuses all statements after a failed one. */
-const IN_FAILED_TRANSACTION = '25P02';
-
 /** By the handle of the database, so that its server is asked only once. */
 const postgresMarks = new WeakMap<object, Mark>();
 
 /** Guards a transaction in an SQL database. */
 export class SqlGuard implements Guard {
   #mark = SAVEPOINT;
+  readonly #filter: StatementFilter;
 
   constructor(
     protected readonly session: SqlSession,
     private readonly handle: object,
-  ) {}
+    outlets: Outlets,
+  ) {
+    this.#filter = new StatementFilter(session.dialect, outlets);
+  }
 
   claim(claim: Claim): Promise<void> {
     return claimInSql(this.session, claim);
@@ -50,12 +52,24 @@ export class SqlGuard implements Guard {
     await this.run(this.#mark.set);
   }
 
-  async verify(): Promise<Failure | undefined> {
+  async watch(work: () => Promise<unknown>): Promise<unknown> {
+    this.#filter.start();
     try {
-      await this.run(this.#mark.remove);
+      return await work();
+    } finally {
+      this.#filter.stop();
+    }
+  }
+
+  async verify(): Promise<Failure | undefined> {
+    const { refusal, lastError } = this.#filter;
+    if (refusal) return { reason: 'ended', cause: refusal };
+    try {
+      await this.removeMark();
       return undefined;
     } catch (cause) {
-      return { reason: hasCode(cause, IN_FAILED_TRANSACTION) ? 'rolled-back' : 'ended', cause };
+      if (!hasCode(cause, IN_FAILED_TRANSACTION)) return { reason: 'ended', cause };
+      return { reason: 'rolled-back', cause: lastError ?? cause };
     }
   }
 
@@ -68,7 +82,7 @@ export class SqlGuard implements Guard {
   }
 
   hasCaused(error: unknown): boolean {
-    return hasMessage(error, COMMIT_REFUSED);
+    return this.#filter.hasCaused(error) || hasMessage(error, COMMIT_REFUSED);
   }
 
   async identify(): Promise<string | undefined> {
@@ -87,6 +101,10 @@ export class SqlGuard implements Guard {
     const mark = String(await evaluate(this.session, 'version()')).startsWith('PostgreSQL') ? CURSOR : SAVEPOINT;
     postgresMarks.set(this.handle, mark);
     return mark;
+  }
+
+  protected removeMark(): Promise<void> {
+    return this.run(this.#mark.remove);
   }
 
   protected async run(sql: string): Promise<void> {

@@ -21,8 +21,6 @@ export interface Subject {
   fail(tx: any): Promise<unknown>;
   /** Whether the transaction can still commit after that statement. */
   readonly survivesErrors: boolean;
-  /** Whether a write after this ending is refused, and not only reported. */
-  blocksWriteAfter(ending: string): boolean;
 }
 
 const FAILURE = new Error('undo');
@@ -77,11 +75,11 @@ export function testGuardedTransaction(subject: Subject): void {
         expect(await subject.total()).toBe(7);
       });
 
-      it('reports no later write as a success', async () => {
+      it('saves no later write, also if the work catches the error of that step', async () => {
         let hasWorkEnded = false;
         const call = fenced(lock, async (tx) => {
           try {
-            await end(tx);
+            await (async () => end(tx))().catch(() => undefined);
             await subject.write(tx, 99);
           } finally {
             await setImmediate();
@@ -90,8 +88,7 @@ export function testGuardedTransaction(subject: Subject): void {
         });
         await expect(call).rejects.toThrow();
         expect(hasWorkEnded).toBe(true);
-        if (subject.blocksWriteAfter(ending)) expect(await subject.total()).toBe(0);
-        else await expect(call).rejects.toMatchObject({ code: 'FENCED_TRANSACTION', reason: 'ended' });
+        expect(await subject.total()).toBe(0);
       });
     });
 

@@ -175,5 +175,6 @@ export const LIBRARY_ENDINGS: Record<string, Record<string, (tx: any) => unknown
   Knex: { 'commit()': (tx) => tx.commit(), 'rollback()': (tx) => tx.rollback() },
   Sequelize: { 'commit()': (tx) => tx.commit(), 'rollback()': (tx) => tx.rollback() },
   MikroORM: { 'commit()': (tx) => tx.commit(), 'rollback()': (tx) => tx.rollback() },
-  'postgres.js': { 'rollback()': (tx) => tx.rollback() },
+  'postgres.js': { 'rollback()': (tx) => tx.rollback(), 'a template': (tx) => tx`ROLLBACK` },
+  Prisma: { 'a template': (tx) => tx.$executeRaw`ROLLBACK` },
 };

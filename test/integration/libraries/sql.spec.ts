@@ -14,6 +14,12 @@ import { eventually } from '../../support/eventually.js';
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
 const resource = 'counter';
+/** Statements that end a transaction, although their first word doesn't show it. */
+const UNRECOGNIZED_ENDINGS: Record<Family, string[]> = {
+  postgres: [';COMMIT', ';ROLLBACK'],
+  mysql: ['/*! COMMIT */', '/*! ROLLBACK */'],
+  sqlite: ['INSERT OR ROLLBACK INTO fencing_tokens SELECT * FROM fencing_tokens'],
+};
 let load: Load;
 
 beforeAll(async () => {
@@ -83,7 +89,6 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       async (tx: unknown) => {
         for (const each of sql) await library.query(tx, each);
       };
-    const changesSession = family === 'mysql' && ['driver', 'TypeORM', 'Drizzle', 'Kysely'].includes(name);
     testGuardedTransaction({
       root: () => library.root,
       read: (tx) => read(library, tx),
@@ -95,17 +100,34 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         ROLLBACK: statements('ROLLBACK'),
         'ROLLBACK and a new transaction':
           family === 'sqlite' ? statements('ROLLBACK', 'BEGIN') : statements('ROLLBACK AND CHAIN'),
+        ...(family === 'mysql' && { BEGIN: statements('BEGIN'), TRUNCATE: statements('TRUNCATE fencing_tokens') }),
         ...LIBRARY_ENDINGS[name],
       },
       fail: statements('UPDATE missing SET total = 0'),
       survivesErrors: family !== 'postgres',
-      blocksWriteAfter: (ending) =>
-        changesSession ||
-        (family === 'sqlite' && ['Prisma', 'Drizzle'].includes(name)) ||
-        (family === 'postgres' && /^commit/i.test(ending)) ||
-        (ending.endsWith('()') && !['TypeORM', 'MikroORM'].includes(name)) ||
-        ending.endsWith('new transaction'),
     });
+
+    it.each(UNRECOGNIZED_ENDINGS[family])('fencedTransaction asks the database, and fails after %s', async (sql) => {
+      const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+        await statements(sql)(tx).catch(() => undefined);
+        await library.query(tx, 'UPDATE counter SET total = 99');
+      });
+      await expect(call).rejects.toThrow();
+      const changesSession = family === 'mysql' && ['driver', 'TypeORM', 'Drizzle', 'Kysely'].includes(name);
+      if (changesSession) expect(await total()).toBe(0);
+      // Some libraries refuse the write themselves.
+      else if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
+    });
+
+    if (family === 'postgres' && name !== 'Prisma' && name !== 'postgres.js') {
+      it('fencedTransaction has the error that the work has caught as its cause', async () => {
+        const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+          const failing = ['INSERT INTO fencing_tokens SELECT * FROM fencing_tokens', 'SELECT 1'];
+          for (const sql of failing) await statements(sql)(tx).catch(() => undefined);
+        });
+        await expect(call).rejects.toMatchObject({ reason: 'rolled-back', cause: { code: '23505' } });
+      });
+    }
 
     if (name !== 'driver' && name !== 'Sequelize') {
       it('fencedTransaction refuses a transaction of the application', async () => {
@@ -115,6 +137,13 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
     }
 
     if (name === 'TypeORM') {
+      it('fencedTransaction refuses a repository, and names what to give', async () => {
+        const repository = new (load('typeorm').Repository)('Invoice', library.root.manager);
+        const fence = { resource, token: OLD };
+        await expect(fencedTransaction(repository, fence, () => 1)).rejects.toThrow('give the `DataSource`');
+        expect(await fencedTransaction(repository.manager, fence, () => 1)).toBe(1);
+      });
+
       it('refuses a query runner without a transaction, but not one whose transaction was begun with SQL', async () => {
         const runner = library.root.createQueryRunner();
         for (const db of [runner, runner.manager]) {
