@@ -9,7 +9,6 @@ import { fromMongoose } from './mongoose.js';
 import { MysqlGuard } from './mysql-guard.js';
 import { fromPrisma } from './prisma.js';
 import { SqlGuard } from './sql-guard.js';
-import { createStandIn, methodsOf } from './stand-in.js';
 import type { Outlets } from './statement-filter.js';
 
 /** Recognizes libraries by their methods, because none of them is a dependency. */
@@ -152,11 +151,24 @@ function fromSequelize(sequelize: any): Database {
 }
 
 function fromPostgresJs(sql: any): Database {
+  // The transaction is a template tag. The work calls it through a method, which the guard can replace.
+  const tag = { send: (..._args: unknown[]): unknown => undefined };
+  const withTag = (tx: any): unknown => {
+    tag.send = (...args) => tx(...args);
+    // With other arguments than a template, it builds a part of a statement, such as an identifier.
+    return new Proxy(tx, { apply: (_tx, _self, args) => (args[0]?.raw ? tag.send(...args) : tx(...args)) });
+  };
+  const outlets = (tx: unknown): Outlets => ({
+    statements: [
+      [tx, 'unsafe'],
+      [tag, 'send'],
+    ],
+  });
   return {
-    ...withCallback(sql, { mayChangeSession: false, outlets: (tx) => ({ statements: [methodsOf(tx)] }) }),
+    ...withCallback(sql, { mayChangeSession: false, outlets }),
     // A reserved connection can't begin a transaction either.
     isInTransaction: () => hasMethods(sql, 'savepoint') || !hasMethods(sql, 'begin'),
-    transaction: (run) => sql.begin((tx: unknown) => run(createStandIn(tx, 'unsafe'))),
+    transaction: (run) => sql.begin((tx: unknown) => run(withTag(tx))),
   };
 }
 

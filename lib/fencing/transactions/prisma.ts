@@ -3,29 +3,50 @@ import { hasCode } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
 import { dialectOf, toSession } from '../sql-session.js';
 import { FailedCommit, type Database } from './database.js';
+import { MYSQL_DEADLOCK } from './mysql-guard.js';
 import { SqlGuard } from './sql-guard.js';
-import { createStandIn, methodsOf } from './stand-in.js';
 
 const CANNOT_BE_PREPARED = '1295';
-const RAW_METHODS = ['$queryRaw', '$queryRawUnsafe', '$executeRaw', '$executeRawUnsafe'];
+/** The code of Prisma for a deadlock in a query of a model. */
+const WRITE_CONFLICT = 'P2034';
+
+/** Sends the queries of one transaction. The methods of the transaction can't be replaced, because its client has the same. */
+class QuerySender {
+  #deadlock: unknown;
+
+  constructor(private readonly isMysql: boolean) {}
+
+  /** MySQL has rolled back after a deadlock, and would commit each further query at once. */
+  async send(args: unknown, query: (args: unknown) => Promise<unknown>): Promise<unknown> {
+    if (this.#deadlock) throw this.#deadlock;
+    try {
+      return await query(args);
+    } catch (error) {
+      if (this.isMysql && hasCode(error, MYSQL_DEADLOCK, WRITE_CONFLICT)) this.#deadlock = error;
+      throw error;
+    }
+  }
+}
 
 export function fromPrisma(prisma: any): Database {
+  const isMysql = dialectOf(prisma._activeProvider) === 'mysql';
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
-  const nests = (tx: unknown): boolean =>
-    dialectOf(prisma._activeProvider) === 'mysql' && hasMethods(tx, '$transaction');
+  const nests = (tx: unknown): boolean => isMysql && hasMethods(tx, '$transaction');
+  // Each attempt gets its own.
+  let sender: QuerySender;
   return {
     handle: prisma,
     // Clients with extensions share it.
     pool: prisma._engineConfig,
     isInTransaction: () => !hasMethods(prisma, '$connect'),
     transaction(run) {
-      const runWithStandIn = (tx: unknown): Promise<void> => run(createStandIn(tx, ...RAW_METHODS));
-      return prisma.$transaction((tx: unknown) =>
-        nests(tx) ? runInSavepoint(tx, runWithStandIn) : runWithStandIn(tx),
-      );
+      const own = (sender = new QuerySender(isMysql));
+      const extension = { query: { $allOperations: ({ args, query }: any) => own.send(args, query) } };
+      const client = prisma.$extends?.(extension) ?? prisma;
+      return client.$transaction((tx: unknown) => (nests(tx) ? runInSavepoint(tx, run) : run(tx)));
     },
     guard: (tx) =>
-      new (nests(tx) ? GuardInSavepoint : PrismaGuard)(toSession(tx), prisma, { statements: [methodsOf(tx)] }),
+      new (nests(tx) ? GuardInSavepoint : PrismaGuard)(toSession(tx), prisma, { statements: [[sender, 'send']] }),
   };
 }
 

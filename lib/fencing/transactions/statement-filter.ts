@@ -62,7 +62,8 @@ export class StatementFilter {
   }
 
   hasCaused(error: unknown): boolean {
-    return this.refusal !== undefined && (error === this.refusal || hasMessage(error, UNKNOWN_COLUMN));
+    if (!this.refusal) return false;
+    return error === this.refusal || hasMessage(error, UNKNOWN_COLUMN) || hasCode(error, IN_FAILED_TRANSACTION);
   }
 
   #refuse(): Error {

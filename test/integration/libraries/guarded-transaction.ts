@@ -63,7 +63,7 @@ export function testGuardedTransaction(subject: Subject): void {
       expect(await subject.total()).toBe(1);
     });
 
-    describe.each(Object.entries(subject.endings))('after %s in the work', (ending, end) => {
+    describe.each(Object.entries(subject.endings))('after %s in the work', (_ending, end) => {
       it('fails, also if the work catches all errors', async () => {
         const call = fenced(lock, async (tx) => {
           await subject.write(tx, 1);

@@ -119,13 +119,14 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       else if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
     });
 
-    if (family === 'postgres' && name !== 'Prisma' && name !== 'postgres.js') {
+    if (family === 'postgres' && name !== 'postgres.js') {
       it('fencedTransaction has the error that the work has caught as its cause', async () => {
         const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
           const failing = ['INSERT INTO fencing_tokens SELECT * FROM fencing_tokens', 'SELECT 1'];
           for (const sql of failing) await statements(sql)(tx).catch(() => undefined);
         });
-        await expect(call).rejects.toMatchObject({ reason: 'rolled-back', cause: { code: '23505' } });
+        await expect(call).rejects.toMatchObject({ reason: 'rolled-back' });
+        expect(inspect(await call.catch(({ cause }: Error) => cause))).toContain('23505');
       });
     }
 
@@ -219,11 +220,10 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         await library.query(tx, 'UPDATE counter SET total = 99');
       });
       await expect(call.finally(() => rival.release())).rejects.toThrow(
-        /ended before its work did|rollback has been called|already complete/,
+        /ended before its work did|rollback has been called|already complete|Deadlock found/,
       );
       expect(inspect(caught)).toMatch(/deadlock/i);
-      // Prisma gives no access to its connection, so the late write is only reported.
-      if (name !== 'Prisma') expect(await total()).toBe(1);
+      expect(await total()).toBe(1);
     });
   });
 
