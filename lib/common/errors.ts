@@ -218,6 +218,9 @@ const LOSSES: Record<LossReason, readonly [event: string, remedy: string]> = {
   ],
 };
 
+const AFTER_RETURN =
+  "The work has returned normally, so what it has committed is saved. If all its writes are guarded, set `onLost: 'ignore'` to get its result instead of this error.";
+
 /** Returns the message for one or more lost locks. `subject` names them. */
 export function describeLoss(subject: string, reason: LossReason, count = 1): string {
   const [event, remedy] = LOSSES[reason];
@@ -240,8 +243,10 @@ export class LockLostError extends LockError {
     lock: Pick<LockLostError, 'key' | 'fencingToken'>,
     readonly reason: LossReason,
     result?: unknown,
+    hasReturned = false,
   ) {
-    super(describeLoss(`Lock ${quote(lock.key)} (token ${lock.fencingToken})`, reason));
+    const loss = describeLoss(`Lock ${quote(lock.key)} (token ${lock.fencingToken})`, reason);
+    super(hasReturned ? `${loss} ${AFTER_RETURN}` : loss);
     this.key = lock.key;
     this.fencingToken = lock.fencingToken;
     this.#result = result;
@@ -254,7 +259,7 @@ export class LockLostError extends LockError {
 
   /** Returns this error with the return value of the work under the lock. */
   withResult(result: unknown): LockLostError {
-    return new LockLostError(this, this.reason, result);
+    return new LockLostError(this, this.reason, result, true);
   }
 }
 
@@ -267,7 +272,8 @@ export class LockReentryError extends LockError {
     super(
       `Lock ${quote(key)} is already held by the code that asks for it. ` +
         'If the holder does not await this call, as after `emit()`, give the call a `wait` that is longer than the work of the holder. ' +
-        "If the holder awaits it, waiting can't help. Pass `reentrant: true` to share the lock already held, or take all keys in the outer call.",
+        "If the holder awaits it, waiting can't help. Pass `reentrant: true` to this call to share the lock already held. " +
+        'The outer call must then take all keys of this one, and exclusively unless both have the same `mode` or `slots`.',
     );
   }
 }
@@ -301,9 +307,10 @@ export class StaleTokenError extends LockError {
 const TRANSACTION_FAILURES: Record<FencedTransactionError['reason'], string> = {
   'rolled-back':
     'was rolled back instead of committed, because a statement or a nested call in it had failed. Nothing was saved. ' +
-    "Don't catch that error, or put the statement in a savepoint. For a nested call, catch the error inside of its own work.",
+    "Don't catch that error, or put the statement in a savepoint. For a nested call, catch the error inside of its own work. " +
+    'If `cause` only says that the transaction is aborted, log the error where the work catches it.',
   ended:
-    'ended before its work did. Some of its statements may be saved, also without the guard, so check the data before you repeat the work. ' +
+    'ended before its work did, or the work has tried to end it. Some of its statements may be saved, also without the guard, so check the data before you repeat the work. ' +
     "Don't commit or roll back in the work, don't catch a deadlock, and on MySQL, don't run statements that commit, such as CREATE TABLE or TRUNCATE. " +
     'If the work does none of this, `cause` may show that the server has ended the connection, for example after a pause of the process.',
 };
@@ -318,7 +325,7 @@ export class FencedTransactionError extends LockError {
     readonly token: number,
     /**
      * - `rolled-back`: the work has caught an error after which the transaction can't commit. Nothing was saved.
-     * - `ended`: the work or the server has ended the transaction early. A part of the work may be saved.
+     * - `ended`: the work or the server has ended the transaction early, or the work has tried to. A part of the work may be saved.
      */
     readonly reason: 'rolled-back' | 'ended',
     cause?: unknown,

@@ -11,12 +11,12 @@ type LockParameterDecorator = (target: object, name: string | symbol | undefined
 
 /**
  * Passes the fencing token of the lock to a parameter of a `@WithLock` method. Each holder of a key gets a higher
- * number than all earlier holders. Pass it to every write that the lock protects, so that a write by an earlier holder
- * is refused.
+ * number than all earlier holders. Pass it to a system that refuses lower tokens itself. For `fencedTransaction` and the
+ * other guards of this package, use `@CurrentLock()`.
  *
  * ```ts
- * async bill(@FencingToken() token = 0) {
- *   await fencedTransaction(this.pool, { resource: 'billing', token }, async (tx) => { … });
+ * async publish(@FencingToken() token = 0) {
+ *   await this.storage.put('report', report, { fencingToken: token });
  * }
  * ```
  *
@@ -45,7 +45,14 @@ export function LockSignal(): LockParameterDecorator {
 
 /**
  * Passes the `Lock` to a parameter of a `@WithLock` method. You don't need to release it: it is released when the
- * method ends.
+ * method ends. Give it to each guarded write:
+ *
+ * ```ts
+ * async bill(@CurrentLock() lock?: Lock) {
+ *   await fencedTransaction(this.dataSource, lock, async (manager) => { … });
+ * }
+ * ```
+ *
  * @throws LockOptionsError as `@FencingToken()` does.
  */
 export function CurrentLock(): LockParameterDecorator {

@@ -121,7 +121,9 @@ describe('withLock', () => {
       reason: 'expired',
       result: 'billed',
       fencingToken: held!.fencingToken,
+      message: expect.stringContaining("set `onLost: 'ignore'`"),
     });
+    expect(held!.signal.reason.message).not.toContain('onLost');
   });
 
   it('detects a lease that expired during the last synchronous step of the work', async () => {
