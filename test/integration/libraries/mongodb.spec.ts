@@ -103,11 +103,10 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
         },
         fail: (session) => counters.insertOne({ _id }, { session }),
         survivesErrors: false,
-        blocksWriteAfter: () => true,
       });
 
       const examples = codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js');
-      it.each(examples.filter(({ code }) => code.includes('invoices')))(
+      it.each(examples.filter(({ code }) => code.includes('{ _id: id }')))(
         'runs the example of the docs in line $line',
         async ({ code }) => {
           const scope = {

@@ -116,6 +116,7 @@ describe('A schema tool without models', () => {
     const typeOrm = await LIBRARIES['TypeORM']!(load, 'postgres', database.server.url);
     const sequelize = await LIBRARIES['Sequelize']!(load, 'postgres', database.server.url);
     expect((await typeOrm.root.driver.createSchemaBuilder().log()).upQueries).toEqual([]);
+    await typeOrm.root.synchronize();
     await sequelize.root.sync({ alter: true });
     await Promise.all([typeOrm.close(), sequelize.close()]);
     expect(await countTables()).toBe(6);
