@@ -4,6 +4,7 @@ import {
   LockBusyError,
   LockOptionsError,
   LockUnavailableError,
+  type LockHolder,
   type LockLostError,
   type LossReason,
 } from '../common/errors.js';
@@ -59,6 +60,16 @@ export interface LockEventMap {
    * `autoRenew`.
    */
   readonly overrun: HeldLockEvent;
+  /**
+   * A call was refused by another process that has stopped renewing its lock. Emitted once for all keys of that process.
+   * No renewal has arrived for `silentMs`, and without one, the key stays taken for `remainingMs`.
+   */
+  readonly holderStalled: LockCallEvent & {
+    readonly holder: LockHolder;
+    readonly ttlMs: number;
+    readonly silentMs: number;
+    readonly remainingMs: number;
+  };
   readonly nodeDown: NodeEvent & { readonly reason: string };
   readonly nodeUp: NodeEvent;
   /** A node has answered a request, which can be for many locks. */
@@ -84,6 +95,7 @@ const CHANNELS: Readonly<Record<LockEventName, Channel>> = {
   lost: channel('nestjs-fenced-lock:lost'),
   released: channel('nestjs-fenced-lock:released'),
   overrun: channel('nestjs-fenced-lock:overrun'),
+  holderStalled: channel('nestjs-fenced-lock:holderStalled'),
   nodeDown: channel('nestjs-fenced-lock:nodeDown'),
   nodeUp: channel('nestjs-fenced-lock:nodeUp'),
   nodeAnswered: channel('nestjs-fenced-lock:nodeAnswered'),
@@ -186,6 +198,10 @@ export class LockEventReporter implements StoreObserver {
     const { reason } = loss;
     if (reason === 'expired' && !lock.autoRenew) this.emitter.emit('overrun', () => this.#lockEvent(lock));
     this.emitter.emit('lost', () => ({ ...this.#lockEvent(lock), reason }));
+  }
+
+  holderStalled(stalled: Omit<LockEventMap['holderStalled'], 'manager' | 'keys'>): void {
+    this.emitter.emit('holderStalled', () => ({ manager: this.manager, keys: [stalled.key], ...stalled }));
   }
 
   nodeDown(node: string, reason: string): void {

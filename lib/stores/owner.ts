@@ -16,7 +16,12 @@ export function podName(host = hostname()): string {
   return host.replace(/[^\w.-]/g, '-').slice(-LONGEST_HOST) || 'unnamed';
 }
 
-type OwnerSettings = { readonly isElection?: true; readonly slots?: number | undefined };
+interface OwnerSettings {
+  readonly isElection?: true;
+  readonly slots?: number | undefined;
+  readonly autoRenew?: boolean;
+  readonly ttlMs?: number;
+}
 
 /** What the holder uses the key for, unless it is an ordinary lock. */
 export interface LockUse {
@@ -32,6 +37,9 @@ export interface LockUse {
  * Creates the owner ids for the attempts of one manager: `<host>-<pid>-<random>/<time>-<number>`, with `-leader` or
  * `-slots4` at the end for a `LockUse`. The part before the slash identifies the manager. It contains neither spaces nor
  * slashes.
+ *
+ * If the lock is renewed, `0<ttl in ms>r` stands before the number. Earlier releases read it as a part of the number,
+ * and none of their own numbers continues after a leading 0.
  */
 export class Owners {
   readonly #manager: string;
@@ -47,14 +55,16 @@ export class Owners {
   }
 
   /** @param correctionMs what to add to the clock of this process, so that other processes see the right time */
-  next({ wall }: Timestamp, correctionMs = 0, { isElection, slots }: OwnerSettings = {}): string {
+  next({ wall }: Timestamp, correctionMs = 0, settings: OwnerSettings = {}): string {
+    const { isElection, slots } = settings;
+    const ttlMs = renewedTtlOf(settings);
     const time = wall + correctionMs;
     if (time !== this.#time) {
       this.#time = time;
       this.#prefix = `${this.#manager}/${Math.max(0, Math.floor(time)).toString(RADIX)}-`;
     }
     // Unlike `+`, `join` returns one flat string, which takes less memory.
-    const owner = [this.#prefix, (this.#count++).toString(RADIX)].join('');
+    const owner = [this.#prefix, ttlMs === undefined ? '' : `0${ttlMs}r`, (this.#count++).toString(RADIX)].join('');
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
   }
@@ -69,6 +79,17 @@ export class Owners {
   includes(owner: string): boolean {
     return owner.startsWith(`${this.#manager}/`);
   }
+}
+
+/** Returns the ttl that an owner announces. A slot announces none, because it can go to a call with other options. */
+export function renewedTtlOf({ autoRenew, ttlMs, slots }: OwnerSettings): number | undefined {
+  return autoRenew && ttlMs !== undefined && slots === undefined ? Math.floor(ttlMs) : undefined;
+}
+
+/** Returns the ttl with which this owner renews its lock, in ms. Undefined if it doesn't, or doesn't say. */
+export function readRenewedTtl(owner: string): number | undefined {
+  const [, ttlMs] = /^[^/]+\/[0-9a-z]+-0(\d+)r/.exec(owner) ?? [];
+  return ttlMs === undefined ? undefined : Number(ttlMs);
 }
 
 /** Returns the part that all owners of one manager have in common. */
