@@ -4,9 +4,10 @@ import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '
 import { allTrue, pause } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../stores/lock-store.js';
-import { Owners, readOwner } from '../stores/owner.js';
+import { Owners, readOwner, readRenewedTtl, renewedTtlOf } from '../stores/owner.js';
 import { HeldLock, type HeldLockContext } from './held-lock.js';
 import type { LockSettings } from './lock.options.js';
+import type { StalledHolders } from './stalled-holders.js';
 import { methodsFor } from './store-client.js';
 import { Timeout } from './watchdog.js';
 
@@ -100,6 +101,7 @@ export class Acquirer {
     private readonly store: LockStore,
     private readonly runtime: Runtime,
     private readonly context: HeldLockContext,
+    private readonly stalledHolders?: StalledHolders,
     owners = new Owners(runtime.random),
   ) {
     this.#owners = owners;
@@ -107,7 +109,7 @@ export class Acquirer {
 
   /** Returns an acquirer for the same locks that sends its requests through `store`. */
   through(store: LockStore): Acquirer {
-    return new Acquirer(store, this.runtime, this.context, this.#owners);
+    return new Acquirer(store, this.runtime, this.context, this.stalledHolders, this.#owners);
   }
 
   /**
@@ -169,6 +171,9 @@ export class Acquirer {
    * exclusive lock, so the next attempt of a reader turns it into a shared one.
    */
   takeHandOff(keys: Keys, owner: string, settings: LockSettings): HeldLock | undefined {
+    // The attempt may be that of a call with other options. Then its owner would announce renewals that never come.
+    const announcedTtlMs = readRenewedTtl(owner);
+    if (announcedTtlMs !== undefined && announcedTtlMs !== renewedTtlOf(settings)) return undefined;
     const handOff = settings.mode === 'shared' ? undefined : this.store.takeHandOff?.(keys[0], owner);
     if (!handOff) return undefined;
     this.#owners.unanswered.delete(owner);
@@ -219,7 +224,12 @@ export class Acquirer {
     waitingCall?: WaitingCall,
   ): Promise<StoreGrant | FailedAttempt> {
     const request = methodsFor(this.store, settings).acquire(key, owner, settings.ttlMs, waitingCall);
-    return request.then((result) => (result.acquired ? result : busy(key, result, this.#owners, settings.mode)));
+    return request.then((result) => {
+      if (result.acquired) return result;
+      // This process reports its own missing renewals as they happen.
+      if (!this.#owners.includes(result.owner ?? '')) this.stalledHolders?.check(key, settings.label, result);
+      return busy(key, result, this.#owners, settings.mode);
+    });
   }
 
   async #requestKeys(

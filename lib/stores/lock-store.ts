@@ -143,7 +143,8 @@ export interface LockStore {
 
   /**
    * Optional. Returns what to add to the wall clock of this process to get the time of the servers, in ms. 0 if that is
-   * unknown, or too little to matter. The manager uses it only to show since when a lock is held.
+   * unknown, or too little to matter. The manager corrects the times that it stores, and reports the difference in its
+   * health.
    */
   clockCorrection?(): number;
 
@@ -191,6 +192,11 @@ export type AcquireResult =
       readonly acquired: false;
       /** When the key is free at the latest, if its owner does not renew it. */
       readonly retryAfterMs?: number;
+      /**
+       * The longest time that the lock can have left, if `retryAfterMs` comes from a node or a cache that may have missed
+       * a renewal. Without it, the manager concludes from `retryAfterMs` when the holder has last renewed the lock.
+       */
+      readonly longestLeaseMs?: number;
       /** The present owner, if the store knows it without another request. */
       readonly owner?: string;
       /** The owner has released the key, which stays taken until `keepForMs` is over. */
@@ -327,7 +333,7 @@ export interface NodeHealth {
   readonly clockOffsetMs?: number;
   /** Why the state is not `up`. */
   readonly reason?: string;
-  /** When the quarantine ends, in ms since 1970. */
+  /** When the quarantine ends, in ms since 1970. Undefined until it begins, with the first instance that connects. */
   readonly untilMs?: number;
 }
 

@@ -318,7 +318,7 @@ describe('Calls in the queue of the store', () => {
   it('pass a hand-off on to the next call of the process if they have just ended', async () => {
     const { runtime, locks, asked, grants } = lined();
     const controller = new AbortController();
-    watch(locks.acquire('a', { wait: '1h', signal: controller.signal }));
+    watch(locks.acquire('a', { wait: '1h', ttl: '500ms', signal: controller.signal }));
     const next = watch(locks.acquire('a', { wait: '1h', ttl: '500ms' }));
     await runtime.advance(0);
     controller.abort();
@@ -330,6 +330,21 @@ describe('Calls in the queue of the store', () => {
     expect(lock.remaining).toBeGreaterThan(0);
     expect(lock.remaining).toBeLessThanOrEqual(500 - SENT_AGO_MS);
   });
+
+  it.each([{ ttl: '5s' }, { autoRenew: false }])(
+    'claim a hand-off with a new owner if the last one announces other renewals than %j',
+    async (options) => {
+      const { runtime, locks, asked, grants } = lined();
+      const controller = new AbortController();
+      watch(locks.acquire('a', { wait: '1h', signal: controller.signal }));
+      watch(locks.acquire('a', { wait: '1h', ...options }));
+      await runtime.advance(0);
+      controller.abort();
+      grants.set(asked[0]!.owner, 5);
+      await runtime.advance(0);
+      expect(asked.map(({ place }) => place.previousOwner)).toEqual([undefined, asked[0]!.owner]);
+    },
+  );
 
   it('pass their place on to the next call, even if that one wants other keys as well', async () => {
     const { runtime, locks, asked, left } = lined();

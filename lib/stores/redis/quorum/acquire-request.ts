@@ -6,6 +6,9 @@ import { parseOwner } from '../node/reply-parser.js';
 import { type Vote, MajorityVote, type NodeGroup, QuorumRequest } from './quorum-request.js';
 import type { WaitingWriters } from './waiting-writers.js';
 
+/** Nodes get a renewal at almost the same time. With a larger difference, one of them has missed it. */
+const MISSED_RENEWAL_MS = 1000;
+
 /**
  * One attempt to acquire a key on a majority of the nodes:
  * 1. Each node that grants the key raises its fence at least to the proposed token. The highest fence of the majority
@@ -96,9 +99,12 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
     }
     if (isSplit) return { acquired: false, splitVote: true };
     const retryAfterMs = this.#retryAfterMs();
+    // Each successful renewal has reached at least one node of this majority.
+    const longestLeaseMs = Math.max(...this.no.map(({ reply }) => reply.holder?.remainingMs ?? 0));
     return {
       acquired: false,
       ...(retryAfterMs > 0 ? { retryAfterMs } : {}),
+      ...(retryAfterMs > 0 && longestLeaseMs > retryAfterMs + MISSED_RENEWAL_MS ? { longestLeaseMs } : {}),
       ...(holder === READERS ? { shared: true } : holder === undefined ? {} : parseOwner(holder)),
       ...(this.handOffs ? { queued: true } : {}),
     };

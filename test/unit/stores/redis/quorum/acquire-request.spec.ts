@@ -20,6 +20,23 @@ function acquireWhenHeldBy(...holders: (string | undefined)[]): Promise<AcquireR
   return new RedlockStore(nodes, settings, systemRuntime).acquire('a', 'me', 30_000);
 }
 
+describe('A refusal', () => {
+  it('has the longest lease if one node of its majority has missed a renewal', async () => {
+    const nodes = [5000, 28_000, undefined].map((remainingMs, index) =>
+      promisedNode(`node ${index}`, async (): Promise<NodeReply> => {
+        if (remainingMs === undefined) return { status: 'yes', token: 1 };
+        return { status: 'no', token: 0, holder: { owner: 'x', remainingMs } };
+      }),
+    );
+    const store = new RedlockStore(
+      nodes,
+      { nodeTimeoutMs: 1000, quarantineMs: 0, log: () => undefined },
+      systemRuntime,
+    );
+    expect(await store.acquire('a', 'me', 30_000)).toMatchObject({ retryAfterMs: 5000, longestLeaseMs: 28_000 });
+  });
+});
+
 describe('Split vote', () => {
   afterEach(() => void jest.useRealTimers());
 
