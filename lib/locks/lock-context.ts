@@ -1,11 +1,13 @@
 import { Acquirer } from './acquirer.js';
 import { CompletedWork } from './completed-work.js';
 import { ForcedReleases } from './forced-releases.js';
+import type { HeldLockContext } from './held-lock.js';
 import { type LockCallContext } from './lock-call.js';
 import { transferLock } from './lock-transfer.js';
 import { LockWarnings } from './lock-warnings.js';
 import { Semaphores } from './semaphore.js';
 import { Shutdown } from './shutdown.js';
+import { describeStalledHolder, StalledHolders } from './stalled-holders.js';
 import { StoreClient } from './store-client.js';
 import { Waiters } from './waiters.js';
 import { Watchdog } from './watchdog.js';
@@ -24,7 +26,7 @@ export function createLockContext(
   const shutdown = new Shutdown(runtime, store, log);
   const client = new StoreClient(store);
   const completedWork = new CompletedWork(capabilities, runtime);
-  const acquirer = new Acquirer(store, runtime, {
+  const heldLockContext: HeldLockContext = {
     ...{ client, capabilities, completedWork, clock: runtime.clock },
     watchdog: new Watchdog(runtime, (send) => client.batch(send)),
     transfer: async (...args) => transferLock(capabilities.require('transfer'), runtime, ...args),
@@ -50,7 +52,12 @@ export function createLockContext(
         if (loss?.reason === 'taken') forcedReleases.explainLoss(lock);
       },
     },
+  };
+  const stalledHolders = new StalledHolders(runtime.clock, (stalled) => {
+    log.warn(describeStalledHolder(stalled, runtime.clock.wall(), warnings.commandFlags));
+    reporter.holderStalled(stalled);
   });
+  const acquirer = new Acquirer(store, runtime, heldLockContext, stalledHolders);
   const semaphores = new Semaphores({ store, runtime, acquirer, waiters });
   return { ...given, capabilities, acquirer, completedWork, waiters, semaphores, shutdown, warnings, forcedReleases };
 }

@@ -261,7 +261,11 @@ export class KubernetesStore implements LockStore {
     const { name, owner } = attempt;
     const before = this.#leases.find(name);
     // The watch wakes a waiting caller, so its other attempts need no request.
-    let isConfirmed = isWaiting && this.#leases.isCurrent(name);
+    if (isWaiting && this.#leases.isCurrent(name) && this.#leases.remainingMs(name) > 0) {
+      // The watch may have missed a renewal.
+      return { ...this.#refuse(name), longestLeaseMs: before!.durationMs };
+    }
+    let isConfirmed = false;
     for (let conflicts = 0; conflicts < MAX_CONFLICTS; isConfirmed = true) {
       if (this.#leases.remainingMs(name) > 0) {
         if (isConfirmed) return this.#refuse(name);
@@ -367,7 +371,7 @@ export class KubernetesStore implements LockStore {
     return new Deadline(clock, now(clock), ttlMs);
   }
 
-  #refuse(name: string): AcquireResult {
+  #refuse(name: string): Extract<AcquireResult, { acquired: false }> {
     const { remainingMs, owner, released } = this.#toState(this.#leases.find(name)!);
     return {
       acquired: false,
