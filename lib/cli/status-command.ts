@@ -12,15 +12,16 @@ import { EXIT, type CliArguments } from './usage.js';
 
 /** Prints the state of each server, and returns whether locks can be taken as the exit code. */
 export async function status(locks: LockManager, args: CliArguments, print: (text: string) => void): Promise<number> {
-  const { nodes, failoverState, ...own } = await locks.health();
+  const { nodes, failoverState, clockProblem, ...own } = await locks.health();
   const areAllUp = nodes.every((node) => node.state === 'up') && (failoverState ?? 'REDIS') === 'REDIS';
   // An overdue job also makes the health of an application `degraded`, but this command is about the servers.
   const health: StoreHealth = {
     ...{ status: areAllUp ? 'up' : own.status, nodes },
     ...(failoverState === undefined ? {} : { failoverState }),
   };
-  if (args.json) print(`${toPrintableJson(health)}\n`);
-  else print(formatHealth(health, Date.now()) + quarantineHint(health, args));
+  const clock = clockProblem === undefined ? '' : `${clockProblem}\n`;
+  if (args.json) print(`${toPrintableJson({ ...health, clockProblem })}\n`);
+  else print(formatHealth(health, Date.now()) + quarantineHint(health, args) + clock);
   if (!canLock(health)) return EXIT.unavailable;
   return health.status === 'up' ? EXIT.ok : EXIT.degraded;
 }

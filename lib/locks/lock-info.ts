@@ -1,5 +1,6 @@
 import type { LockState, StoreHealth } from '../stores/lock-store.js';
 import { readOwner } from '../stores/owner.js';
+import { describeClockProblem } from '../stores/server-clock.js';
 
 /** The state of a key at one moment. It can change before you read it, so don't decide by it whether to write. */
 export interface LockInfo extends LockState {
@@ -62,13 +63,23 @@ export interface LockHealth extends StoreHealth {
   readonly overdueJobs: readonly string[];
   /** The jobs whose latest scheduled time has no completed run, if a person has to act. Undefined if there are none. */
   readonly incompleteJobs?: readonly string[];
+  /** Says how far the clock of this machine is from the clock of the lock store, if that is more than a second. */
+  readonly clockProblem?: string;
 }
 
 /** @param store undefined if the store can't report its health. Then it counts as well. */
 export function toLockHealth(
   { status, ...store }: StoreHealth = { status: 'up', nodes: [] },
   own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs' | 'incompleteJobs'>,
+  clockCorrectionMs?: number,
 ): LockHealth {
-  const needsAttention = own.lateRenewals > 0 || own.overdueJobs.length > 0 || own.incompleteJobs !== undefined;
-  return { status: status === 'up' && needsAttention ? 'degraded' : status, ...store, ...own };
+  const clockProblem = describeClockProblem(clockCorrectionMs);
+  const hasJobProblem = own.overdueJobs.length > 0 || own.incompleteJobs !== undefined;
+  const needsAttention = own.lateRenewals > 0 || hasJobProblem || clockProblem !== undefined;
+  return {
+    status: status === 'up' && needsAttention ? 'degraded' : status,
+    ...store,
+    ...own,
+    ...(clockProblem === undefined ? {} : { clockProblem }),
+  };
 }

@@ -42,14 +42,24 @@ export class ServerClock {
       if (Math.abs(offsetMs) + errorMs <= MAX_OFFSET_MS) this.#isOff = false;
       if (this.#isOff || Math.abs(offsetMs) - errorMs <= MAX_OFFSET_MS) return;
       this.#isOff = true;
-      const unitMs = Math.abs(offsetMs) > 2 * MINUTE_MS ? MINUTE_MS : 1000;
-      const difference = formatDuration(Math.round(Math.abs(offsetMs) / unitMs) * unitMs);
       this.log(
-        `The clock of this machine is ${difference} ${offsetMs < 0 ? 'ahead of' : 'behind'} the clock of ${this.server}. ` +
+        `${describeOffset(offsetMs, this.server)} ` +
           'Scheduled jobs can start too early or too late by this time, and frequent ones can run twice if clocks differ by an hour or more. Synchronize both machines with NTP.',
       );
     };
   }
+}
+
+function describeOffset(offsetMs: number, server: string): string {
+  const unitMs = Math.abs(offsetMs) > 2 * MINUTE_MS ? MINUTE_MS : 1000;
+  const difference = formatDuration(Math.round(Math.abs(offsetMs) / unitMs) * unitMs);
+  return `The clock of this machine is ${difference} ${offsetMs < 0 ? 'ahead of' : 'behind'} the clock of ${server}.`;
+}
+
+/** Returns a sentence for the `clockCorrection()` of a store, or undefined if the clocks are the same. */
+export function describeClockProblem(correctionMs = 0): string | undefined {
+  if (Math.abs(correctionMs) <= MAX_OFFSET_MS) return undefined;
+  return `${describeOffset(correctionMs, 'the lock store')} Synchronize the clocks with NTP.`;
 }
 
 /** Returns the offset with the smallest amount: one server with the same time is enough to trust the own clock. */
