@@ -327,12 +327,13 @@ export class LockManager {
     const incompleteJobs = jobs
       .filter(({ incomplete, needsAction }) => incomplete && needsAction)
       .map(({ name }) => name);
-    return toLockHealth(health && withAuthority(health), {
+    const own = {
       held: heldLocks.size,
       lateRenewals,
       overdueJobs,
       ...(incompleteJobs.length > 0 && { incompleteJobs }),
-    });
+    };
+    return toLockHealth(health && withAuthority(health), own, this.context.store.clockCorrection?.());
   }
 
   /**

@@ -15,6 +15,17 @@ describe('LockManager.health', () => {
     expect(await locks.health()).toEqual({ status: 'up', nodes: [], held: 0, lateRenewals: 0, overdueJobs: [] });
   });
 
+  it('is degraded while the clock of this machine is wrong, and says so', async () => {
+    let correctionMs = -300_000;
+    const { locks } = manualLocks((memory) => withMethods(memory, { clockCorrection: () => correctionMs }));
+    expect(await locks.health()).toMatchObject({
+      status: 'degraded',
+      clockProblem: expect.stringContaining('The clock of this machine is 5 min ahead of the clock of the lock store.'),
+    });
+    correctionMs = 3;
+    expect(await locks.health()).toEqual({ status: 'up', nodes: [], held: 0, lateRenewals: 0, overdueJobs: [] });
+  });
+
   it('is degraded while locks miss a renewal, and recovers with the next renewal', async () => {
     const { runtime, store, locks } = manualLocks();
     await locks.acquire('a', { ttl: '30s' });
