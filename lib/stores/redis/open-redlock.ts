@@ -6,6 +6,7 @@ import { connect } from './node/connection.js';
 import { rootOf } from './node/key-names.js';
 import { FENCE_RETENTION_MS } from './node/lua.js';
 import { PreflightChecks } from './node/preflight.js';
+import { QuarantineLog } from './node/quarantine-log.js';
 import { RedisNode } from './node/redis-node.js';
 import { RoundTrip } from './node/round-trip.js';
 import { isClusterClient, isNodeRedisClient, isRedisClient } from './redis-client.js';
@@ -64,6 +65,7 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     }),
   );
   const preflightChecks = new PreflightChecks({ log, root, readOnly }, connectionRuntime);
+  const quarantineLog = new QuarantineLog(connectionRuntime.clock, log);
   const nodes = connections.map(({ client, name, own }) => {
     const preflight = preflightChecks.add(client, name, quarantineMs > 0);
     // The timeout of a single node is 1 s, which no measured timeout exceeds.
@@ -75,7 +77,7 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     const warn = (problem: string): void => preflight.logOnce(`Redis node ${name} ${problem}`);
     const acknowledgments =
       replicas > 0 ? new ReplicaAcknowledgments(client, { replicas, own, root, warn }, timers) : undefined;
-    return new RedisNode(client, { ...settings, preflight, roundTrip, acknowledgments }, timers);
+    return new RedisNode(client, { ...settings, preflight, quarantineLog, roundTrip, acknowledgments }, timers);
   });
   await Promise.all(nodes.map((node) => node.whenReady(CONNECT_TIMEOUT_MS)));
   try {
@@ -84,6 +86,7 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     await Promise.all(nodes.map((node) => node.close()));
     throw error;
   }
+  quarantineLog.endStartup();
   return new RedlockStore(nodes, { nodeTimeoutMs, quarantineMs, log, root, waitsForReplicas: replicas > 0 }, runtime);
 }
 

@@ -1,4 +1,5 @@
 import { now } from '../../common/deadline.js';
+import { formatDuration } from '../../common/errors.js';
 import { anyResults } from '../../common/promises.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { PrimaryStore } from '../fallback-store.js';
@@ -221,7 +222,9 @@ export class RedlockStore implements PrimaryStore {
   }
 
   clockCorrection(): number {
-    return smallestOffset(this.#group.nodes.map(({ clock }) => clock?.correctionMs ?? 0));
+    // A node that has never answered must not hide the difference to the others.
+    const known = this.#group.nodes.flatMap(({ clock }) => (clock?.offsetMs === undefined ? [] : clock.correctionMs));
+    return smallestOffset(known);
   }
 
   inspect(key: string): Promise<LockState> {
@@ -277,6 +280,10 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
           ...(offsetMs === undefined ? {} : { clockOffsetMs: offsetMs }),
         };
         if (reply.status !== 'quarantined') return resolve({ ...answered, state: 'up' });
+        if (reply.isPending) {
+          const reason = `it started without data. Start the application: the server grants locks ${formatDuration(reply.remainingMs)} after the first instance has connected`;
+          return resolve({ ...answered, state: 'quarantine', reason });
+        }
         const untilMs = Math.round(clock.wall() + reply.remainingMs);
         const reason = 'it started without data. Nothing has to be repaired';
         resolve({ ...answered, state: 'quarantine', reason, untilMs });

@@ -104,6 +104,8 @@ export interface RefusalReply {
 export interface QuarantineReply {
   readonly status: 'quarantined';
   readonly remainingMs: number;
+  /** Only for a `ping`: the time does not run yet, because only clients that write nothing have connected. */
+  readonly isPending?: true;
 }
 
 export interface NodeLockState {

@@ -169,7 +169,8 @@ const FIND_MARK = `${CLOCK}
 /**
  * What a node does for each request. A success returns its value alone, because a nested reply takes the client much
  * longer. Everything else returns a list of a status (0 refused, 1 found, 2 in quarantine) and a value. `isDone` and
- * `ping` also return the server's clock, so that clients can compare theirs. `ping` returns the rest of the quarantine.
+ * `ping` also return the server's clock, so that clients can compare theirs. `ping` returns the rest of the quarantine,
+ * as a negative number if it has not begun.
  */
 export const BODIES: Record<NodeVerb, string> = {
   acquire: `
@@ -338,7 +339,9 @@ export const BODIES_WITH_QUARANTINE: Record<NodeVerb, string> = {
   local leftMs = remainingQuarantine()
   return leftMs > 0 and { 2, leftMs } or { 0, now }`,
   ping: `${TRY_WRITE}${CLOCK}
-  return { math.max(0, remainingQuarantine()), now }`,
+  local leftMs = math.max(0, remainingQuarantine())
+  if leftMs > 0 and not redis.call('GET', KEYS[#KEYS]) then return { -leftMs, now } end
+  return { leftMs, now }`,
 };
 
 /**

@@ -1,4 +1,3 @@
-import { formatTime } from '../../../common/errors.js';
 import { withTimeout } from '../../../common/promises.js';
 import { queueMicrotask, type Timers } from '../../../common/runtime.js';
 import type { StoreObserver } from '../../lock-store.js';
@@ -26,6 +25,7 @@ import {
 } from './node-errors.js';
 import { createNodeLogs } from './node-logs.js';
 import type { PreflightCheck } from './preflight.js';
+import type { QuarantineLog } from './quarantine-log.js';
 import { RefusedReleases } from './refused-releases.js';
 import { ReplyParser } from './reply-parser.js';
 import { InFlightBatch, type AwaitedReply, type PendingRequest, RequestBatcher } from './request-batcher.js';
@@ -46,6 +46,7 @@ export interface RedisNodeSettings {
   readonly readOnly?: boolean;
   readonly clock?: ServerClock;
   readonly preflight?: PreflightCheck;
+  readonly quarantineLog?: QuarantineLog;
   /** Only if the timeout of the node is derived from its round trip. */
   readonly roundTrip?: RoundTrip | undefined;
   /** Only with the option `replicas`. */
@@ -335,6 +336,7 @@ export class RedisNode implements LockNode {
     const { handler, timedOut, request } = pending;
     if (typeof reply === 'string') return this.#fail(pending, reply);
     if (reply.serverMs !== undefined) pending.compareClock?.(reply.serverMs);
+    if (!timedOut) this.#logQuarantine(reply);
     if (timedOut) handler.onLateReply(this, reply);
     else if (mayBeRepeated && mayBeRefusedAsRepeated(request, reply)) handler.onFailure(this, CONNECTION_LOST);
     else handler.onReply(this, reply);
@@ -406,16 +408,14 @@ export class RedisNode implements LockNode {
         const reply = this.#parser.parse(PING, answer);
         if (typeof reply === 'string') return;
         compareClock?.(reply.serverMs!);
-        if (reply.status === 'quarantined') this.#logQuarantine(reply.remainingMs);
+        this.#logQuarantine(reply);
       },
       () => undefined,
     );
   }
 
-  #logQuarantine(leftMs: number): void {
-    const end = formatTime(new Date(Date.now() + leftMs));
-    this.settings.log(
-      `Redis node ${this.name} has started without data, and may have forgotten locks. It grants none until they have expired, at ${end}. Nothing has to be repaired, but don't restart another node before that.`,
-    );
+  #logQuarantine(reply: NodeReply): void {
+    if (reply.status !== 'quarantined' || reply.isPending) return;
+    this.settings.quarantineLog?.found(this.name, reply.remainingMs);
   }
 }

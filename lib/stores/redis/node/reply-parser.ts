@@ -126,7 +126,7 @@ export class ReplyParser {
         if (status !== REFUSED && status !== FOUND) return undefined;
         return this.#withClock({ status: status === FOUND ? 'yes' : 'no', token: 0 }, value);
       case 'ping':
-        return this.#withClock(status === 0 ? { status: 'yes', token: 0 } : this.#quarantine(status), value);
+        return this.#withClock(this.#readiness(status), value);
       case 'leave':
       case 'announceWriter':
       case 'withdrawWriter':
@@ -140,6 +140,12 @@ export class ReplyParser {
     const remainingMs = this.#integer(value[1]);
     if (owner === undefined || remainingMs === undefined || remainingMs < NO_EXPIRY) return undefined;
     return { status: 'no', token: 0, holder: { owner, remainingMs } };
+  }
+
+  #readiness(status: number | undefined): NodeReply | undefined {
+    if (status === 0) return { status: 'yes', token: 0 };
+    if (status !== -this.quarantineMs) return this.#quarantine(status);
+    return { status: 'quarantined', remainingMs: this.quarantineMs, isPending: true };
   }
 
   #quarantine(value: unknown): NodeReply | undefined {

@@ -6,6 +6,7 @@ import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { StoreObserver } from '../../../../lib/stores/lock-store.js';
 import { connect } from '../../../../lib/stores/redis/node/connection.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
+import { QuarantineLog } from '../../../../lib/stores/redis/node/quarantine-log.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { eventually } from '../../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../../support/leaks.js';
@@ -205,7 +206,9 @@ describe('RedisNode', () => {
   it('logs the end of the quarantine after the server started without data', async () => {
     const { client, name, own } = await connect({ host: '127.0.0.1', port: server.port }, 0);
     const log = (message: string): void => void logged.push(message);
-    const settings = { name, own, retentionMs: TTL_MS, quarantineMs: TTL_MS, log };
+    const quarantineLog = new QuarantineLog(systemRuntime.clock, log);
+    quarantineLog.endStartup();
+    const settings = { name, own, retentionMs: TTL_MS, quarantineMs: TTL_MS, log, quarantineLog };
     opened.push(new RedisNode(client, settings, systemRuntime.timers));
     await eventually(() => expect(logged).toEqual([expect.stringMatching(/started without data.* at \d{4}-.* UTC\./)]));
   });

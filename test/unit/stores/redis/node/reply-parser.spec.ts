@@ -71,6 +71,11 @@ const VALID: [NodeVerb, unknown, NodeReply][] = [
   ['announceWriter', 0, yes(0)],
   ['withdrawWriter', 0, yes(0)],
   ['ping', [0, NOW_US], { ...yes(0), serverMs: NOW_MS }],
+  [
+    'ping',
+    [-QUARANTINE_MS, NOW_US],
+    { status: 'quarantined', remainingMs: QUARANTINE_MS, isPending: true, serverMs: NOW_MS },
+  ],
   ['ping', [QUARANTINE_MS, NOW_US], { status: 'quarantined', remainingMs: QUARANTINE_MS, serverMs: NOW_MS }],
 ];
 
