@@ -196,13 +196,13 @@ export function describeUser(): string {
 
 /** Explains why there may be no locks. Empty if no server is in quarantine. */
 function describeQuarantine({ nodes }: StoreHealth, nowMs: number): string {
+  const count = nodes.filter(({ state }) => state === 'quarantine').length;
+  if (count === 0) return '';
+  const situation = `${count} of ${nodes.length} servers started without data, and grant no locks for a while (quarantine).`;
   const ends = nodes.flatMap(({ untilMs }) => untilMs ?? []);
-  if (ends.length === 0) return '';
+  if (ends.length < count) return `${situation} That time begins when an instance of the application connects.\n`;
   const remaining = formatDuration(Math.max(0, Math.max(...ends) - nowMs));
-  return (
-    `${ends.length} of ${nodes.length} servers started without data, and grant no locks for a while (quarantine). ` +
-    `Nothing has to be repaired: they grant locks again in ${remaining}.\n`
-  );
+  return `${situation} Nothing has to be repaired: they grant locks again in ${remaining}.\n`;
 }
 
 /** The servers don't know which quarantine the application uses, so it may be a different one. */

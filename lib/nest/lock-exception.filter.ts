@@ -56,7 +56,7 @@ export class LockExceptionFilter extends BaseExceptionFilter {
   protected prepare(exception: LockError, host: ArgumentsHost): void {
     const error = originalOf(exception);
     const { status, canRetry } = toResponse(error);
-    if (error instanceof LockUnavailableError) this.logOutage(error.message);
+    if (error instanceof LockUnavailableError) this.logOutage(error);
     if (error instanceof LockBusyError) logger.debug(error.situation);
     if (error instanceof LockFieldError) logger.debug(error.message);
     if (status === 500) logger.error(error);
@@ -64,7 +64,9 @@ export class LockExceptionFilter extends BaseExceptionFilter {
   }
 
   /** Logs one warning a minute, because an outage can affect thousands of requests. */
-  private logOutage(message: string): void {
+  private logOutage({ message, causes }: LockUnavailableError): void {
+    // The store itself has logged a quarantine or a failover, and when it ends.
+    if (causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined)) return logger.debug(message);
     const now = performance.now();
     if (now - this.outageLoggedAt < OUTAGE_WARNING_INTERVAL_MS) return logger.debug(message);
     this.outageLoggedAt = now;

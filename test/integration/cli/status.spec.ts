@@ -64,7 +64,10 @@ describe('The command status', () => {
     const locks = await connectApplication(servers, log);
     const error = await locks.acquire('a').catch((reason: Error) => reason.message);
     expect(error).toContain('because it started without data (nothing has to be repaired)');
-    await eventually(() => expect(log.filter((line) => line.includes('Nothing has to be repaired'))).toHaveLength(3));
+    await eventually(() => {
+      const lines = log.filter((line) => line.includes('Nothing has to be repaired')).join();
+      for (const server of servers) expect(lines).toContain(address(server));
+    });
     const list = await cli(['ls'], env);
     expect(list.said).toMatch(
       /^No locks.*\n3 of 3 servers started without data.*Nothing has to be repaired.* in \d+s\.\nIf your application sets `quarantine`, .*\n$/,
@@ -79,6 +82,17 @@ describe('The command status', () => {
     expect(said).toMatch(/ quarantine +\d+ms .*Nothing has to be repaired: it grants locks again in \d+s\n/);
     expect(said).toMatch(/\nNo lock can be taken at the moment\.\nIf your application sets `quarantine`, .*\n$/);
     expect(code).toBe(69);
+  });
+
+  it('announces no end of a quarantine before an instance has connected', async () => {
+    const [servers, env] = await startNodes(3);
+    const { code, said } = await cli(['status', '--quarantine', '30'], env);
+    expect(said.match(/Start the application: the server grants locks 30 s after the first instance/g)).toHaveLength(3);
+    expect(said).not.toContain('again in');
+    expect(code).toBe(69);
+    expect((await cli(['ls'], env)).said).toContain('That time begins when an instance of the application connects.');
+    await connectApplication(servers);
+    expect((await cli(['status'], env)).said).toMatch(/it grants locks again in \d+s\n/);
   });
 
   it('exits with 1 while a restarted node is in quarantine', async () => {
@@ -158,7 +172,9 @@ describe('A lock of a machine whose clock is 5 min late', () => {
     const heldFor = /^job:a +\S+ \(\d+\) +\d+(ms|s) /m;
     expect((await cli(['ls'], env)).said).toMatch(heldFor);
     expect((await cli(['ls'], { ...env, ...clock })).said).toMatch(heldFor);
-    expect((await cli(['status'], { ...env, ...clock })).said).toMatch(/ up +\d+ms +\+(5m|4m59s)\n/);
+    const { said } = await cli(['status'], { ...env, ...clock });
+    expect(said).toMatch(/ up +\d+ms +\+(5m|4m59s)\n/);
+    expect(said).toContain('The clock of this machine is 5 min behind the clock of the lock store.');
   });
 });
 

@@ -129,6 +129,17 @@ describe('LockExceptionFilter for other transports', () => {
 });
 
 describe('The log of LockExceptionFilter', () => {
+  it('has no warning about a quarantine, which the store has logged', () => {
+    const [warn, debug] = (['warn', 'debug'] as const).map((level) =>
+      jest.spyOn(Logger.prototype, level).mockReturnValue(),
+    );
+    const error = new LockUnavailableError(KEY, [{ node: 'a', reason: 'in quarantine', untilMs: 1 }]);
+    new LockExceptionFilter().catch(error, contextOf('ws', {}));
+    const counts = [warn!.mock.calls.length, debug!.mock.calls.length];
+    jest.restoreAllMocks();
+    expect(counts).toEqual([0, 1]);
+  });
+
   it('has one warning a minute while the store is unavailable, and the holder of a busy key at debug level', () => {
     const lines: string[] = [];
     for (const level of ['warn', 'debug'] as const) {
