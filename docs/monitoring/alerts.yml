@@ -17,6 +17,30 @@ groups:
           summary: 'Calls of {{ $labels.job }} fail because the lock store is unavailable'
           description: Requests get 503, and scheduled jobs wait. The log has a reason for each server, after "is unavailable".
 
+      # A quarantine or a failover ends by itself, so it is only reported if it takes unusually long.
+      - alert: LockStorePaused
+        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="paused"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Calls of {{ $labels.job }} have failed for minutes, because of a quarantine or a failover'
+          description: '"npx nestjs-fenced-lock status" shows the state of each server, and when it grants locks again.'
+
+      - alert: LockHolderStalled
+        expr: sum by (job, lock_manager, lock_label) (increase(lock_stalled_holders_total[5m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A process has stopped renewing a lock "{{ $labels.lock_label }}", which blocks calls of {{ $labels.job }}'
+          description: The key is free when its ttl ends. The log names the process and that time, after "has stopped renewing".
+
+      - alert: LockClockWrong
+        expr: abs(lock_clock_offset) > 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} of {{ $labels.job }} differs from the clock of the lock store by {{ $value | humanizeDuration }}'
+          description: Scheduled jobs start too early or too late. Synchronize this machine with NTP, or the lock store if all instances have this alert.
+
       - alert: LockNodeDown
         expr: max by (job, lock_manager, lock_node) (lock_node_down) == 1
         for: 5m
@@ -32,9 +56,11 @@ groups:
           summary: 'Locks "{{ $labels.lock_label }}" of {{ $labels.job }} were nearly lost, because their renewals came late'
           description: The event loop of the application is blocked, or the lock store or the network is slow.
 
-      # Jobs on many instances are busy for all but one of them, so the limit is 99 %.
+      # When all instances ask for a key at once, as for a scheduled job, each of them is refused once for each grant.
+      # So the rule compares the grants of all instances with the refusals of one, and their number doesn't matter.
+      # A few refusals without a grant are normal: a run can be long, or its instance can end before the next scrape.
       - alert: LockNearlyAlwaysBusy
-        expr: sum by (job, lock_manager, lock_label) (increase(lock_attempts_total{lock_outcome="granted"}[1h])) < 0.01 * sum by (job, lock_manager, lock_label) (increase(lock_attempts_total{lock_outcome="busy"}[1h]))
+        expr: sum by (job, lock_manager, lock_label) (increase(lock_attempts_total{lock_outcome="granted"}[1h])) < 0.01 * (max by (job, lock_manager, lock_label) (increase(lock_attempts_total{lock_outcome="busy"}[1h])) > 20)
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -1,7 +1,8 @@
-import type { LossReason } from '../common/errors.js';
+import type { LockUnavailableError, LossReason } from '../common/errors.js';
+import type { Clock } from '../common/runtime.js';
 import type { WatchedJob } from '../jobs/job-attention.js';
 import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
-import type { Attributes, Counter, Meter } from './opentelemetry-api.js';
+import type { Attributes, Counter, Meter, ObservableGauge } from './opentelemetry-api.js';
 
 export interface MetricsSource {
   readonly name: string;
@@ -18,6 +19,7 @@ export interface NodeSource {
     authorityChanged?(): void;
   }): () => void;
   checkHealth?(): Promise<NodeList>;
+  clockCorrection?(): number;
 }
 
 interface NodeList {
@@ -31,6 +33,10 @@ const HOLD_TO_TTL_BUCKETS = [0.01, 0.05, 0.1, 0.25, 0.5, 0.75, 1, 2, 5, 10, 100]
 /** Each label is a time series. Further labels, for example because they contain ids, are counted as 'other'. */
 const MAX_LABELS = 200;
 const MS_PER_SECOND = 1000;
+const OUTCOMES = ['granted', 'busy', 'unavailable', 'paused', 'shutdown'];
+const CLOCK_CHECK_INTERVAL_MS = 60_000;
+const LOSS_REASONS: readonly LossReason[] = ['expired', 'taken', 'disconnected', 'max-hold', 'shutdown'];
+
 interface JobGauge {
   readonly unit: string;
   readonly description: string;
@@ -38,9 +44,6 @@ interface JobGauge {
   /** The value of a job that was forgotten. Without it, the SDK keeps exporting the last one, and an alert never ends. */
   readonly whenGone?: number;
 }
-
-const OUTCOMES = ['granted', 'busy', 'unavailable', 'shutdown'];
-const LOSS_REASONS: readonly LossReason[] = ['expired', 'taken', 'disconnected', 'max-hold', 'shutdown'];
 
 /**
  * Records the metrics of a lock manager. Their attributes never contain a key.
@@ -54,6 +57,8 @@ export class LockMetrics {
   readonly #attempts: Counter;
   readonly #losses: Counter;
   readonly #lateRenewals: Counter;
+  readonly #stalledHolders: Counter;
+  readonly #clockOffset: ObservableGauge;
   readonly #nodeOutages: Counter;
   readonly #downNodes: Counter;
 
@@ -77,8 +82,7 @@ export class LockMetrics {
     });
     for (const name of ['granted', 'busy', 'unavailable'] as const) {
       on(name, (event) => {
-        // Each deployment refuses some calls. That must not look like an outage of the store.
-        const outcome = 'error' in event && event.error.code === 'LOCK_SHUTDOWN' ? 'shutdown' : name;
+        const outcome = 'error' in event ? outcomeOf(event.error) : name;
         this.#attempts.add(1, this.#attributes(event, { 'lock.outcome': outcome }));
         wait.record(event.waitedMs / MS_PER_SECOND, this.#attributes(event, { 'lock.outcome': outcome }));
       });
@@ -122,6 +126,16 @@ export class LockMetrics {
     on('renewed', (event) => {
       renewals.add(1, this.#attributes(event));
       if (event.isLate) this.#lateRenewals.add(1, this.#attributes(event));
+    });
+
+    this.#stalledHolders = meter.createCounter('lock.stalled_holders', {
+      unit: '{process}',
+      description: 'Other processes that blocked a key after they had stopped renewing its lock',
+    });
+    on('holderStalled', (event) => this.#stalledHolders.add(1, this.#attributes(event)));
+    this.#clockOffset = meter.createObservableGauge('lock.clock.offset', {
+      unit: 's',
+      description: 'How far the clock of this instance is ahead of the lock store, or 0 within a second',
     });
 
     const latency = meter.createHistogram('lock.node.latency', {
@@ -180,6 +194,23 @@ export class LockMetrics {
     store.checkHealth?.().then(addNodes, () => undefined);
   }
 
+  /** Reports the difference to the clock of the store, if the store knows its time. */
+  observeClock(store: NodeSource, clock: Clock): void {
+    if (!store.clockCorrection) return;
+    let checkedAt = clock.monotonic();
+    const observe: Parameters<ObservableGauge['addCallback']>[0] = async (result) => {
+      // An idle instance sends nothing that compares the clocks. A scrape doesn't wait, because the store may hang.
+      if (clock.monotonic() - checkedAt >= CLOCK_CHECK_INTERVAL_MS) {
+        checkedAt = clock.monotonic();
+        store.checkHealth?.().catch(() => undefined);
+      }
+      const aheadMs = 0 - store.clockCorrection!();
+      result.observe(aheadMs / MS_PER_SECOND, { 'lock.manager': this.locks.name });
+    };
+    this.#clockOffset.addCallback(observe);
+    this.#removeListeners.push(() => this.#clockOffset.removeCallback(observe));
+  }
+
   /** Starts the counters of these labels, before there is a lock with them. */
   addLabels(manager: string, labels: Iterable<string>): void {
     for (const label of labels) this.#attributes({ manager, label });
@@ -217,7 +248,14 @@ export class LockMetrics {
 
   #startCounters(attributes: Attributes): void {
     this.#lateRenewals.add(0, attributes);
+    this.#stalledHolders.add(0, attributes);
     for (const outcome of OUTCOMES) this.#attempts.add(0, { ...attributes, 'lock.outcome': outcome });
     for (const reason of LOSS_REASONS) this.#losses.add(0, { ...attributes, 'lock.reason': reason });
   }
+}
+
+/** A deployment refuses some calls, and so does a quarantine or a failover. That must not look like an outage. */
+function outcomeOf({ code, causes }: LockUnavailableError): string {
+  if (code === 'LOCK_SHUTDOWN') return 'shutdown';
+  return causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined) ? 'paused' : 'unavailable';
 }

@@ -19,6 +19,7 @@ export async function createTelemetry(clock: Clock): Promise<Telemetry | undefin
     recordMetrics: (locks, store, labels) => {
       const metrics = new LockMetrics(locks, otel.metrics.getMeter(SCOPE));
       metrics.observeNodes(locks.name, store);
+      metrics.observeClock(store, clock);
       metrics.addLabels(locks.name, labels);
     },
   };

@@ -6,9 +6,11 @@ import { DistributedLockModule, LockManager, LockOptionsError, MemoryStore } fro
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
 import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
+import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { steal } from '../../support/manual-locks.js';
 import { on } from '../../support/on-redis.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';
@@ -94,23 +96,32 @@ describe('The page on operations', () => {
     expect(answer).toMatch(new RegExp(`^lock_attempts_total\\{${labels},lock_outcome="granted".*\\} 10003`, 'm'));
     expect(answer).toMatch(new RegExp(`^lock_held\\{${labels}.*\\} 3`, 'm'));
     // One time series for each outcome, and one for held locks.
-    expect(answer.split('\n').filter((line) => /^lock_(attempts_total|held)\{/.test(line))).toHaveLength(5);
+    expect(answer.split('\n').filter((line) => /^lock_(attempts_total|held)\{/.test(line))).toHaveLength(6);
     await Promise.all(kept.map((lock) => lock.release()));
     await app.close();
     await exporter.shutdown();
     metrics.disable();
   });
 
-  it('shows a health check', async () => {
+  it('shows a health check that fails in an outage, beside a probe that does not', async () => {
     const { HealthModule } = await snippets.claim('class HealthController').load<{ HealthModule: Type }>();
+    const redis = await RedisServer.start();
+    onTestFinished(() => redis.stop());
     const testing = await Test.createTestingModule({
-      imports: [DistributedLockModule.forRoot({ store: new MemoryStore() }), HealthModule],
+      imports: [DistributedLockModule.forRoot({ nodes: [redis.url] }), HealthModule],
     }).compile();
     const app = testing.createNestApplication({ logger: false });
     await app.listen(0, '127.0.0.1');
-    const answer = await fetch(`${await app.getUrl()}/health`);
-    expect(await answer.json()).toMatchObject({ status: 'ok', info: { locks: { status: 'up', held: 0 } } });
-    await app.close();
+    onTestFinished(() => app.close());
+    const get = async (path: string): Promise<Response> => fetch(`${await app.getUrl()}/health/${path}`);
+    await eventually(async () => {
+      expect(await (await get('locks')).json()).toMatchObject({
+        status: 'ok',
+        info: { locks: { status: 'up', held: 0 } },
+      });
+    });
+    await redis.kill();
+    expect([(await get('locks')).status, (await get('ready')).status]).toEqual([503, 200]);
   });
 
   it('has a test for each example', () => {

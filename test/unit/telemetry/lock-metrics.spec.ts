@@ -187,6 +187,20 @@ describe('LockMetrics', () => {
     expect(values(found.get('lock.attempts'))).toEqual({ 'job unavailable': 1, 'job shutdown': 1 });
   });
 
+  it('reports the difference of the clocks, and measures it again once a minute without waiting', async () => {
+    let correctionMs = 0;
+    const checkHealth = jest.fn(() => {
+      correctionMs = -300_000;
+      return new Promise<never>(() => undefined);
+    });
+    metrics.observeClock({ checkHealth, clockCorrection: () => correctionMs }, runtime.clock);
+    const offset = async (): Promise<unknown> => (await read()).get('lock.clock.offset')![0]!.value;
+    expect(await offset()).toBe(0);
+    await runtime.advance(60_000);
+    expect([await offset(), await offset()]).toEqual([300, 300]);
+    expect(checkHealth).toHaveBeenCalledTimes(1);
+  });
+
   it('creates few time series for 10,000 keys, and a limited number for 1,000 labels', async () => {
     for (let key = 0; key < 10_000; key++)
       await (await locks.acquire(`order:${key}`, { label: 'order:{0}' })).release();

@@ -136,7 +136,11 @@ describe('The first sign of an incident leads to its cause:', () => {
       await wrong.logs(`The clock of this machine is 5 min ahead of the clock of Redis node ${address(node)}`);
     }
     for (const other of others) expect(other.log).not.toContain('The clock of this machine');
-    const offsets = (await wrong.health()).nodes.map(({ clockOffsetMs }) => Math.round(clockOffsetMs! / 10_000));
+    const health = await wrong.health();
+    expect(health).toMatchObject({ status: 'degraded', clockProblem: expect.stringContaining('5 min ahead') });
+    const metrics = await (await wrong.request('GET', '/metrics')).text();
+    expect(Number(/^lock_clock_offset\{.*\} (\S+)$/m.exec(metrics)?.[1])).toBeCloseTo(300, -1);
+    const offsets = health.nodes.map(({ clockOffsetMs }) => Math.round(clockOffsetMs! / 10_000));
     expect(offsets).toEqual([-30, -30, -30]);
     const { output } = await run('status --quarantine 0', CLOCK_5_MIN_AHEAD);
     expect(output.match(/ up +\d+ms +-(5m|4m59s)\n/g)).toHaveLength(3);
