@@ -1,11 +1,10 @@
 import type { ServerResponse } from 'node:http';
 import { LockError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
-import { messageOf } from '../common/redact.js';
+import { messageOf, quote } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import type { JobStatus } from '../jobs/job-status.js';
 import { explainIncomplete, explainOverdue } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
-import type { StoreHealth } from '../stores/lock-store.js';
 import { podName } from '../stores/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
 import { withDeprecatedFields } from './deprecated-fields.js';
@@ -47,7 +46,7 @@ export class LockMonitor {
   private isReading = false;
   private isCheckingHealth = false;
   private cancelScheduledRead: (() => void) | undefined;
-  private health: StoreHealth | undefined;
+  private health: Update['health'];
   private healthVersion = 0;
   private nextHealthCheckAt = 0;
   private jobs: readonly JobRow[] = [];
@@ -101,17 +100,10 @@ export class LockMonitor {
     return (await this.locks.isLocked(key)) ? 'moved' : 'free';
   }
 
-  /** @throws the errors of `LockManager.retryJob()`. */
-  async changeJob(
-    { action, name, scheduledAt }: JobRequest,
-    client = 'an unknown address',
-  ): Promise<'recorded' | 'outdated'> {
-    const time = new Date(scheduledAt);
-    const isRecorded = await (action === 'retry' ? this.locks.retryJob(name, time) : this.locks.resolveJob(name, time));
-    if (isRecorded)
-      this.options.log(
-        `The dashboard was asked by ${client} to ${action} the run of ${name} for ${time.toISOString()}.`,
-      );
+  /** @throws the errors of `LockManager.retryJob()` and `forgetJob()`. */
+  async changeJob(request: JobRequest, client = 'an unknown address'): Promise<'recorded' | 'outdated'> {
+    const isRecorded = await this.record(request);
+    if (isRecorded) this.options.log(`The dashboard was asked by ${client} to ${describeRequest(request)}.`);
     await this.readJobs();
     return isRecorded ? 'recorded' : 'outdated';
   }
@@ -122,6 +114,13 @@ export class LockMonitor {
     this.stopRecording();
     this.cancelScheduledRead?.();
     this.viewers.disconnectAll();
+  }
+
+  private record(request: JobRequest): Promise<boolean> {
+    const { name } = request;
+    if (request.action === 'forget') return this.locks.forgetJob(name);
+    const time = new Date(request.scheduledAt);
+    return request.action === 'retry' ? this.locks.retryJob(name, time) : this.locks.resolveJob(name, time);
   }
 
   private async readLocks(): Promise<void> {
@@ -229,6 +228,12 @@ export class LockMonitor {
   };
 }
 
+function describeRequest(request: JobRequest): string {
+  const name = quote(request.name);
+  if (request.action === 'forget') return `forget the job ${name}`;
+  return `${request.action} the run of ${name} for ${new Date(request.scheduledAt).toISOString()}`;
+}
+
 function toJobRow(job: JobStatus, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs, missed } = job;
   return {
@@ -242,6 +247,7 @@ function toJobRow(job: JobStatus, commandFlags: string): JobRow {
         result: incomplete.result,
         reason: explainIncomplete(job),
         ...(incomplete.resolveOnly && { resolveOnly: true }),
+        ...(incomplete.retry && { isRepeated: true }),
       },
     }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.

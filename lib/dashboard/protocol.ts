@@ -32,7 +32,7 @@ export interface Update {
   readonly readError?: string;
   /** Holds that ended. The same hold can be sent again with a more precise end. */
   readonly pastHolds: readonly PastHold[];
-  readonly health?: StoreHealth;
+  readonly health?: StoreHealth & { readonly clockProblem?: string };
   /** The scheduled jobs of all instances, by name. */
   readonly jobs?: readonly JobRow[];
   readonly statistics?: Statistics;
@@ -124,6 +124,8 @@ export interface JobRow {
     readonly result: string;
     readonly reason: string;
     readonly resolveOnly?: true;
+    /** An instance will start another attempt. */
+    readonly isRepeated?: true;
   };
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
@@ -131,12 +133,10 @@ export interface JobRow {
   readonly missed: readonly MissedTimesRow[];
 }
 
-/** What an operator wants for the incomplete run of a job. */
-export interface JobRequest {
-  readonly action: 'retry' | 'resolve';
-  readonly name: string;
-  readonly scheduledAt: number;
-}
+/** What an operator wants for the incomplete run of a job, or for the whole job. */
+export type JobRequest =
+  | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
+  | { readonly action: 'forget'; readonly name: string };
 
 export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error'> {
   readonly startedAt: number;

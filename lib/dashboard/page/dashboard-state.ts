@@ -11,7 +11,7 @@ export interface DashboardState {
   readonly latencies: ReadonlyMap<string, readonly (number | undefined)[]>;
   readonly jobs: readonly JobRow[];
   readonly server: ServerInfo | undefined;
-  readonly health: StoreHealth | undefined;
+  readonly health: Update['health'];
   readonly statistics: Statistics | undefined;
   readonly truncated: boolean;
   /** When the locks were last read. 0 if they were never read. */

@@ -26,17 +26,15 @@ export function formatLatency(ms: number): string {
   return ms < 10 ? `${ms.toFixed(1)} ms` : `${Math.round(ms)} ms`;
 }
 
-const twoDigits = (value: number): string => String(value).padStart(2, '0');
-
-/** Returns the time of day in the time zone of the browser. */
+/** Returns the time of day. All times are in UTC, as in the log and in the reasons that the server sends. */
 export function formatTime(time: number): string {
-  const date = new Date(time);
-  return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
+  return formatDateTime(time).replace(/^\S+ /, '');
 }
 
 export function formatDateTime(time: number): string {
   const date = new Date(time);
-  return `${date.getFullYear()}-${twoDigits(date.getMonth() + 1)}-${twoDigits(date.getDate())} ${formatTime(time)}`;
+  // Times come from the store, and `toISOString` throws for one that is out of range.
+  return Number.isNaN(date.getTime()) ? 'unknown' : date.toISOString().replace(/T(.{8}).*/, ' $1 UTC');
 }
 
 /** Returns the name of a process: its host name, which is the name of the pod on Kubernetes, and its process id. */

@@ -9,6 +9,11 @@ const TEXTS = {
     outcome: 'will run again',
   },
   resolve: { action: 'Mark as resolved', effect: 'is neither reported nor repeated any more', outcome: 'is resolved' },
+  forget: {
+    action: 'Forget',
+    effect: 'is neither listed nor reported any more, until it runs again. Do this if it was removed on purpose',
+    outcome: 'is forgotten',
+  },
 };
 
 export interface JobDialogProps {
@@ -17,9 +22,9 @@ export interface JobDialogProps {
   readonly onClose: (outcome?: string) => void;
 }
 
-/** Repeats or resolves the incomplete run of a job after a confirmation. */
+/** Repeats or resolves the incomplete run of a job, or forgets the job, after a confirmation. */
 export function JobDialog({ request, url, onClose }: JobDialogProps) {
-  const { name, scheduledAt } = request;
+  const { name } = request;
   const { action, effect, outcome } = TEXTS[request.action];
   return (
     <ConfirmDialog
@@ -33,7 +38,8 @@ export function JobDialog({ request, url, onClose }: JobDialogProps) {
         `${name} ${result === 'recorded' ? outcome : 'has changed meanwhile, so nothing was done'}.`
       }
     >
-      The run of <b>{name}</b> for {formatDateTime(scheduledAt)} {effect}.
+      {request.action === 'forget' ? 'The job' : 'The run of'} <b>{name}</b>
+      {request.action !== 'forget' && ` for ${formatDateTime(request.scheduledAt)}`} {effect}.
     </ConfirmDialog>
   );
 }

@@ -34,11 +34,19 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
         )}
         <ResultLegend jobs={shown} />
       </div>
-      <ul id="jobs">
+      <table id="jobs" aria-labelledby="jobs-title">
+        <thead>
+          <tr>
+            <th scope="col">Job</th>
+            <th scope="col">History</th>
+            <th scope="col">Last run</th>
+            <th scope="col">Next run</th>
+          </tr>
+        </thead>
         {shown.map((job) => (
           <JobItem key={job.name} {...{ job, now, onRequest }} />
         ))}
-      </ul>
+      </table>
       {sorted.length > shown.length && (
         <button type="button" class="link note" onClick={() => setShowsAll(true)}>
           Show all {jobs.length} jobs
@@ -53,48 +61,78 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
   const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
+  const badge = overdue === undefined ? incomplete?.result : 'overdue';
   return (
-    <li class={`job ${hasProblem(job) ? 'problem' : ''}`}>
-      <div class="job-name">
-        <button type="button" class="link" aria-expanded={isOpen} onClick={() => setIsOpen(!isOpen)}>
-          {name}
-        </button>
-        {overdue !== undefined && <span class="badge">overdue</span>}
-        {incomplete && <span class="badge">{incomplete.result}</span>}
-        <span class="dim">{schedule}</span>
-      </div>
-      <HistoryStrip entries={entries} />
-      <p>
-        {last ? describeLastRun(last, now) : 'has never run'}
-        <span class="dim">last success {lastSuccess === undefined ? 'unknown' : formatDistance(lastSuccess, now)}</span>
-      </p>
-      <p>
-        {nextAt === undefined
-          ? 'no next run'
-          : `${nextAt > now ? 'next run' : 'was due'} ${formatDistance(nextAt, now)}`}
-        {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
-      </p>
-      {overdue !== undefined && <p class="reason">{withCode(overdue)}</p>}
-      {incomplete && (
-        <p class="reason">
-          No run is completed for {formatDateTime(incomplete.scheduledAt)}: {withCode(incomplete.reason)}
-        </p>
-      )}
-      {incomplete && onRequest && (
-        <div class="job-actions">
-          {(incomplete.resolveOnly ? (['resolve'] as const) : (['retry', 'resolve'] as const)).map((action) => (
-            <button
-              key={action}
-              type="button"
-              onClick={() => onRequest({ action, name, scheduledAt: incomplete.scheduledAt })}
-            >
-              {action === 'retry' ? 'Run again …' : 'Mark as resolved …'}
+    <tbody class={`job ${hasProblem(job) ? 'problem' : ''}`}>
+      <tr class="job-summary">
+        <th scope="row">
+          <div class="job-name">
+            <button type="button" class="link" aria-expanded={isOpen} onClick={() => setIsOpen(!isOpen)}>
+              {name}
             </button>
-          ))}
-        </div>
+            {badge !== undefined && <span class="badge">{badge}</span>}
+            <span class="dim">{schedule}</span>
+          </div>
+        </th>
+        <td>
+          <HistoryStrip entries={entries} />
+        </td>
+        <td>
+          {last ? describeLastRun(last, now) : 'has never run'}
+          <span class="dim">
+            last success {lastSuccess === undefined ? 'unknown' : formatDistance(lastSuccess, now)}
+          </span>
+        </td>
+        <td>
+          {nextAt === undefined
+            ? 'no next run'
+            : `${nextAt > now ? 'next run' : 'was due'} ${formatDistance(nextAt, now)}`}
+          {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
+        </td>
+      </tr>
+      {(hasProblem(job) || isOpen) && (
+        <tr class="job-details">
+          <td colSpan={4}>
+            {hasProblem(job) && <p class="reason">{withCode(describeProblem(job))}</p>}
+            {onRequest && <JobActions job={job} onRequest={onRequest} />}
+            {isOpen && <HistoryTable entries={entries} />}
+          </td>
+        </tr>
       )}
-      {isOpen && <HistoryTable entries={entries} />}
-    </li>
+    </tbody>
+  );
+}
+
+/** An overdue job usually has an incomplete run as well. That is one problem, so it gets one explanation. */
+function describeProblem({ overdue = '', incomplete }: JobRow): string {
+  // Only the reason of the run says that it will be repeated.
+  if (!incomplete || (overdue !== '' && !incomplete.isRepeated)) return overdue;
+  return `No run is completed for ${formatDateTime(incomplete.scheduledAt)}: ${incomplete.reason}`;
+}
+
+const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
+  retry: 'Run again …',
+  resolve: 'Mark as resolved …',
+  forget: 'Forget …',
+};
+
+function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onRequest: (request: JobRequest) => void }) {
+  const { name, incomplete } = job;
+  const requests: JobRequest[] = [];
+  if (incomplete) {
+    const { scheduledAt, resolveOnly } = incomplete;
+    if (!resolveOnly) requests.push({ action: 'retry', name, scheduledAt });
+    requests.push({ action: 'resolve', name, scheduledAt });
+  }
+  requests.push({ action: 'forget', name });
+  return (
+    <div class="job-actions">
+      {requests.map((request) => (
+        <button key={request.action} type="button" onClick={() => onRequest(request)}>
+          {ACTION_TITLES[request.action]}
+        </button>
+      ))}
+    </div>
   );
 }
 

@@ -52,6 +52,11 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
         </p>
         <p class="dim from">served by {server ? formatProcess(server) : '–'}</p>
       </header>
+      {health?.clockProblem !== undefined && (
+        <p id="clock-problem" class="banner" role="alert">
+          {server ? formatProcess(server) : 'The server'} reports: {health.clockProblem}
+        </p>
+      )}
       {readError !== undefined && (
         <p id="read-error" class="banner" role="alert">
           The locks cannot be read: {readError}{' '}
@@ -62,8 +67,10 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
   );
 }
 
-/** The health also depends on renewals and jobs. Then the store itself is up. */
-function describeHealth({ status, failoverState = 'REDIS', nodes }: NonNullable<DashboardState['health']>): string {
+/** The health also depends on the clock, renewals and jobs. Then the store itself is up. */
+function describeHealth(health: NonNullable<DashboardState['health']>): string {
+  const { status, failoverState = 'REDIS', nodes, clockProblem } = health;
   const isStoreUp = failoverState === 'REDIS' && nodes.every(({ state }) => state === 'up');
-  return isStoreUp && status === 'degraded' ? 'check jobs or renewals' : `store ${status}`;
+  if (!isStoreUp || status !== 'degraded') return `store ${status}`;
+  return clockProblem === undefined ? 'check jobs or renewals' : 'check the clock';
 }

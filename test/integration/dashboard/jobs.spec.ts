@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { formatTime } from '../../../lib/common/errors.js';
 import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
@@ -44,19 +45,26 @@ describe('The dashboard', () => {
 
     const { page, ...dashboard } = await DashboardPage.open(browser, pod.url, {
       viewport: { width: 1280, height: 720 },
+      timezoneId: 'Asia/Tokyo',
     });
     const jobs = page.getByRole('region', { name: 'Scheduled jobs' });
     await jobs.getByText('1 with a problem').waitFor();
-    const items = jobs.locator('#jobs > li');
+    const items = jobs.locator('#jobs > tbody');
+    expect(await jobs.getByRole('columnheader').allTextContents()).toEqual(['Job', 'History', 'Last run', 'Next run']);
     expect(await items.locator('.job-name button').allTextContents()).toEqual(['Reports.send', 'Alerts.check']);
     const overdue = items.first();
     await overdue.getByText('no run has succeeded since').waitFor();
     await overdue.getByRole('img', { name: 'The last runs: 1 done, 1 failed' }).waitFor();
+    expect(await overdue.locator('.reason').count()).toBe(1);
+    await items
+      .last()
+      .getByText(formatTime(new Date(now + 600_000)))
+      .waitFor();
     const box = (await overdue.boundingBox())!;
     expect(box.y + box.height).toBeLessThan(720); // visible without scrolling
 
     await overdue.getByRole('button', { name: 'Reports.send' }).press('Enter');
-    const run = overdue.getByRole('row').filter({ hasText: 'failed' });
+    const run = overdue.locator('.small-table').getByRole('row').filter({ hasText: 'failed' });
     expect(await run.getByRole('cell').allTextContents()).toEqual(['failed', '3 s', 'report (7)']);
     await page.getByText('check jobs or renewals').waitFor();
     expect(await contrastFaults(page)).toEqual([]);
@@ -69,6 +77,8 @@ describe('The dashboard', () => {
     await overdue.getByText('(on request)').waitFor();
     await confirm('Mark as resolved');
     await overdue.getByText('No run is completed').waitFor({ state: 'detached' });
+    await confirm('Forget');
+    await jobs.getByText('1 job, none has a problem').waitFor();
     const fromElsewhere = { method: 'POST', headers: { origin: 'https://example.com' } };
     expect((await fetch(`${page.url()}/jobs`, fromElsewhere)).status).toBe(403);
     expect((await page.locator('.viewport').boundingBox())?.height ?? 0).toBeLessThan(200);

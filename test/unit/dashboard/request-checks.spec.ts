@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { HttpException } from '@nestjs/common';
-import { type DashboardRequest, parseReleaseRequest } from '../../../lib/dashboard/request-checks.js';
+import { type DashboardRequest, parseJobRequest, parseReleaseRequest } from '../../../lib/dashboard/request-checks.js';
 
 const body = { key: 'job:billing' };
 const headers = {
@@ -92,5 +92,21 @@ describe('parseReleaseRequest', () => {
       expect(JSON.stringify((error as HttpException).getResponse())).not.toContain('secret');
     }
     expect.assertions(1);
+  });
+});
+
+describe('A request to forget a job', () => {
+  const forget = { action: 'forget', name: 'Jobs.report' };
+
+  it('needs a name, but no time', () => {
+    expect(parseJobRequest({ headers, body: forget })).toEqual(forget);
+    expect(() => parseJobRequest({ headers, body: { action: 'forget' } })).toThrow('"action": "forget"');
+  });
+
+  it.each([
+    [{ 'sec-fetch-site': 'cross-site' }, 'Only the page of the dashboard'],
+    [{ 'x-lock-dashboard': undefined }, 'Send the header'],
+  ])('is refused with the headers %j', (changed, message) => {
+    expect(() => parseJobRequest({ headers: { ...headers, ...changed }, body: forget })).toThrow(message);
   });
 });

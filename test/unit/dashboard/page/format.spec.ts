@@ -30,9 +30,10 @@ describe('The texts of the page', () => {
     expect(format.formatEnd({ end: 'forced', reason: 'taken' })).toBe('released by force');
   });
 
-  it('format times with two digits for each part', () => {
-    const time = new Date(2026, 0, 2, 3, 4, 5).getTime();
-    expect([format.formatTime(time), format.formatDateTime(time)]).toEqual(['03:04:05', '2026-01-02 03:04:05']);
+  it('format times in UTC, and say so', () => {
+    const time = Date.UTC(2026, 0, 2, 3, 4, 5);
+    expect([format.formatTime(time), format.formatDateTime(time)]).toEqual(['03:04:05 UTC', '2026-01-02 03:04:05 UTC']);
+    expect(format.formatDateTime(9e15)).toBe('unknown');
   });
 
   it('use singular and plural', () => {
