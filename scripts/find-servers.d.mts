@@ -7,4 +7,5 @@ export declare function findEtcd(): string | undefined;
 export declare function findZooKeeper(): { readonly java: string; readonly classPath: string } | undefined;
 export declare function findChromium(): string | undefined;
 export declare function findOpenssl(): string | undefined;
+export declare function findPromtool(): string | undefined;
 export declare function findFaketime(): string | undefined;

@@ -65,6 +65,14 @@ export function findOpenssl() {
   return findProgram('openssl');
 }
 
+/** @returns {string | undefined} the path of promtool, which tests the alert rules */
+export function findPromtool() {
+  const path = process.env.PROMTOOL_BIN;
+  if (path) return requireUsable(path, isExecutable(path), 'PROMTOOL_BIN', 'an executable file');
+  const cached = findInCache('promtool');
+  return findProgram('promtool') ?? (cached && join(cached, 'promtool'));
+}
+
 /** @returns {string | undefined} the path of libfaketime, which changes the clock of a server */
 export function findFaketime() {
   const path = process.env.FAKETIME_LIB;

@@ -9,6 +9,7 @@ import {
   findPgBouncer,
   findPostgresBin,
   findProgram,
+  findPromtool,
   findRedisServer,
   findZooKeeper,
 } from './find-servers.mjs';
@@ -19,7 +20,8 @@ import {
  * @property {string} debian its packages, separated by spaces
  * @property {string} homebrew
  * @property {string} variable
- * @property {{ programs: string[], conda: string }} [withoutRoot] what to install in the cache of servers
+ * @property {{ programs: string[], conda?: string }} [withoutRoot] what to install in the cache of servers
+ * @property {true} [isOnlyCached] its package would add a service to the system that the tests don't need
  */
 
 /** @type {Record<string, Server>} */
@@ -74,6 +76,15 @@ const servers = {
     homebrew: 'openssl@3',
     variable: 'OPENSSL_BIN=/path/to/openssl',
   },
+  promtool: {
+    find: findPromtool,
+    // The package of conda-forge has only the server.
+    withoutRoot: { programs: ['promtool'] },
+    isOnlyCached: true,
+    debian: 'prometheus',
+    homebrew: 'prometheus',
+    variable: 'PROMTOOL_BIN=/path/to/promtool',
+  },
   libfaketime: {
     find: findFaketime,
     debian: 'libfaketime',
@@ -96,7 +107,7 @@ export async function ensureServers(names, { onSystem }) {
   const missing = () => wanted.filter(({ find }) => !find());
   const hasApt = findProgram('apt-get') !== undefined;
 
-  const packages = missing().flatMap(({ debian }) => debian.split(' '));
+  const packages = missing().flatMap(({ debian, isOnlyCached }) => (isOnlyCached ? [] : debian.split(' ')));
   if (packages.length > 0 && hasApt && onSystem && process.getuid?.() === 0) {
     await attempt(`installing ${packages.join(' ')} with apt-get`, () => installOnSystem(packages));
   }
@@ -105,7 +116,7 @@ export async function ensureServers(names, { onSystem }) {
     const { programs, conda } = withoutRoot;
     if (hasApt)
       await attempt(`downloading ${debian} with apt-get`, () => unpackInCache(name, debian.split(' '), programs));
-    if (!find() && findProgram('micromamba')) {
+    if (conda && !find() && findProgram('micromamba')) {
       await attempt(`installing ${conda} from conda-forge`, () => installFromCondaForge(conda, name));
     }
   }
