@@ -3,7 +3,7 @@ import { LockError, LockOptionsError, LockUnavailableError } from '../common/err
 import { messageOf, quote } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import type { JobStatus } from '../jobs/job-status.js';
-import { explainIncomplete, explainOverdue } from '../jobs/job-messages.js';
+import { explainIncomplete, explainOverdue, isUnattended } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { podName } from '../stores/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/shared-logs.js';
@@ -247,7 +247,7 @@ function toJobRow(job: JobStatus, commandFlags: string): JobRow {
         result: incomplete.result,
         reason: explainIncomplete(job),
         ...(incomplete.resolveOnly && { resolveOnly: true }),
-        ...(incomplete.retry && { isRepeated: true }),
+        ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
       },
     }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.

@@ -124,8 +124,8 @@ export interface JobRow {
     readonly result: string;
     readonly reason: string;
     readonly resolveOnly?: true;
-    /** An instance will start another attempt. */
-    readonly isRepeated?: true;
+    /** A retry would not start, because the job is off, or no instance has had it since that time. */
+    readonly isUnattended?: true;
   };
   /** Latest first. */
   readonly runs: readonly JobRunRow[];

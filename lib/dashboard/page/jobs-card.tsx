@@ -103,10 +103,9 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
   );
 }
 
-/** An overdue job usually has an incomplete run as well. That is one problem, so it gets one explanation. */
-function describeProblem({ overdue = '', incomplete }: JobRow): string {
-  // Only the reason of the run says that it will be repeated.
-  if (!incomplete || (overdue !== '' && !incomplete.isRepeated)) return overdue;
+/** The reason of an overdue job includes its incomplete run. */
+function describeProblem({ overdue, incomplete }: JobRow): string {
+  if (overdue !== undefined || !incomplete) return overdue ?? '';
   return `No run is completed for ${formatDateTime(incomplete.scheduledAt)}: ${incomplete.reason}`;
 }
 
@@ -120,8 +119,8 @@ function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onReque
   const { name, incomplete } = job;
   const requests: JobRequest[] = [];
   if (incomplete) {
-    const { scheduledAt, resolveOnly } = incomplete;
-    if (!resolveOnly) requests.push({ action: 'retry', name, scheduledAt });
+    const { scheduledAt, resolveOnly, isUnattended } = incomplete;
+    if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, scheduledAt });
     requests.push({ action: 'resolve', name, scheduledAt });
   }
   requests.push({ action: 'forget', name });
