@@ -82,8 +82,9 @@ groups:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
           description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
 
+      # An overdue job has its own alert.
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'

@@ -1,0 +1,193 @@
+import { describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
+import { WithLock } from 'nestjs-fenced-lock';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import { ServerClock } from '../../../lib/stores/server-clock.js';
+import { steal, withMethods } from '../../support/manual-locks.js';
+import { jobClass, MONTHLY, sleep, UTC } from '../../unit/jobs/job-application.js';
+import { Deployment, type Instance } from './deployment.js';
+
+const EVERY_10_S = '*/10 * * * * *';
+const EVERY_MINUTE = '* * * * *';
+
+function job(
+  name: string,
+  schedule: string,
+  work: () => unknown = () => sleep(1500),
+  options: { disabled?: true } = {},
+): Type {
+  const cron = Cron(schedule, { ...UTC, name, ...options } as CronOptions);
+  return jobClass(`${name}.run`, [cron, WithLock(`job:${name}`)], work);
+}
+
+const frequentJobs = (): Type[] => [job('Mail', EVERY_10_S), job('Rates', '*/5 * * * * *'), job('Sync', EVERY_MINUTE)];
+const fail = (): never => {
+  throw new Error('The bank is closed');
+};
+const buy = ({ locks }: Instance): Promise<void> => locks.withLock('seat:1', { label: 'seat' }, () => undefined);
+
+describe('No alert fires for', () => {
+  it('12 restarts in watch mode', async () => {
+    const deployment = new Deployment();
+    for (let restart = 0; restart < 12; restart++) {
+      const before = deployment.warnings.length;
+      const instance = await deployment.start(frequentJobs());
+      await deployment.pass(7 + restart);
+      await deployment.stop(instance);
+      await deployment.pass(6);
+      expect(deployment.warnings.slice(before + 1)).toEqual([]);
+    }
+    expect(deployment.prometheus.check([])).toBe('');
+  });
+
+  it('a job of 12 s that is due every 10 s', async () => {
+    const deployment = new Deployment();
+    await deployment.startThree([job('Mail', EVERY_10_S, () => sleep(12_000))]);
+    await deployment.pass(200);
+    expect(deployment.prometheus.check([])).toBe('');
+    expect(deployment.warnings.slice(3)).toEqual([]);
+  });
+
+  it('a job that is disabled, and one that is stopped', async () => {
+    const deployment = new Deployment();
+    const old = await deployment.start([job('Mail', EVERY_10_S), job('Rates', EVERY_10_S)]);
+    await deployment.pass(25);
+    await deployment.stop(old);
+    const { app } = await deployment.start([
+      job('Mail', EVERY_10_S, undefined, { disabled: true }),
+      job('Rates', EVERY_10_S),
+    ]);
+    await deployment.pass(20);
+    await app.get(SchedulerRegistry).getCronJob('Rates').stop();
+    await deployment.pass(240);
+    expect(deployment.prometheus.check([])).toBe('');
+    expect(deployment.warnings.slice(1)).toEqual([]);
+  });
+
+  it('the first deployment on three nodes', async () => {
+    const deployment = new Deployment();
+    const quarantineEndsAt = Date.now() + 30_000;
+    const [instance] = await deployment.startThree(frequentJobs(), () => deployment.onNewNodes(quarantineEndsAt));
+    await expect(buy(instance)).rejects.toThrow('in quarantine');
+    await deployment.repeat(180, () => buy(instance));
+    expect(deployment.prometheus.check([])).toBe('');
+    const ofStore = deployment.warnings.filter((line) => !line.includes('.run'));
+    expect(ofStore).toEqual(Array(3).fill(expect.stringContaining('have started without data')));
+  });
+
+  it('1,000 instances that skip the runs of a job, and follow a leader', async () => {
+    const deployment = new Deployment(240_000);
+    const first = await deployment.start([job('Sync', '*/2 * * * *')]);
+    const other = await deployment.start([job('Sync', '*/2 * * * *')]);
+    const callbacks = { onLeadershipAcquired: () => undefined };
+    for (const { locks } of [first, other]) await locks.elect('feed', { label: 'feed' }, callbacks);
+    let refusals = 0;
+    other.locks.on('busy', () => refusals++);
+    await deployment.pass(80 * 60);
+    expect(refusals).toBe(40);
+    deployment.prometheus.copy(other.name, 'lock_attempts_total', 998);
+    expect(deployment.prometheus.check([])).toBe('');
+    expect(deployment.warnings).toEqual([]);
+  });
+
+  it('no instance for 4 minutes, which causes one warning with the missed jobs', async () => {
+    const deployment = new Deployment();
+    const old = await deployment.start(frequentJobs());
+    await deployment.pass(33);
+    await deployment.stop(old);
+    await deployment.pass(240);
+    await deployment.start(frequentJobs());
+    await deployment.pass(120);
+    expect(deployment.prometheus.check([])).toBe('');
+    expect(deployment.warnings).toEqual([expect.stringMatching(/Mail\.run.*Rates\.run.*Sync\.run/)]);
+  });
+});
+
+describe('One alert fires for', () => {
+  it('a monthly run that is lost, seconds after its key is free', async () => {
+    const deployment = new Deployment();
+    const [holder] = await deployment.startThree([job('Billing', MONTHLY, () => sleep(600_000))]);
+    await deployment.pass(22);
+    deployment.crash(holder);
+    await deployment.pass(30 + 10);
+    expect(deployment.prometheus.check(['critical LockJobIncomplete'])).toBe('');
+  });
+
+  it('a monthly run that has failed, until an operator resolves it', async () => {
+    const deployment = new Deployment();
+    const [{ locks }] = await deployment.startThree([job('Billing', MONTHLY, fail)]);
+    await deployment.pass(21 + 10);
+    expect(deployment.prometheus.check(['critical LockJobIncomplete'])).toBe('');
+    await locks.resolveJob('Billing.run');
+    await deployment.pass(65);
+    expect(deployment.prometheus.check(['critical LockJobIncomplete'], [])).toBe('');
+  });
+
+  it('a frequent job that fails until it is overdue, and until it succeeds', async () => {
+    const deployment = new Deployment();
+    let isBroken = true;
+    await deployment.startThree([job('Mail', EVERY_10_S, () => isBroken && fail())]);
+    await deployment.pass(60);
+    expect(deployment.prometheus.check([])).toBe('');
+    await deployment.pass(60);
+    expect(deployment.prometheus.check(['critical LockJobOverdue'])).toBe('');
+    isBroken = false;
+    await deployment.pass(75);
+    expect(deployment.prometheus.check(['critical LockJobOverdue'], [])).toBe('');
+  });
+
+  it('an outage of the store', async () => {
+    const deployment = new Deployment();
+    const instances = await deployment.startThree(frequentJobs());
+    await deployment.pass(33);
+    for (const instance of instances) deployment.fail(instance, 'reject');
+    await deployment.pass(15);
+    expect(deployment.prometheus.check(['critical LockStoreUnavailable'])).toBe('');
+  });
+
+  it('a quarantine that refuses calls for minutes', async () => {
+    const deployment = new Deployment();
+    const instance = await deployment.start([], deployment.onNewNodes(Date.now() + 600_000));
+    await deployment.repeat(330, () => buy(instance));
+    expect(deployment.prometheus.check(['warning LockStorePaused'])).toBe('');
+  });
+
+  it('a wrong clock', async () => {
+    const deployment = new Deployment();
+    // With the runtime of the system itself, nothing is compared under fake timers.
+    const clock = new ServerClock('the store', { ...systemRuntime }, () => undefined);
+    clock.requestSent()(Date.now() - 300_000);
+    await deployment.start([]);
+    await deployment.start([], withMethods(deployment.memory, { clockCorrection: () => clock.correctionMs }));
+    await deployment.pass(130);
+    expect(deployment.prometheus.check(['warning LockClockWrong'])).toBe('');
+  });
+
+  it('a dead holder, before half of its ttl has passed', async () => {
+    const deployment = new Deployment();
+    const [holder, other] = await deployment.startThree([]);
+    await holder.locks.acquire('seat:1', { ttl: '2m' });
+    deployment.crash(holder);
+    await deployment.repeat(58, () => buy(other));
+    expect(deployment.prometheus.check(['warning LockHolderStalled'])).toBe('');
+    expect(deployment.warnings).toEqual([expect.stringContaining('has stopped renewing')]);
+  });
+
+  it('work that hangs under its lock', async () => {
+    const deployment = new Deployment(60_000);
+    const [holder, other] = await deployment.startThree([]);
+    await holder.locks.acquire('seat:1');
+    await deployment.repeat(18 * 60, () => buy(other));
+    expect(deployment.prometheus.check(['warning LockNearlyAlwaysBusy'])).toBe('');
+  });
+
+  it('a lost lock', async () => {
+    const deployment = new Deployment();
+    const { locks } = await deployment.start([]);
+    await locks.acquire('seat:1');
+    await steal(deployment.memory, 'seat:1');
+    await deployment.pass(15);
+    expect(deployment.prometheus.check(['warning LockLost'])).toBe('');
+  });
+});
