@@ -34,8 +34,16 @@ describe('The dashboard', () => {
     const history = other.scheduledJobs.history;
     const now = Date.now();
     const record = (job: string, type: JobEventType, token: number, at: number, overdueAt: number): void => {
-      const run = { token, key: '', pod: 'report', pid: 7, startedAt: at - 3000, durationMs: 3000 };
-      void history.record(job, type, { at, schedule: '* * * * *', nextAt: at + 600_000, overdueAt, run });
+      const run = {
+        token,
+        key: '',
+        pod: 'report',
+        pid: 7,
+        scheduledAt: at - 3000,
+        startedAt: at - 3000,
+        durationMs: 3000,
+      };
+      void history.record(job, type, { at, schedule: '* * * * *', nextAt: now + 600_000, overdueAt, run });
     };
     record('Alerts.check', 'done', 1, now, now + 3_600_000);
     record('Reports.send', 'done', 1, now - 7_200_000, now - 3_600_000);
@@ -52,7 +60,7 @@ describe('The dashboard', () => {
     const items = jobs.locator('#jobs > tbody');
     expect(await jobs.getByRole('columnheader').allTextContents()).toEqual(['Job', 'History', 'Last run', 'Next run']);
     expect(await items.locator('.job-name button').allTextContents()).toEqual(['Reports.send', 'Alerts.check']);
-    const overdue = items.first();
+    const overdue = items.filter({ hasText: 'Reports.send' });
     await overdue.getByText('no run has succeeded since').waitFor();
     await overdue.getByRole('img', { name: 'The last runs: 1 done, 1 failed' }).waitFor();
     expect(await overdue.locator('.reason').count()).toBe(1);
@@ -76,7 +84,7 @@ describe('The dashboard', () => {
     await confirm('Run again');
     await overdue.getByText('(on request)').waitFor();
     await confirm('Mark as resolved');
-    await overdue.getByText('No run is completed').waitFor({ state: 'detached' });
+    await overdue.locator('.reason').waitFor({ state: 'detached' });
     await confirm('Forget');
     await jobs.getByText('1 job, none has a problem').waitFor();
     const fromElsewhere = { method: 'POST', headers: { origin: 'https://example.com' } };

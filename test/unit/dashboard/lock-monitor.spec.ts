@@ -225,7 +225,12 @@ describe('LockMonitor', () => {
     const job = { name: 'Jobs.report', schedule: '* * * * *', nextAt: at + 60_000, lastSuccess: at, runs, missed: [] };
     expect(sent()).toEqual([job]);
     await world.runtime.advance(80_000);
-    const incomplete = { result: 'missed', scheduledAt: at + 60_000, reason: expect.stringContaining('it was missed') };
+    const incomplete = {
+      result: 'missed',
+      isUnattended: true,
+      scheduledAt: at + 60_000,
+      reason: expect.stringContaining('it was missed'),
+    };
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
     const overdue = expect.stringContaining('no run has succeeded since');
     expect(sent()).toEqual([job, { ...job, missed, incomplete }, { ...job, missed, incomplete, overdue }]);
