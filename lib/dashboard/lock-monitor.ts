@@ -102,7 +102,7 @@ export class LockMonitor {
 
   /** @throws the errors of `LockManager.retryJob()` and `forgetJob()`. */
   async changeJob(request: JobRequest, client = 'an unknown address'): Promise<'recorded' | 'outdated'> {
-    const isRecorded = await this.record(request);
+    const isRecorded = await this.record(request, client);
     if (isRecorded) this.options.log(`The dashboard was asked by ${client} to ${describeRequest(request)}.`);
     await this.readJobs();
     return isRecorded ? 'recorded' : 'outdated';
@@ -116,11 +116,20 @@ export class LockMonitor {
     this.viewers.disconnectAll();
   }
 
-  private record(request: JobRequest): Promise<boolean> {
+  private record(request: JobRequest, client: string): Promise<boolean> {
     const { name } = request;
-    if (request.action === 'forget') return this.locks.forgetJob(name);
-    const time = new Date(request.scheduledAt);
-    return request.action === 'retry' ? this.locks.retryJob(name, time) : this.locks.resolveJob(name, time);
+    switch (request.action) {
+      case 'retry':
+        return this.locks.retryJob(name, new Date(request.scheduledAt));
+      case 'resolve':
+        return this.locks.resolveJob(name, new Date(request.scheduledAt));
+      case 'forget':
+        return this.locks.forgetJob(name);
+      case 'pause':
+        return this.locks.pauseJob(name, `the dashboard, for ${client}`);
+      case 'resume':
+        return this.locks.resumeJob(name);
+    }
   }
 
   private async readLocks(): Promise<void> {
@@ -230,16 +239,17 @@ export class LockMonitor {
 
 function describeRequest(request: JobRequest): string {
   const name = quote(request.name);
-  if (request.action === 'forget') return `forget the job ${name}`;
+  if (!('scheduledAt' in request)) return `${request.action} the job ${name}`;
   return `${request.action} the run of ${name} for ${new Date(request.scheduledAt).toISOString()}`;
 }
 
 function toJobRow(job: JobStatus, commandFlags: string): JobRow {
-  const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs, missed } = job;
+  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs, missed } = job;
   return {
     ...{ name, schedule },
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
+    ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
     ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
     ...(incomplete && {
       incomplete: {

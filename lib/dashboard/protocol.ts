@@ -116,6 +116,7 @@ export interface JobRow {
   readonly schedule: string;
   readonly nextAt?: number;
   readonly lastSuccess?: number;
+  readonly paused?: { readonly by: string; readonly since: number };
   /** Why the job is overdue, and what to do. Undefined if it is not overdue. */
   readonly overdue?: string;
   /** The latest scheduled time if it has no completed run, with the reason. */
@@ -136,7 +137,7 @@ export interface JobRow {
 /** What an operator wants for the incomplete run of a job, or for the whole job. */
 export type JobRequest =
   | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
-  | { readonly action: 'forget'; readonly name: string };
+  | { readonly action: 'forget' | 'pause' | 'resume'; readonly name: string };
 
 export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error'> {
   readonly startedAt: number;

@@ -113,12 +113,13 @@ export function parseReleaseRequest(request: Pick<DashboardRequest, 'headers' | 
 
 export function parseJobRequest(request: Pick<DashboardRequest, 'headers' | 'body'>): JobRequest {
   const { action, name, scheduledAt } = readChange(request, 'change jobs');
-  if (action === 'forget' && typeof name === 'string') return { action, name };
+  if ((action === 'forget' || action === 'pause' || action === 'resume') && typeof name === 'string')
+    return { action, name };
   const isTime = typeof scheduledAt === 'number' && new Date(scheduledAt).getTime() > 0;
   if ((action === 'retry' || action === 'resolve') && typeof name === 'string' && isTime)
     return { action, name, scheduledAt };
   throw new BadRequestException(
-    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "name": "…"}.',
+    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "pause" or "resume", "name": "…"}.',
   );
 }
 

@@ -14,6 +14,13 @@ const TEXTS = {
     effect: 'is neither listed nor reported any more, until it runs again. Do this if it was removed on purpose',
     outcome: 'is forgotten',
   },
+  pause: {
+    action: 'Pause',
+    effect:
+      'starts on no instance until you resume it, and these times are not caught up. Instances with an earlier release of the package ignore that',
+    outcome: 'is paused',
+  },
+  resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
 };
 
 export interface JobDialogProps {
@@ -22,7 +29,7 @@ export interface JobDialogProps {
   readonly onClose: (outcome?: string) => void;
 }
 
-/** Repeats or resolves the incomplete run of a job, or forgets the job, after a confirmation. */
+/** Repeats or resolves the incomplete run of a job, or pauses, resumes or forgets the job, after a confirmation. */
 export function JobDialog({ request, url, onClose }: JobDialogProps) {
   const { name } = request;
   const { action, effect, outcome } = TEXTS[request.action];
@@ -38,8 +45,8 @@ export function JobDialog({ request, url, onClose }: JobDialogProps) {
         `${name} ${result === 'recorded' ? outcome : 'has changed meanwhile, so nothing was done'}.`
       }
     >
-      {request.action === 'forget' ? 'The job' : 'The run of'} <b>{name}</b>
-      {request.action !== 'forget' && ` for ${formatDateTime(request.scheduledAt)}`} {effect}.
+      {'scheduledAt' in request ? 'The run of' : 'The job'} <b>{name}</b>
+      {'scheduledAt' in request && ` for ${formatDateTime(request.scheduledAt)}`} {effect}.
     </ConfirmDialog>
   );
 }

@@ -4,7 +4,7 @@ import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.
 import { formatCount, formatDateTime, formatDistance, formatDuration, formatProcess } from './format.js';
 import './jobs-card.css';
 
-/** More jobs are hidden behind a button, so that the locks stay in view. Jobs with a problem are always visible. */
+/** More jobs are hidden behind a button, so that the locks stay in view. Paused jobs and those with a problem are always visible. */
 const MAX_JOBS = 5;
 
 export interface JobsCardProps {
@@ -14,15 +14,17 @@ export interface JobsCardProps {
   readonly onRequest: ((request: JobRequest) => void) | undefined;
 }
 
-const hasProblem = ({ overdue, incomplete }: JobRow): boolean => (overdue ?? incomplete) !== undefined;
+const hasProblem = ({ overdue, incomplete, paused }: JobRow): boolean =>
+  !paused && (overdue ?? incomplete) !== undefined;
 
 /** The scheduled jobs of all instances, with their last runs. Jobs with a problem come first. */
 export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
   const [showsAll, setShowsAll] = useState(false);
   if (jobs.length === 0) return null;
   const problems = jobs.filter(hasProblem);
-  const sorted = [...problems, ...jobs.filter((job) => !hasProblem(job))];
-  const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, problems.length));
+  const notable = [...problems, ...jobs.filter(({ paused }) => paused)];
+  const sorted = [...notable, ...jobs.filter((job) => !notable.includes(job))];
+  const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, notable.length));
   return (
     <section class="card jobs" aria-labelledby="jobs-title">
       <div class="card-head">
@@ -58,10 +60,10 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
 
 function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, overdue, incomplete, nextAt, lastSuccess, runs } = job;
+  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
-  const badge = overdue === undefined ? incomplete?.result : 'overdue';
+  const badge = paused ? 'paused' : overdue === undefined ? incomplete?.result : 'overdue';
   return (
     <tbody class={`job ${hasProblem(job) ? 'problem' : ''}`}>
       <tr class="job-summary">
@@ -90,10 +92,15 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
           {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
         </td>
       </tr>
-      {(hasProblem(job) || isOpen) && (
+      {(hasProblem(job) || paused || isOpen) && (
         <tr class="job-details">
           <td colSpan={4}>
             {hasProblem(job) && <p class="reason">{withCode(describeProblem(job))}</p>}
+            {paused && (
+              <p class="dim">
+                Paused since {formatDateTime(paused.since)}, by {paused.by}.
+              </p>
+            )}
             {onRequest && <JobActions job={job} onRequest={onRequest} />}
             {isOpen && <HistoryTable entries={entries} />}
           </td>
@@ -112,18 +119,20 @@ function describeProblem({ overdue, incomplete }: JobRow): string {
 const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
   retry: 'Run again …',
   resolve: 'Mark as resolved …',
+  pause: 'Pause …',
+  resume: 'Resume …',
   forget: 'Forget …',
 };
 
 function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onRequest: (request: JobRequest) => void }) {
-  const { name, incomplete } = job;
+  const { name, incomplete, paused } = job;
   const requests: JobRequest[] = [];
   if (incomplete) {
     const { scheduledAt, resolveOnly, isUnattended } = incomplete;
     if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, scheduledAt });
     requests.push({ action: 'resolve', name, scheduledAt });
   }
-  requests.push({ action: 'forget', name });
+  requests.push({ action: paused ? 'resume' : 'pause', name }, { action: 'forget', name });
   return (
     <div class="job-actions">
       {requests.map((request) => (

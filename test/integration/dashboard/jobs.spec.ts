@@ -85,6 +85,10 @@ describe('The dashboard', () => {
     await overdue.getByText('(on request)').waitFor();
     await confirm('Mark as resolved');
     await overdue.locator('.reason').waitFor({ state: 'detached' });
+    await confirm('Pause');
+    await overdue.getByText(/Paused since .* UTC, by the dashboard, for /).waitFor();
+    await confirm('Resume');
+    await overdue.getByText('Paused since').waitFor({ state: 'detached' });
     await confirm('Forget');
     await jobs.getByText('1 job, none has a problem').waitFor();
     const fromElsewhere = { method: 'POST', headers: { origin: 'https://example.com' } };
