@@ -11,12 +11,14 @@ export interface JobOptions {
    *   `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`, which also skip calls during a shutdown.
    * - `'rerun'`: like `'skip'`, but if the previous run of a `@Cron` method has taken longer than until the next scheduled
    *   time, the method runs once more after it, however many times it has missed.
+   * - `'postpone'`: for `process` of a BullMQ processor. The job goes back to its queue with a growing delay, and uses no
+   *   attempt. The same happens while the lock store is unavailable. Later jobs can overtake it.
    *
    * If the lock store is unavailable, calls reject with `LockUnavailableError`. Only methods with `@Cron`, `@Interval`
    * or `@Timeout` skip these calls too, unless this option is `'throw'`, and log the outage once. For `@OnEvent`
    * methods with `suppressErrors: false`, `emitAsync` rejects, and `emit` causes an unhandled rejection.
    */
-  readonly onBusy?: 'throw' | 'skip' | 'rerun';
+  readonly onBusy?: 'throw' | 'skip' | 'rerun' | 'postpone';
   /**
    * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
    * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
@@ -40,7 +42,7 @@ export interface JobOptions {
 }
 
 export const JOB_OPTIONS = {
-  onBusy: (value) => checkChoice('onBusy', value, ['throw', 'skip', 'rerun']),
+  onBusy: (value) => checkChoice('onBusy', value, ['throw', 'skip', 'rerun', 'postpone']),
   oncePerTick: (value) => checkChoice('oncePerTick', value, [true, false]),
   retryFor: (value) => (value === undefined ? undefined : toMs('retryFor', value)),
   catchUp: (value) => (value === undefined ? undefined : toCatchUp(value)),

@@ -8,6 +8,7 @@ import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
 import { receivesAllMessageArguments } from './internals/handler-metadata.js';
+import { isQueueProcessor } from './internals/queue-workers.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { checkMessageHandler } from './internals/startup-check.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
@@ -89,6 +90,14 @@ function checkClass(classPrototype: object | null | undefined): void {
       const { oncePerTick = kind === 'cron', onBusy, workOf } = locked;
       if (onBusy === 'rerun' && (!oncePerTick || workOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
+      }
+      if (
+        onBusy === 'postpone' &&
+        (locked.name !== 'process' || !isQueueProcessor(Object.create(classPrototype!) as object))
+      ) {
+        const remedy =
+          "`onBusy: 'postpone'` works only on the method `process` of a class with `@Processor` of @nestjs/bullmq; move the lock there, or use `wait`.";
+        throw misuse(locked, remedy);
       }
       const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workOf;
       if (locked.catchUp !== undefined && !isRepeatable) {

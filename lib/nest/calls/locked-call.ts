@@ -18,6 +18,7 @@ import { roleOf } from '../method-role.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
 import { takeTick, toJobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
+import { canPostpone, postpone } from './postponed-job.js';
 
 export const logger = new Logger('WithLock');
 
@@ -89,6 +90,7 @@ export class LockedCall {
     } catch (error) {
       // Errors of the method itself are never skipped.
       if (isAcquired) throw error;
+      if (this.method.onBusy === 'postpone') throw await this.#postpone(error);
       this.#skipOrThrow(runsOnEachInstance ? removeAdvice(error) : error, tick);
       return void onSkip?.();
     } finally {
@@ -105,6 +107,16 @@ export class LockedCall {
       !roleOf(this.method).isBackground &&
       !findScope(() => true)
     );
+  }
+
+  /** Returns the error for the worker. That is `error` itself if the job can't be postponed. */
+  async #postpone(error: unknown): Promise<unknown> {
+    const [job] = this.args;
+    if (!(error instanceof LockBusyError || error instanceof LockUnavailableError) || !canPostpone(job)) return error;
+    logger.debug(
+      `Postponed a job of ${this.#instanceName}. ${error instanceof LockBusyError ? error.situation : error.message}`,
+    );
+    return postpone(job);
   }
 
   /** Logs that this call is skipped, or throws `error` if the caller must know about it. */

@@ -47,5 +47,6 @@ export function splitOptions(options: WithLockDecoratorOptions): [MethodSettings
   // Each call checks the name that a function returns. Here, any valid name stands for it.
   const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
   toLockSettings({ ...lockOptions, ...work }, undefined, KNOWN);
-  return [settings, lockOptions];
+  // A job that waits for the default time would keep its worker from other jobs.
+  return [settings, settings.onBusy === 'postpone' ? { wait: 0, ...lockOptions } : lockOptions];
 }

@@ -75,7 +75,7 @@ describe('`retryErrors`', () => {
     expect(linesWith('not repeated after 5 attempts')).toHaveLength(1);
   });
 
-  it.each<[string, CatchUpOptions['retryErrors'], number]>([
+  it.each<[string, (error: unknown) => boolean, number]>([
     ['decides by the error', (error) => error instanceof RangeError, 2],
     ['throws', () => JSON.parse('{'), 1],
     ['returns a promise', (async () => true) as never, 1],

@@ -14,7 +14,7 @@ export function queueProcessor(snippets: Snippets): void {
     const afterwards = cleanup();
     const processor = snippets.claim('extends WorkerHost');
 
-    it('waits while another instance works for the same customer, and gets the fencing token', async () => {
+    it('is postponed while another instance works for the same customer, and gets the fencing token', async () => {
       const { InvoicesProcessor } = await processor.load<{ InvoicesProcessor: Type }>();
       const { events, imports } = await startQueue('invoices', afterwards);
       const module = await Test.createTestingModule({
@@ -28,7 +28,7 @@ export function queueProcessor(snippets: Snippets): void {
 
       const queue = module.get<Queue>(getQueueToken('invoices'));
       const job = await queue.add('send', { customerId: 7 });
-      await eventually(async () => expect(await job.isActive()).toBe(true));
+      await eventually(async () => expect(await job.isDelayed()).toBe(true));
       await elsewhere.release();
       const result = (await job.waitUntilFinished(events)) as { customer: number; fence: number };
       expect(result.customer).toBe(7);

@@ -1,0 +1,29 @@
+import { Backoff } from '../../common/backoff.js';
+import { systemRuntime } from '../../common/runtime.js';
+
+/** The parts of a job of BullMQ that are used here. The package is optional, so it isn't imported. */
+export interface QueueJob {
+  /** Set while a worker has the job. */
+  readonly token: string;
+  readonly attemptsStarted: number;
+  /** Unlike `attemptsStarted`, it does not count the starts that were postponed. */
+  readonly attemptsMade: number;
+  moveToDelayed(timestamp: number, token: string): Promise<void>;
+}
+
+const POSTPONE_BACKOFF = new Backoff(500, 30_000);
+
+/** False if other code than a worker calls the processor, and before BullMQ 5, where a delay uses an attempt. */
+export function canPostpone(job: unknown): job is QueueJob {
+  const { token, attemptsStarted, moveToDelayed } = (job ?? {}) as Partial<QueueJob>;
+  return typeof token === 'string' && typeof attemptsStarted === 'number' && typeof moveToDelayed === 'function';
+}
+
+/** Gives the job back to its queue, and returns the error with which the processor must end. */
+export async function postpone(job: QueueJob): Promise<Error> {
+  const earlierDelays = Math.max(0, job.attemptsStarted - job.attemptsMade - 1);
+  const delayMs = Math.round(POSTPONE_BACKOFF.pauseMs(earlierDelays, systemRuntime.random));
+  await job.moveToDelayed(Date.now() + delayMs, job.token);
+  // The worker recognizes this error by its name, and then neither fails nor completes the job.
+  return Object.assign(new Error('bullmq:movedToDelayed'), { name: 'DelayedError' });
+}
