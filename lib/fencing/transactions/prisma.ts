@@ -12,7 +12,7 @@ const WRITE_CONFLICT = 'P2034';
 
 /** Sends the queries of one transaction. The methods of the transaction can't be replaced, because its client has the same. */
 class QuerySender {
-  #deadlock: unknown;
+  #deadlock: Error | undefined;
 
   constructor(private readonly isMysql: boolean) {}
 
@@ -22,7 +22,7 @@ class QuerySender {
     try {
       return await query(args);
     } catch (error) {
-      if (this.isMysql && hasCode(error, MYSQL_DEADLOCK, WRITE_CONFLICT)) this.#deadlock = error;
+      if (this.isMysql && hasCode(error, MYSQL_DEADLOCK, WRITE_CONFLICT)) this.#deadlock = error as Error;
       throw error;
     }
   }

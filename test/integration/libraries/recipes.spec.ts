@@ -100,16 +100,15 @@ describe('The recipe in the docs', () => {
   });
 
   it('for TypeORM works after each `dropSchema`, with locks in the same database', async () => {
-    const locks = new LockManager(await connectPostgres({ connection: database.server.url, timeout: '20s' }));
+    const log: string[] = [];
+    const context = { ttlMs: 30_000, log: (message: string) => void log.push(message) };
+    const locks = new LockManager(await connectPostgres({ connection: database.server.url, timeout: '20s' }, context));
     const options = { ...(await typeOrmOptions(blocksOf('TypeORM')[0]!)), dropSchema: true, synchronize: true };
     let lastToken = await locks.withLock('invoice:1', (lock) => lock.fencingToken);
     try {
       for (let start = 0; start < 2; start++) {
         const dataSource = await new (load('typeorm').DataSource)(options).initialize();
         try {
-          expect((await database.pool.query("SELECT FROM pg_tables WHERE tablename ~ '^distributed'")).rowCount).toBe(
-            0,
-          );
           await locks.withLock('invoice:1', async (lock) => {
             await fencedTransaction(dataSource, lock, (manager: any) => manager.insert('Invoice', { id: 1, total: 0 }));
             expect(lock.fencingToken).toBeGreaterThan(lastToken);
@@ -120,6 +119,7 @@ describe('The recipe in the docs', () => {
           await dataSource.destroy();
         }
       }
+      expect(log).toContainEqual(expect.stringContaining('were dropped, and are created again'));
     } finally {
       await locks.shutdown();
     }
