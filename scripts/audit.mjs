@@ -1,9 +1,10 @@
 /**
  * Fails if the npm registry knows a vulnerability in a package that is installed with this one. Some registries, such
- * as mirrors, don't support audits. The script then prints a message and succeeds.
+ * as mirrors, don't support audits. The script then ends with the exit code 77, which `.ci/run` counts as skipped.
  */
 import { spawnSync } from 'node:child_process';
 
+const SKIPPED = 77;
 const { stdout } = spawnSync('npm', ['audit', '--omit=dev', '--json'], { encoding: 'utf8' });
 const report = parse(stdout);
 
@@ -16,6 +17,7 @@ if (report?.vulnerabilities !== undefined) {
   process.exitCode = vulnerabilities.length > 0 ? 1 : 0;
 } else if (report?.message !== undefined) {
   console.log(`audit: skipped, the registry does not support it (${report.message})`);
+  process.exitCode = SKIPPED;
 } else {
   console.error(`audit: npm failed: ${report?.error?.summary ?? stdout}`);
   process.exitCode = 1;

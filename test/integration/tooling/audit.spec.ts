@@ -85,7 +85,7 @@ describe('The audit', () => {
     ['hangs up', (request) => request.socket.destroy(), /socket hang up|ECONNRESET/],
   ])('reports that it could not run if the registry %s', async (_, answer, why) => {
     const { code, said } = await audit(answer);
-    expect(code).toBe(0);
+    expect(code).toBe(77);
     expect(said).toMatch(/^audit: skipped, the registry does not support it \(/);
     expect(said).toMatch(why);
   });
