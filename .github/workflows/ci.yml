@@ -38,7 +38,7 @@ jobs:
       matrix:
         include:
           - { node: 20, redis: 'redis:6.2', postgres: 14 }
-          - { node: 20, redis: 'redis:7', postgres: 15 }
+          - { node: 20, redis: 'redis:7', postgres: 15, long: true }
           - { node: 22, redis: 'redis:8', postgres: 16 }
           - { node: 24, redis: 'valkey/valkey:8', postgres: 17 }
     env:
@@ -67,13 +67,17 @@ jobs:
           sudo apt-get install -y --no-install-recommends postgresql-${{ matrix.postgres }}
           "$POSTGRES_BIN/postgres" --version
       - name: Install the other programs that the tests need
+        if: matrix.long
         run: sudo --preserve-env=REDIS_SERVER_BIN,POSTGRES_BIN "$(command -v node)" scripts/setup.mjs --all
       - name: Install micromamba, which installs further servers
+        if: matrix.long
         run: |
           "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
           sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
       - run: npm ci --no-audit --no-fund
-      - run: npm run test:all
+      - run: npm test
+      - run: npm run test:long
+        if: matrix.long
 
   sample:
     runs-on: ubuntu-24.04
