@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
-import { join, resolve } from 'node:path';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import ts from 'typescript';
 import { bundlePage } from './bundle-page.mjs';
@@ -116,6 +116,24 @@ function restoreClassNames(code) {
 }
 
 /**
+ * Stack traces show the name of a chunk, and esbuild gives it only a hash. This names it after its largest module.
+ * @param {import('esbuild').Metafile} metafile
+ * @returns {Map<string, string>} the new name of each chunk, by its present one
+ */
+function nameChunks({ outputs }) {
+  const chunks = Object.entries(outputs).filter(([path]) => basename(dirname(path)) === 'shared');
+  const names = chunks.map(([path, { inputs }]) => {
+    const modules = Object.entries(inputs).sort(([, one], [, other]) => other.bytesInOutput - one.bytesInOutput);
+    const largest = modules[0] && relative('dist/esm', modules[0][0]).replace(/\.js$/, '').replaceAll(sep, '-');
+    // A chunk without modules has the helper functions of esbuild.
+    const name = largest === undefined ? 'helpers' : `${largest}${modules.length > 1 ? '-and-more' : ''}`;
+    return /** @type {const} */ ([basename(path), `${name}.js`]);
+  });
+  if (new Set(names.map(([, name]) => name)).size < names.length) throw new Error('Two chunks have the same name.');
+  return new Map(names);
+}
+
+/**
  * Bundles the ES modules into a few files, because Node needs almost a millisecond to load each module. Class names
  * stay the same, because Nest and error messages show them.
  */
@@ -128,11 +146,15 @@ async function bundleModules() {
     ...{ format: 'esm', platform: 'node', target: 'node20', logLevel: 'warning', absWorkingDir: root },
   });
   const written = new Set(Object.keys(metafile.outputs).map((path) => resolve(root, path)));
+  const names = nameChunks(metafile);
   for (const file of await readdir(folder, { recursive: true })) {
     const path = join(folder, file);
     if (!file.endsWith('.js')) continue;
-    if (!written.has(path)) await rm(path);
-    else await writeFile(path, restoreClassNames(await readFile(path, 'utf8')));
+    let code = await readFile(path, 'utf8');
+    await rm(path);
+    if (!written.has(path)) continue;
+    for (const [hashed, name] of names) code = code.replaceAll(`/${hashed}"`, `/${name}"`);
+    await writeFile(join(dirname(path), names.get(basename(path)) ?? basename(path)), restoreClassNames(code));
   }
 }
 

@@ -1,11 +1,4 @@
-import {
-  Inject,
-  Logger,
-  Module,
-  type BeforeApplicationShutdown,
-  type DynamicModule,
-  type OnModuleInit,
-} from '@nestjs/common';
+import { Inject, Logger, Module, type DynamicModule } from '@nestjs/common';
 import type { LockManager } from '../locks/lock-manager.js';
 import { lockManagerToken } from '../nest/decorators/inject-lock-manager.decorator.js';
 import { dashboardController } from './lock-dashboard.controller.js';
@@ -18,7 +11,7 @@ const log = (message: string): void => logger.warn(message);
 
 /** Adds a page that shows all locks and updates itself: `LockDashboardModule.forRoot({ path: '/locks', guards: [AdminGuard] })`. */
 @Module({})
-export class LockDashboardModule implements OnModuleInit, BeforeApplicationShutdown {
+export class LockDashboardModule {
   constructor(
     @Inject(LockMonitor) private readonly monitor: LockMonitor,
     @Inject(SETTINGS) private readonly settings: DashboardSettings,

@@ -4,9 +4,6 @@ import {
   Module,
   type ConfigurableModuleAsyncOptions,
   type DynamicModule,
-  type OnApplicationBootstrap,
-  type OnModuleDestroy,
-  type OnModuleInit,
 } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { LockManager } from '../locks/lock-manager.js';
@@ -85,10 +82,7 @@ const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<DistributedLoc
  * ends.
  */
 @Module({})
-export class DistributedLockModule
-  extends ConfigurableModuleClass
-  implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy
-{
+export class DistributedLockModule extends ConfigurableModuleClass {
   /** Undefined if a test has replaced it by a mock. */
   private readonly manager: LockManager | undefined;
   private readonly boundModules = new WeakSet<object>();

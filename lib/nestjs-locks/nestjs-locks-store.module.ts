@@ -1,12 +1,4 @@
-import {
-  Inject,
-  Logger,
-  Module,
-  type DynamicModule,
-  type FactoryProvider,
-  type ModuleMetadata,
-  type OnApplicationShutdown,
-} from '@nestjs/common';
+import { Inject, Logger, Module, type DynamicModule, type FactoryProvider, type ModuleMetadata } from '@nestjs/common';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
@@ -61,7 +53,7 @@ const logger = new Logger('NestjsLocksStoreModule');
  * ```
  */
 @Module({})
-export class NestjsLocksStoreModule implements OnApplicationShutdown {
+export class NestjsLocksStoreModule {
   constructor(@Inject(STORE) private readonly store: LockStore) {}
 
   /**
