@@ -6,7 +6,7 @@ import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter, PrometheusSerializer } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
-import { FaultyStore, type StoreFault, type StoreMethod } from 'nestjs-fenced-lock/testing';
+import { FaultyStore, ManualRuntime, type StoreFault, type StoreMethod } from 'nestjs-fenced-lock/testing';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { QuarantineLog } from '../../../lib/stores/redis/node/quarantine-log.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
@@ -40,6 +40,9 @@ export class Deployment {
       now: Number(DUE) - 21_000,
       doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
     });
+    // The pauses between attempts are random.
+    const { random } = new ManualRuntime();
+    jest.spyOn(systemRuntime.random, 'fraction').mockImplementation(() => random.fraction());
     jest.spyOn(Logger.prototype, 'debug').mockReturnValue();
     for (const level of ['error', 'warn'] as const)
       jest.spyOn(Logger.prototype, level).mockImplementation((line) => void this.warnings.push(String(line)));
