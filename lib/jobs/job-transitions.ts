@@ -45,8 +45,8 @@ export interface ScheduledJob {
   readonly schedule: JobSchedule;
   /** How far the clock of the instance is behind that of the store. Its ticks come so much later. */
   readonly lagMs?: number;
-  /** The last scheduled time at which the instance has found the key taken. */
-  readonly busyAt?: number | undefined;
+  /** The last scheduled time at which the instance has not got the lock, and why. */
+  readonly refusal?: { readonly time: number; readonly cause: MissCause } | undefined;
 }
 
 /** An instance has the job. Adds the times of its schedule that have passed without a run, and confirms the schedule. */
@@ -64,7 +64,8 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const stored = findSchedule(record, own);
   const from = stored?.isOff ? Math.max(since, stored.since) : now;
   const registered = stored && !stored.isOff ? record : confirmed(record, own, now, newSchedule(own, from, now));
-  const causeOf: CauseOf = (time) => (time === own.busyAt ? 'busy' : time < since ? 'absent' : undefined);
+  const causeOf: CauseOf = (time) =>
+    time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
   const next = withCurrentBacklog(passed, own, now);
   const [current] = next.schedules;

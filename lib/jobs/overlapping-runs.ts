@@ -16,8 +16,8 @@ interface FoundRun {
 /** The clocks of two instances usually differ by less. */
 const CLOCK_TOLERANCE_MS = 1000;
 
-/** The ticks of an interval are not exactly its length apart. */
-const INTERVAL_SHARE = 0.9;
+/** A run gets its key a little after its tick. */
+const PERIOD_SHARE = 0.9;
 
 /** Remembers which runs of scheduled jobs held the key when a run of this process was skipped. */
 export class OverlappingRuns {
@@ -52,11 +52,17 @@ export class OverlappingRuns {
     let run = this.#runs.get(name);
     if (!run || !isSame(run.holder, holder)) {
       // Another process may have started its run for this same time, and its clock may differ.
-      run = { holder, heldAt: heldByThisProcess ? holder.since.getTime() : time, isReported: false };
+      const since = holder.since.getTime();
+      run = {
+        holder,
+        heldAt: heldByThisProcess ? since : Math.max(time, Math.min(since, clock.wall())),
+        isReported: false,
+      };
       this.#runs.set(name, run);
     }
-    // An interval that is registered twice has further ticks in between.
-    const isEarlier = run.heldAt + intervalMs * INTERVAL_SHARE < time;
+    // A run that has started late is not too long, and an interval that is registered twice has ticks in between.
+    const periodMs = isFrequent(time, tick.nextTime) ? tick.nextTime - time : intervalMs;
+    const isEarlier = run.heldAt + periodMs * PERIOD_SHARE < time;
     const isQuiet = clock.monotonic() - (this.#warnedAt.get(job) ?? -Infinity) < QUIET_MS;
     if (!isEarlier || run.isReported || isQuiet) return false;
     this.#warnedAt.set(job, clock.monotonic());

@@ -21,8 +21,7 @@ export interface Activity {
   doneBefore: number;
   /** No further attempt is started until this time of the monotonic clock, unless the last one reaches the method. */
   pausedUntil: number;
-  /** The last scheduled time at which the key was taken. */
-  busyAt?: number;
+  refusal?: ScheduledJob['refusal'];
   wasOn: boolean;
   /** `forgottenAt` of the record when this instance last saw the job registered. */
   forgottenAt?: number;
@@ -104,7 +103,7 @@ export class OwnJobs {
         schedule,
         trigger,
         hasOwnZone,
-        busyAt: activity.busyAt,
+        refusal: activity.refusal,
         lagMs: Math.max(0, correctionMs),
         switch: counts ? { ...found, since: found.since + correctionMs } : undefined,
       },

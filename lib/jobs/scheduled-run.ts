@@ -117,7 +117,7 @@ export class ScheduledRun {
     if (job.kind === 'called') return callers.skipped(this.#own, time, this.#scope!, call);
     // The record shows the time as missed, unless the store has lost it during the outage.
     if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs, 'unavailable');
-    ownJobs.activityOf(job).busyAt = time;
+    ownJobs.activityOf(job).refusal = { time, cause: 'busy' };
     // The holder may be doing this work, for an earlier time or for a call of the application.
     if (call && settings.once !== undefined) skippedCalls.follow({ ...call, onDone: () => this.#onDone(time) });
     // The first release relies on `minHold`, and records no runs.
@@ -205,6 +205,8 @@ export class ScheduledRun {
   #onFailure(error: unknown, leftMs: number): number {
     const isOutage = error instanceof LockUnavailableError && !(error instanceof LockShutdownError);
     if (!isOutage || leftMs < OUTAGE_BACKOFF.firstMs) throw error;
+    // The time can count as missed while this instance still tries.
+    this.jobs.ownJobs.activityOf(this.call.job).refusal = { time: this.tick.time!, cause: 'unavailable' };
     this.jobs.outages.delayed(this.call.job.name, error);
     return Math.min(OUTAGE_BACKOFF.pauseMs(this.#failures++, this.jobs.context.runtime.random), leftMs * 0.75);
   }

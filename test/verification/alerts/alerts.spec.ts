@@ -72,8 +72,7 @@ describe('No alert fires for', () => {
     await expect(buy(instance)).rejects.toThrow('in quarantine');
     await deployment.repeat(180, () => buy(instance));
     expect(deployment.prometheus.check([])).toBe('');
-    const ofStore = deployment.warnings.filter((line) => !line.includes('.run'));
-    expect(ofStore).toEqual(Array(3).fill(expect.stringContaining('have started without data')));
+    expect(deployment.warnings).toEqual(Array(3).fill(expect.stringContaining('have started without data')));
   });
 
   it('1,000 instances that skip the runs of a job, and follow a leader', async () => {
