@@ -24,7 +24,7 @@ import type { TransferredLock } from './lock-transfer.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import { type LockSettings } from './lock.options.js';
-import { ReentrantLock } from './reentrancy.js';
+import { isReleased, ReentrantLock } from './reentrancy.js';
 import { checkSlotKey, type Semaphores } from './semaphore.js';
 import type { Shutdown } from './shutdown.js';
 import type { Wait, Waiters } from './waiters.js';
@@ -164,7 +164,8 @@ export class LockCall {
   #findHolder(): LockScope | undefined {
     const { keys, settings, context } = this;
     const isRequested = (key: string): boolean => keys.includes(settings.slots === undefined ? key : semaphoreOf(key));
-    return findScope(({ manager, handle }) => manager === context && handle.held && handle.keys.some(isRequested));
+    const isHeld = (handle: Lock): boolean => !isReleased(handle) && !handle.loss;
+    return findScope(({ manager, handle }) => manager === context && isHeld(handle) && handle.keys.some(isRequested));
   }
 
   #canShare(outer: HeldLock): boolean {

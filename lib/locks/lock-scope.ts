@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { nextTick } from '../common/runtime.js';
 import type { HeldLock } from './held-lock.js';
 import type { Lock } from './lock.js';
+import { isReleased } from './reentrancy.js';
 import type { WorkGroup } from './work-group.js';
 
 /** Work under a lock, as the code that it calls or starts sees it. */
@@ -54,7 +55,7 @@ export function findScope(matches: (scope: LockScope) => boolean): LockScope | u
 export function currentLock(): Lock | undefined {
   for (let link = links.getStore(); link && !link.hasLostLock; link = link.outer) {
     const handle = link.scope?.handle;
-    if (handle && (handle.held || handle.loss)) return handle;
+    if (handle && (!isReleased(handle) || handle.loss)) return handle;
   }
   return undefined;
 }

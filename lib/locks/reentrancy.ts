@@ -1,5 +1,5 @@
 import { LockOptionsError, type LockLostError } from '../common/errors.js';
-import type { HeldLock } from './held-lock.js';
+import { HeldLock } from './held-lock.js';
 import { Lock } from './lock.js';
 
 /** Another handle of a lock that an outer call holds. The key is released when the last holder has ended. */
@@ -41,6 +41,10 @@ export class ReentrantLock extends Lock {
     return this.#isReleased ? 0 : this.outer.remaining;
   }
 
+  get isReleased(): boolean {
+    return this.#isReleased || this.outer.isReleased;
+  }
+
   get loss(): LockLostError | undefined {
     return this.outer.loss;
   }
@@ -73,4 +77,9 @@ export class ReentrantLock extends Lock {
     this.#isReleased = true;
     return this.onRelease?.() ?? this.outer.held;
   }
+}
+
+/** Unlike `held`, this is no check by the work, which a shutdown would answer with the loss of the lock. */
+export function isReleased(handle: Lock): boolean {
+  return (handle instanceof HeldLock || handle instanceof ReentrantLock) && handle.isReleased;
 }

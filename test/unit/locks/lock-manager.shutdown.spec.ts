@@ -203,6 +203,20 @@ describe('LockManager.shutdown', () => {
     });
   });
 
+  it('counts neither `LockManager.current()` nor a re-entry in the last second as a check', async () => {
+    const { runtime, locks } = closable();
+    const call = watch(
+      locks.withLock('a', async () => {
+        await pause(runtime, 9500);
+        return locks.withLock('a', { reentrant: true }, () => LockManager.current()?.key);
+      }),
+    );
+    await runtime.advance(0);
+    void locks.shutdown(10_000);
+    await runtime.advance(10_000);
+    expect(call.outcome).toEqual({ value: 'a' });
+  });
+
   it('gives the whole timeout to a call that arrives after the first step', async () => {
     const { runtime, locks } = closable();
     await locks.context.shutdown.begin(10_000);
