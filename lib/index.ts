@@ -86,7 +86,7 @@ export type { NodeHealth, StoreHealth } from './stores/lock-store.js';
 export type { StoreContext, StoreSource } from './stores/lock-store.js';
 export type { FailoverState, FailoverStateChange } from './stores/lock-store.js';
 export type { FailoverOptions } from './stores/failover/failover.options.js';
-export type { SharedLogs } from './stores/shared-logs.js';
+export type { SharedLogs } from './stores/support/shared-logs.js';
 export { MemoryStore } from './stores/memory.store.js';
 export type { NodeRedisClient, RedisClient, RedisNodeEntry, RedisNodeOptions } from './stores/redis/redis-client.js';
 export { connectRedis } from './deprecated/redis.js';

@@ -4,7 +4,7 @@ import { toPrintable, UNPRINTABLE } from '../common/printable.js';
 import { describeReaders, type LockEntry, type LockInfo } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
-import { smallestOffset } from '../stores/server-clock.js';
+import { smallestOffset } from '../stores/support/server-clock.js';
 import { EXIT, UsageError, type CliArguments } from './usage.js';
 
 const UNITS = [

@@ -1,4 +1,4 @@
-import { readOwner } from '../stores/owner.js';
+import { readOwner } from '../stores/support/owner.js';
 import { owedEntries } from './incomplete-run.js';
 import { holderOf, workName } from './job-identity.js';
 import { isSettled, type JobRecord, type TimeEntry } from './job-record.js';

@@ -1,6 +1,6 @@
 import { toUnavailableError } from '../common/errors.js';
 import { waitAtMost } from '../common/promises.js';
-import { podName } from '../stores/owner.js';
+import { podName } from '../stores/support/owner.js';
 import { holderOf, workName } from './job-identity.js';
 import { describeBrokenRetryRule, describeCompletion, describeHandover } from './job-messages.js';
 import type { JobMonitor, MonitorContext } from './job-monitor.js';

@@ -5,7 +5,7 @@ import { allTrue, pause, withTimeout } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockSettings } from './lock.options.js';
-import type { StoredLock } from './store-client.js';
+import type { StoredLock } from './holding/store-client.js';
 
 /** The key stays taken meanwhile, so a lost answer must not delay its release for long. */
 const BACKOFF = new Backoff(50, 1000);

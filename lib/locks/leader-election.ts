@@ -4,13 +4,13 @@ import { formatDuration, LockOptionsError, LockShutdownError } from '../common/e
 import { toKeys } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
 import { quote } from '../common/redact.js';
-import type { Keys } from './acquirer.js';
-import type { HeldLock } from './held-lock.js';
+import type { Keys } from './acquiring/acquirer.js';
+import type { HeldLock } from './holding/held-lock.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
-import { findScope } from './lock-scope.js';
+import { findScope } from './holding/lock-scope.js';
 import type { Lock } from './lock.js';
 import { toLockSettings, type LockSettings } from './lock.options.js';
-import { ReentrantLock } from './reentrancy.js';
+import { ReentrantLock } from './holding/reentrancy.js';
 
 /** Options of `elect` and `@LeaderElection`. */
 export interface LeaderElectionOptions {

@@ -12,22 +12,28 @@ import { pause } from '../common/promises.js';
 import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
-import { isFailedAttempt, repeatAfterSplitVote, type Acquirer, type FailedAttempt, type Keys } from './acquirer.js';
-import { CallWork } from './call-work.js';
+import {
+  isFailedAttempt,
+  repeatAfterSplitVote,
+  type Acquirer,
+  type FailedAttempt,
+  type Keys,
+} from './acquiring/acquirer.js';
+import { CallWork } from './shutdown/call-work.js';
 import type { CompletedWork } from './completed-work.js';
-import type { ForcedReleases } from './forced-releases.js';
-import type { HeldLock } from './held-lock.js';
-import { KeyCollector } from './key-collector.js';
+import type { ForcedReleases } from './holding/forced-releases.js';
+import type { HeldLock } from './holding/held-lock.js';
+import { KeyCollector } from './acquiring/key-collector.js';
 import type { CallProgress, LockEventReporter } from './lock-events.js';
-import { findScope, isAwaitedBy, runInLockScope, type LockScope } from './lock-scope.js';
-import type { TransferredLock } from './lock-transfer.js';
+import { findScope, isAwaitedBy, runInLockScope, type LockScope } from './holding/lock-scope.js';
+import type { TransferredLock } from './holding/lock-transfer.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import { type LockSettings } from './lock.options.js';
-import { isReleased, ReentrantLock } from './reentrancy.js';
-import { checkSlotKey, type Semaphores } from './semaphore.js';
-import type { Shutdown } from './shutdown.js';
-import type { Wait, Waiters } from './waiters.js';
+import { isReleased, ReentrantLock } from './holding/reentrancy.js';
+import { checkSlotKey, type Semaphores } from './acquiring/semaphore.js';
+import type { Shutdown } from './shutdown/shutdown.js';
+import type { Wait, Waiters } from './acquiring/waiters.js';
 
 /** What all calls of a manager share. */
 export interface LockCallContext {

@@ -1,16 +1,16 @@
-import { Acquirer } from './acquirer.js';
+import { Acquirer } from './acquiring/acquirer.js';
 import { CompletedWork } from './completed-work.js';
-import { ForcedReleases } from './forced-releases.js';
-import type { HeldLockContext } from './held-lock.js';
+import { ForcedReleases } from './holding/forced-releases.js';
+import type { HeldLockContext } from './holding/held-lock.js';
 import { type LockCallContext } from './lock-call.js';
-import { transferLock } from './lock-transfer.js';
+import { transferLock } from './holding/lock-transfer.js';
 import { LockWarnings } from './lock-warnings.js';
-import { Semaphores } from './semaphore.js';
-import { Shutdown } from './shutdown.js';
-import { describeStalledHolder, StalledHolders } from './stalled-holders.js';
-import { StoreClient } from './store-client.js';
-import { Waiters } from './waiters.js';
-import { Watchdog } from './watchdog.js';
+import { Semaphores } from './acquiring/semaphore.js';
+import { Shutdown } from './shutdown/shutdown.js';
+import { describeStalledHolder, StalledHolders } from './acquiring/stalled-holders.js';
+import { StoreClient } from './holding/store-client.js';
+import { Waiters } from './acquiring/waiters.js';
+import { Watchdog } from './holding/watchdog.js';
 
 import { Capabilities } from '../stores/capabilities.js';
 

@@ -10,7 +10,7 @@ import {
 } from '../common/errors.js';
 import type { Clock } from '../common/runtime.js';
 import type { FailoverStateChange, StoreObserver } from '../stores/lock-store.js';
-import type { HeldLock } from './held-lock.js';
+import type { HeldLock } from './holding/held-lock.js';
 import type { Lock } from './lock.js';
 
 /** The call that an event belongs to. */

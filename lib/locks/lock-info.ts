@@ -1,6 +1,6 @@
 import type { LockState, StoreHealth } from '../stores/lock-store.js';
-import { readOwner } from '../stores/owner.js';
-import { describeClockProblem } from '../stores/server-clock.js';
+import { readOwner } from '../stores/support/owner.js';
+import { describeClockProblem } from '../stores/support/server-clock.js';
 
 /** The state of a key at one moment. It can change before you read it, so don't decide by it whether to write. */
 export interface LockInfo extends LockState {

@@ -7,7 +7,7 @@ import type { WatchedJob } from '../jobs/job-attention.js';
 import type { JobStatus } from '../jobs/job-status.js';
 import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
-import type { Keys } from './acquirer.js';
+import type { Keys } from './acquiring/acquirer.js';
 import { listLocks, releaseByForce } from './administration.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
 import { LeaderElector } from './leader-election.js';
@@ -28,8 +28,8 @@ import {
   type LockPage,
   type LockQuery,
 } from './lock-info.js';
-import { currentLock } from './lock-scope.js';
-import { TransferredLock } from './lock-transfer.js';
+import { currentLock } from './holding/lock-scope.js';
+import { TransferredLock } from './holding/lock-transfer.js';
 import { type LockLog } from './lock-warnings.js';
 import type { Lock } from './lock.js';
 import {
@@ -41,7 +41,7 @@ import {
   type ResumeOptions,
   type WithLockOptions,
 } from './lock.options.js';
-import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from './shutdown.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT_MS } from './shutdown/shutdown.js';
 
 /** Options for a manager that you create without Nest. */
 export interface LockManagerOptions {

@@ -9,8 +9,8 @@ import {
 import { quote } from '../common/redact.js';
 import { queueMicrotask } from '../common/runtime.js';
 import { isFromFuture, timeOfToken } from '../common/token-time.js';
-import { readOwner } from '../stores/owner.js';
-import type { HeldLock } from './held-lock.js';
+import { readOwner } from '../stores/support/owner.js';
+import type { HeldLock } from './holding/held-lock.js';
 import type { Lock } from './lock.js';
 
 /** Gets messages about events that no caller waits for, such as lost locks and failed renewals. */

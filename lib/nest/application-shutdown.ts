@@ -3,7 +3,7 @@ import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
-import type { Shutdown } from '../locks/shutdown.js';
+import type { Shutdown } from '../locks/shutdown/shutdown.js';
 import { trackRequests } from './calls/open-requests.js';
 import { instancesOf } from './internals/container.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';

@@ -1,8 +1,8 @@
 import { now, withClockDrift } from '../common/deadline.js';
 import type { Runtime } from '../common/runtime.js';
-import { repeatAfterSplitVote } from '../locks/acquirer.js';
+import { repeatAfterSplitVote } from '../locks/acquiring/acquirer.js';
 import type { LockStore } from '../stores/lock-store.js';
-import { Owners } from '../stores/owner.js';
+import { Owners } from '../stores/support/owner.js';
 
 /** Whether an attempt got the key. */
 export type NestjsLocksAcquireResult =

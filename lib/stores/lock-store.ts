@@ -1,6 +1,6 @@
 import type { Timestamp } from '../common/deadline.js';
 import type { Runtime } from '../common/runtime.js';
-import type { SharedLogs } from './shared-logs.js';
+import type { SharedLogs } from './support/shared-logs.js';
 
 /**
  * Decides which owner holds a key. Implement this interface to use another database, and test the implementation with

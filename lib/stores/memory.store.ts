@@ -11,8 +11,8 @@ import {
   type QueueEntry,
   type SharedLocks,
 } from './lock-store.js';
-import { managerOf } from './owner.js';
-import { MAX_LOG_ENTRIES, type SharedLogs } from './shared-logs.js';
+import { managerOf } from './support/owner.js';
+import { MAX_LOG_ENTRIES, type SharedLogs } from './support/shared-logs.js';
 import { KeyedListeners } from './support/keyed-listeners.js';
 import { TokenCounter } from './support/token-counter.js';
 

@@ -1,4 +1,4 @@
-import type { SharedLogs } from '../../stores/shared-logs.js';
+import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobKind } from '../kinds/job-kind.js';
 
 /*

@@ -1,5 +1,5 @@
 import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
-import type { SharedLogs } from '../../stores/shared-logs.js';
+import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { describeUnrecorded } from '../job-messages.js';
 import { recordIdOf } from '../job-record.js';
 import { OVERDUE_GRACE_MS, type ScheduledJob } from '../job-transitions.js';

@@ -1,4 +1,4 @@
-import type { SharedLogs } from '../../stores/shared-logs.js';
+import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { shortHash } from '../job-identity.js';
 import { emptyRecord, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
 import { isJobKind } from '../kinds/job-kind.js';

@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable } from 'rxjs';
 import { formatDuration } from '../../common/errors.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { leaveUndone } from '../../locks/held-lock.js';
+import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';

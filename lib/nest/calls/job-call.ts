@@ -2,7 +2,7 @@ import { toKeys } from '../../common/lock-key.js';
 import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
 import type { Job, JobCall, Tick, TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
-import { leaveUndone, type HeldLock } from '../../locks/held-lock.js';
+import { leaveUndone, type HeldLock } from '../../locks/holding/held-lock.js';
 import type { LockManager } from '../../locks/lock-manager.js';
 import type { Lock } from '../../locks/lock.js';
 import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';

@@ -8,7 +8,7 @@ import type { Tick } from '../../jobs/job.js';
 import { currentTick } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { LockManager } from '../../locks/lock-manager.js';
-import { findScope } from '../../locks/lock-scope.js';
+import { findScope } from '../../locks/holding/lock-scope.js';
 import type { Lock } from '../../locks/lock.js';
 import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';

@@ -1,5 +1,5 @@
 import { EMPTY, isObservable, Observable, Subscription, type Subscriber } from 'rxjs';
-import { leaveUndone } from '../../locks/held-lock.js';
+import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../common/runtime.js';
-import { Reachability } from '../reachability.js';
+import { Reachability } from '../support/reachability.js';
 import { ReconnectGate } from '../support/reconnect-gate.js';
 import { requireLeader, type Grpc, type GrpcClient, type GrpcError, type Metadata } from './grpc.js';
 import { Message, type Encoded } from './protobuf.js';

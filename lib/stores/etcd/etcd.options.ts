@@ -1,6 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../option-checks.js';
+import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
 
 /** Options of `etcd(…)`. URLs alone are short for `{ endpoints: urls }`. */
 export interface EtcdOptions {

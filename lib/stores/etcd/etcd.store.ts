@@ -3,7 +3,7 @@ import { isPermanent, LockOptionsError, LockUnavailableError } from '../../commo
 import { realTime, type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
-import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
+import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { UndoQueue } from '../support/undo-queue.js';

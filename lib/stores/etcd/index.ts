@@ -1,7 +1,7 @@
 import { describeFailures, isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { realTime, systemRuntime, type Runtime } from '../../common/runtime.js';
 import type { StoreContext, StoreSource } from '../lock-store.js';
-import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
+import { describeConflict, PROTOCOL_VERSION } from '../support/protocol-version.js';
 import { EtcdClient } from './etcd-client.js';
 import { toEtcdSettings, type EtcdOptions } from './etcd.options.js';
 import { EtcdStore } from './etcd.store.js';
@@ -11,7 +11,7 @@ import { keyNames, type KeyNames } from './key-names.js';
 import { Leases } from './leases.js';
 import { put } from './requests.js';
 
-export type { TlsOptions } from '../option-checks.js';
+export type { TlsOptions } from '../support/option-checks.js';
 export type { EtcdOptions } from './etcd.options.js';
 export { EtcdStore } from './etcd.store.js';
 

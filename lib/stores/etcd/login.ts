@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/runtime.js';
-import type { Credentials } from '../option-checks.js';
+import type { Credentials } from '../support/option-checks.js';
 import type { EtcdMember, MemberError } from './etcd-member.js';
 import type { Grpc, Metadata } from './grpc.js';
 import { encode } from './protobuf.js';

@@ -17,7 +17,7 @@ import type {
   StoreObserver,
 } from '../lock-store.js';
 import { answerRenewal } from '../lock-store.js';
-import { mergeLogs, type SharedLogs } from '../shared-logs.js';
+import { mergeLogs, type SharedLogs } from '../support/shared-logs.js';
 import type { DescribedStore } from '../support/describe-store.js';
 import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
 import { failoverError, type FailoverLease } from './failover-state.js';

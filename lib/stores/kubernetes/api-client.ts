@@ -8,8 +8,8 @@ import { LockOptionsError, type NodeFailure } from '../../common/errors.js';
 import { pause } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
-import { Reachability } from '../reachability.js';
-import { ServerClock } from '../server-clock.js';
+import { Reachability } from '../support/reachability.js';
+import { ServerClock } from '../support/server-clock.js';
 import { ReconnectGate } from '../support/reconnect-gate.js';
 import {
   ApiError,

@@ -1,6 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { refuseUnknown } from '../option-checks.js';
+import { refuseUnknown } from '../support/option-checks.js';
 
 /** Options of `kubernetes(…)`. A pod with a service account needs none. */
 export interface KubernetesOptions {

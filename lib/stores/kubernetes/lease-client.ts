@@ -3,7 +3,7 @@ import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import { isFromFuture } from '../../common/token-time.js';
 import { tokenAfter } from '../lock-store.js';
-import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
+import { describeConflict, PROTOCOL_VERSION } from '../support/protocol-version.js';
 import { ROUNDING_MS, type ApiClient, type ApiResponse } from './api-client.js';
 import { NOT_FOUND } from './api-error.js';
 import { fromLeaseObject, hashedName, isHeld, labelValue, NAMESPACE_LABEL, toLeaseObject } from './lease-object.js';

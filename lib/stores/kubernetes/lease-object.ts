@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { PROTOCOL_VERSION } from '../protocol-version.js';
+import { PROTOCOL_VERSION } from '../support/protocol-version.js';
 
 /** An object of the kind `Lease` in the API group coordination.k8s.io/v1, with the fields that locks use. */
 export interface LeaseObject {

@@ -1,4 +1,4 @@
-import { MAX_LOG_ENTRIES, type SharedLogs } from '../shared-logs.js';
+import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
 import { ROUNDING_MS, type ApiClient } from './api-client.js';
 import { RecordClient } from './record-client.js';
 

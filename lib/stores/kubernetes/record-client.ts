@@ -1,4 +1,4 @@
-import { KeyedMutex } from '../keyed-mutex.js';
+import { KeyedMutex } from '../support/keyed-mutex.js';
 import type { ApiClient } from './api-client.js';
 import { NOT_FOUND } from './api-error.js';
 import { hashedName, labelValue, type LeaseObject } from './lease-object.js';

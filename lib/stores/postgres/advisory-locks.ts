@@ -1,9 +1,9 @@
 import type { Runtime } from '../../common/runtime.js';
-import { HeldKeys, notifyLost, type HeldKey } from '../held-keys.js';
+import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import type { StoreContext } from '../lock-store.js';
 import { LISTEN_FOR_STATE_CHANGES } from './failover-table.js';
 import { ForceReleaseListener, LISTEN_FOR_FORCE_RELEASES } from './force-release.js';
-import { KeyedMutex, settled } from '../keyed-mutex.js';
+import { KeyedMutex, settled } from '../support/keyed-mutex.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { ReleaseNotifications } from './release-notifications.js';
 import { NotSentError, type ClientFactory, type Row } from './session/pg-client.js';

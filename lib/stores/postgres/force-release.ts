@@ -1,6 +1,6 @@
 import { Backoff } from '../../common/backoff.js';
 import { pause } from '../../common/promises.js';
-import type { HeldKey } from '../held-keys.js';
+import type { HeldKey } from '../support/held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { Session, Statement } from './session/session.js';

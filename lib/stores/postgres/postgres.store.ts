@@ -3,7 +3,7 @@ import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport } from
 import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, QueueEntry } from '../lock-store.js';
 import type { SharedLocks } from '../lock-store.js';
 import { toStoreHealth, type StoreContext, type StoreHealth, type StoreObserver } from '../lock-store.js';
-import type { SharedLogs } from '../shared-logs.js';
+import type { SharedLogs } from '../support/shared-logs.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
 import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
 import { LIST_FUTURE_TOKENS, RECORD_FUTURE_TOKEN } from './failover-table.js';

@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../common/errors.js';
-import type { HeldKey, HeldKeys } from '../held-keys.js';
-import type { SharedLogs } from '../shared-logs.js';
+import type { HeldKey, HeldKeys } from '../support/held-keys.js';
+import type { SharedLogs } from '../support/shared-logs.js';
 import type { AcquireResult, KeyPage, KeyQuery, KeyState, LockState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';

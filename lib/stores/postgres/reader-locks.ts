@@ -1,5 +1,5 @@
 import type { Runtime } from '../../common/runtime.js';
-import { HeldKeys, notifyLost, type HeldKey } from '../held-keys.js';
+import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import { WAITING_WRITER_MS, type AcquireResult, type SharedLocks } from '../lock-store.js';
 import type { AdvisoryLocks, AttemptOutcome, Readers } from './advisory-locks.js';
 import { FIND_END } from './force-release.js';

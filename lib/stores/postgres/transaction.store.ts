@@ -1,10 +1,10 @@
 import type { Runtime } from '../../common/runtime.js';
-import { HeldKeys, notifyLost, type HeldKey } from '../held-keys.js';
+import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState, LockStore } from '../lock-store.js';
 import { toStoreHealth, type StoreContext, type StoreHealth, type StoreObserver } from '../lock-store.js';
-import type { SharedLogs } from '../shared-logs.js';
+import type { SharedLogs } from '../support/shared-logs.js';
 import { forceRelease } from './force-release.js';
-import { KeyedMutex } from '../keyed-mutex.js';
+import { KeyedMutex } from '../support/keyed-mutex.js';
 import { idleLimitMs, type PostgresSettings } from './postgres.options.js';
 import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState, toLogs } from './query-results.js';
 import type { ClientFactory, Row } from './session/pg-client.js';

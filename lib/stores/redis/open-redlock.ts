@@ -1,7 +1,7 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
-import { ServerClock } from '../server-clock.js';
+import { ServerClock } from '../support/server-clock.js';
 import { connect } from './node/connection.js';
 import { rootOf } from './node/key-names.js';
 import { FENCE_RETENTION_MS } from './node/lua.js';

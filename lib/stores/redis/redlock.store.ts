@@ -3,7 +3,7 @@ import { formatDuration } from '../../common/errors.js';
 import { anyResults } from '../../common/promises.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { PrimaryStore } from '../fallback-store.js';
-import { smallestOffset } from '../server-clock.js';
+import { smallestOffset } from '../support/server-clock.js';
 import {
   type AcquireResult,
   type KeyPage,
@@ -20,7 +20,7 @@ import {
   type StoreObserver,
   answerRenewal,
 } from '../lock-store.js';
-import { mergeLogs, type SharedLogs } from '../shared-logs.js';
+import { mergeLogs, type SharedLogs } from '../support/shared-logs.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
 import { READER_SECRET } from './node/lua.js';

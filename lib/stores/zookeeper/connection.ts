@@ -2,7 +2,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { withTimeout } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
-import type { TlsOptions } from '../option-checks.js';
+import type { TlsOptions } from '../support/option-checks.js';
 import type { ServerAddress } from './addresses.js';
 import { encode, JuteReader } from './jute.js';
 import { LOGIN_TYPE, ServerError, type Request } from './requests.js';

@@ -3,7 +3,7 @@ import { openOrClose, type StoreContext, type StoreSource } from '../lock-store.
 import { toZooKeeperSettings, type ZooKeeperOptions } from './zookeeper.options.js';
 import { ZooKeeperStore } from './zookeeper.store.js';
 
-export type { TlsOptions } from '../option-checks.js';
+export type { TlsOptions } from '../support/option-checks.js';
 export type { ZooKeeperOptions } from './zookeeper.options.js';
 export { ZooKeeperStore } from './zookeeper.store.js';
 

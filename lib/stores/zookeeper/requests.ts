@@ -1,4 +1,4 @@
-import type { Credentials } from '../option-checks.js';
+import type { Credentials } from '../support/option-checks.js';
 import { encode, type JuteReader } from './jute.js';
 
 /*

@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
-import { describeConflict, PROTOCOL_VERSION } from '../protocol-version.js';
+import { describeConflict, PROTOCOL_VERSION } from '../support/protocol-version.js';
 import {
   create,
   getChildren,

@@ -1,7 +1,7 @@
 import { text } from 'node:stream/consumers';
 import { withTimeout } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
-import type { TlsOptions } from '../option-checks.js';
+import type { TlsOptions } from '../support/option-checks.js';
 import type { ServerAddress } from './addresses.js';
 import { connectSocket } from './connection.js';
 

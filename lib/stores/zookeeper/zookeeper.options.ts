@@ -1,6 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../option-checks.js';
+import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
 
 /** Options of `zookeeper(…)`. Addresses alone are short for `{ endpoints: addresses }`. */
 export interface ZooKeeperOptions {

@@ -1,6 +1,6 @@
 import { strict as assert } from 'node:assert';
 import type { KeyState, RenewalRequest } from '../../stores/lock-store.js';
-import { MAX_LOG_ENTRIES } from '../../stores/shared-logs.js';
+import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { LONG_MS, type ContractCases, type ContractContext } from './contract-context.js';
 
 /** How far the cases raise a fence. */

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { PROTOCOL_VERSION } from '../../../lib/stores/protocol-version.js';
+import { PROTOCOL_VERSION } from '../../../lib/stores/support/protocol-version.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 
 export function protocolCases(lab: KubernetesLab): void {

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
-import type { HeldKey } from '../../../lib/stores/held-keys.js';
+import type { HeldKey } from '../../../lib/stores/support/held-keys.js';
 import type { KeyState, LockStore } from '../../../lib/stores/lock-store.js';
 import { ForceReleaseListener } from '../../../lib/stores/postgres/force-release.js';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
-import { PROTOCOL_VERSION } from '../../../lib/stores/protocol-version.js';
+import { PROTOCOL_VERSION } from '../../../lib/stores/support/protocol-version.js';
 import { connectPostgres, postgres, schemaSql } from '../../../lib/stores/postgres/index.js';
 import { checkServer } from '../../../lib/stores/postgres/session/session-setup.js';
 import { eventually } from '../../support/eventually.js';

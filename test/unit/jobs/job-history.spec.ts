@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { JobEvent } from '../../../lib/jobs/storage/job-events.js';
 import type { RecordedRun } from '../../../lib/jobs/storage/job-events.js';
-import { podName } from '../../../lib/stores/owner.js';
+import { podName } from '../../../lib/stores/support/owner.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
 
 const HOUR_MS = 3_600_000;

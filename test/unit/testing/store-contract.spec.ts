@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../../../lib/stores/lock-store.js';
-import type { SharedLogs } from '../../../lib/stores/shared-logs.js';
+import type { SharedLogs } from '../../../lib/stores/support/shared-logs.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { defineStoreContract, ManualRuntime } from '../../../lib/testing/index.js';
 

@@ -3,7 +3,7 @@ import type { Type } from '@nestjs/common';
 import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { ServerClock } from '../../../lib/stores/server-clock.js';
+import { ServerClock } from '../../../lib/stores/support/server-clock.js';
 import { steal, withMethods } from '../../support/manual-locks.js';
 import { jobClass, MONTHLY, sleep, UTC } from '../../unit/jobs/job-application.js';
 import { Deployment, type Instance } from './deployment.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { podName } from '../../../lib/stores/owner.js';
+import { podName } from '../../../lib/stores/support/owner.js';
 import { on } from '../../support/on-redis.js';
 import { setUpRedisNodes, lockName, urls } from '../../support/redis-fixture.js';
 

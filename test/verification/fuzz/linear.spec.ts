@@ -3,7 +3,7 @@ import { toMs } from '../../../lib/common/duration.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
 import { toDashboardSettings } from '../../../lib/dashboard/lock-dashboard.options.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
-import { readOwner } from '../../../lib/stores/owner.js';
+import { readOwner } from '../../../lib/stores/support/owner.js';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 import { reasonOf, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';

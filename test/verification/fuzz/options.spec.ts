@@ -7,7 +7,7 @@ import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
-import { readOwner } from '../../../lib/stores/owner.js';
+import { readOwner } from '../../../lib/stores/support/owner.js';
 import type { RedisNodeOptions } from '../../../lib/stores/redis/redis-client.js';
 import { anything, attempt, prototypes, utf16 } from './attempt.js';
 

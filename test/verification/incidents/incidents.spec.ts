@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import type { LockHealth } from 'nestjs-fenced-lock';
-import { podName } from '../../../lib/stores/owner.js';
+import { podName } from '../../../lib/stores/support/owner.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';

@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import type { Runtime } from '../../../common/runtime.js';
-import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
+import { describeConflict, PROTOCOL_VERSION } from '../../support/protocol-version.js';
 import type { PostgresSettings } from '../postgres.options.js';
 import { protectHeldLocksSql } from '../sql/failover-row.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';

@@ -1,5 +1,5 @@
 import { nextTick, systemRuntime, type Runtime } from '../../../common/runtime.js';
-import type { ServerClock } from '../../server-clock.js';
+import type { ServerClock } from '../../support/server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { checkNamespace } from '../../../common/lock-key.js';
-import { PROTOCOL_VERSION } from '../../protocol-version.js';
+import { PROTOCOL_VERSION } from '../../support/protocol-version.js';
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
 

@@ -1,5 +1,5 @@
 import type { Statement } from '../session/session.js';
-import { MAX_LOG_ENTRIES } from '../../shared-logs.js';
+import { MAX_LOG_ENTRIES } from '../../support/shared-logs.js';
 import type { SqlNames } from './schema.js';
 
 /** The clock of the server in µs, the unit of fencing tokens. */

@@ -1,7 +1,7 @@
 import { createConnection } from 'node:net';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
-import { Reachability } from '../../reachability.js';
+import { Reachability } from '../../support/reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { reconnectAfterFailover } from './connection.js';
 import { HangDetector } from './hang-detector.js';

@@ -1,7 +1,7 @@
 import type { Timestamp } from '../../../common/deadline.js';
 import type { QueueEntry, HandOff, StoreObserver } from '../../lock-store.js';
-import type { ServerClock } from '../../server-clock.js';
-import type { SharedLogs } from '../../shared-logs.js';
+import type { ServerClock } from '../../support/server-clock.js';
+import type { SharedLogs } from '../../support/shared-logs.js';
 
 /**
  * The requests to a node.

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
-import { MAX_LOG_ENTRIES } from '../../shared-logs.js';
+import { MAX_LOG_ENTRIES } from '../../support/shared-logs.js';
 import type { RedisClient } from '../redis-client.js';
 import { logNames } from './key-names.js';
 import type { NodeLogs } from './lock-node.js';

@@ -1,7 +1,7 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import { anyResults, withTimeout } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
-import { describeConflict, PROTOCOL_VERSION } from '../../protocol-version.js';
+import { describeConflict, PROTOCOL_VERSION } from '../../support/protocol-version.js';
 import { serversOf, type RedisClient, type Server } from '../redis-client.js';
 import { protocolName } from './key-names.js';
 import { isClientState, isPermissionError } from './node-errors.js';

@@ -1,7 +1,7 @@
 import { withTimeout } from '../../../common/promises.js';
 import { queueMicrotask, type Timers } from '../../../common/runtime.js';
 import type { StoreObserver } from '../../lock-store.js';
-import type { ServerClock } from '../../server-clock.js';
+import type { ServerClock } from '../../support/server-clock.js';
 import { HandOffs } from '../pubsub/hand-offs.js';
 import { ReleaseNotifications, type ReleaseListener } from '../pubsub/release-notifications.js';
 import { Subscriptions } from '../pubsub/subscriptions.js';

@@ -1,4 +1,4 @@
-import { managerOf } from '../../owner.js';
+import { managerOf } from '../../support/owner.js';
 import type { NodeGroup } from './quorum-request.js';
 
 /** For callers that never withdraw. An announcement that is forgotten expires by itself. */

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Cluster, Redis } from 'ioredis';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
-import { PROTOCOL_VERSION } from '../../../../lib/stores/protocol-version.js';
+import { PROTOCOL_VERSION } from '../../../../lib/stores/support/protocol-version.js';
 import { checkProtocol } from '../../../../lib/stores/redis/node/preflight.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';

@@ -2,7 +2,7 @@ import { setImmediate } from 'node:timers/promises';
 import { formatTime } from '../../../../lib/common/errors.js';
 import { toCatchUp } from '../../../../lib/jobs/catch-up.options.js';
 import type { Job, JobCall, RegisteredJob, Tick } from '../../../../lib/jobs/job.js';
-import { leaveUndone, type HeldLock } from '../../../../lib/locks/held-lock.js';
+import { leaveUndone, type HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { WAITING_WRITER_MS } from '../../../../lib/stores/lock-store.js';
-import { managerOf } from '../../../../lib/stores/owner.js';
+import { managerOf } from '../../../../lib/stores/support/owner.js';
 import { handOffChannel, releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { HAND_OFF_MS, READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';

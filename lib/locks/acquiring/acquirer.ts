@@ -1,0 +1,352 @@
+import { Backoff } from '../../common/backoff.js';
+import { monotonicEnd, now, validityMs, type Timestamp } from '../../common/deadline.js';
+import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '../../common/errors.js';
+import { allTrue, pause } from '../../common/promises.js';
+import { type Runtime } from '../../common/runtime.js';
+import type { AcquireResult, LockStore, QueueEntry } from '../../stores/lock-store.js';
+import { Owners, readOwner, readRenewedTtl, renewedTtlOf } from '../../stores/support/owner.js';
+import { HeldLock, type HeldLockContext } from '../holding/held-lock.js';
+import type { LockSettings } from '../lock.options.js';
+import type { StalledHolders } from './stalled-holders.js';
+import { methodsFor } from '../holding/store-client.js';
+import { Timeout } from '../holding/watchdog.js';
+
+export type Keys = readonly [string, ...string[]];
+
+/** A key that an attempt acquired. */
+export interface KeyGrant {
+  readonly key: string;
+  readonly owner: string;
+  readonly fencingToken: number;
+}
+
+/** The outcome of an attempt that didn't get the lock. */
+export interface FailedAttempt {
+  readonly busyKey: string;
+  readonly retryAfterMs: number | undefined;
+  /**
+   * - `busy`: someone else holds the key.
+   * - `splitVote`: several instances requested it at the same moment, and none got a majority of the nodes.
+   * - `unavailable`: the store could not decide, and may be able to later.
+   * - `permanent`: the store can't decide until someone changes its configuration.
+   */
+  readonly kind: 'busy' | 'splitVote' | 'unavailable' | 'permanent';
+  /** Whether the attempt is in the queue of the store. Undefined if that is unknown. */
+  readonly queued?: boolean | undefined;
+  /** The keys that the caller keeps while it waits for the others. */
+  readonly reserved?: readonly KeyGrant[];
+  /** Creates the error for a caller that waits no longer. */
+  error(waitedMs: number): LockError;
+}
+
+export function isFailedAttempt(outcome: object): outcome is FailedAttempt {
+  return 'busyKey' in outcome;
+}
+
+/** About 0.25 s in total on average, because the pauses are random and double each time. */
+const MOST_SPLIT_VOTES = 6;
+const SPLIT_VOTE_BACKOFF = new Backoff(8, 256, 1);
+
+/**
+ * Makes an attempt, and repeats it after a split vote. If all instances took a split vote for "busy", none of them would
+ * run a job.
+ * @param first the outcome of the first attempt, if the caller has made it
+ */
+export async function repeatAfterSplitVote<T>(
+  runtime: Runtime,
+  attempt: () => Promise<T>,
+  isSplitVote: (outcome: T) => boolean,
+  first?: T,
+): Promise<T> {
+  let outcome = first ?? (await attempt());
+  for (let count = 0; isSplitVote(outcome) && count < MOST_SPLIT_VOTES; count++) {
+    await pause(runtime, SPLIT_VOTE_BACKOFF.pauseMs(count, runtime.random));
+    outcome = await attempt();
+  }
+  return outcome;
+}
+
+/** A call that waits for a key. Its attempts join the queue of the store, if the store has one. */
+export interface WaitingCall extends QueueEntry {
+  /** The key that it waits for. A call for several keys waits for one after the other. */
+  readonly key: string;
+  /** The owner of its latest attempt. Set before the request is sent. */
+  owner: string | undefined;
+}
+
+/** The progress of a call that waits for several keys. */
+export interface CollectedKeys {
+  readonly reserved: readonly KeyGrant[];
+  /**
+   * Whether someone else probably holds the key that the call waits for. Then the attempt requests the other keys only
+   * after it has got this one, because nobody else could get them in the meantime.
+   */
+  readonly isFirstKeyBusy: boolean;
+}
+
+interface StoreGrant {
+  readonly fencingToken: number;
+  /** The owner of each key, if several attempts acquired them. */
+  readonly owners?: readonly string[];
+}
+
+/**
+ * Makes single attempts to get a lock: sends the requests, checks that the lease is still valid, and undoes partial
+ * results.
+ */
+export class Acquirer {
+  readonly #owners: Owners;
+
+  constructor(
+    private readonly store: LockStore,
+    private readonly runtime: Runtime,
+    private readonly context: HeldLockContext,
+    private readonly stalledHolders?: StalledHolders,
+    owners = new Owners(runtime.random),
+  ) {
+    this.#owners = owners;
+  }
+
+  /** Returns an acquirer for the same locks that sends its requests through `store`. */
+  through(store: LockStore): Acquirer {
+    return new Acquirer(store, this.runtime, this.context, this.stalledHolders, this.#owners);
+  }
+
+  /**
+   * Resolves with the lock, or with the reason why the attempt failed, within the ttl. Without `collected`, the attempt
+   * gets all keys or none. With it, the attempt requests only the keys that are missing, and a failed attempt has the
+   * keys that the call has afterwards.
+   */
+  attempt(
+    keys: Keys,
+    settings: LockSettings,
+    waitingCall?: WaitingCall,
+    collected?: CollectedKeys,
+  ): Promise<HeldLock | FailedAttempt> {
+    const sentAt = now(this.runtime.clock);
+    // Copied, because `waitingCall.key` can change before a late answer arrives.
+    const key = waitingCall?.key ?? keys[0];
+    // Each attempt has a new owner, so that it can't mistake leftovers of an earlier attempt for its own lock.
+    const owner = this.#owners.next(sentAt, this.store.clockCorrection?.(), settings);
+    if (waitingCall) waitingCall.owner = owner;
+    const request =
+      keys.length === 1
+        ? this.#requestKey(keys[0], owner, settings, waitingCall)
+        : this.#requestKeys(keys, owner, settings, waitingCall, collected);
+    // Everything that can wait until the request has been sent comes after it.
+    return new Promise((resolve) => {
+      let isPending = true;
+      const onTimeout = (): void => {
+        isPending = false;
+        this.#owners.recordUnanswered(owner);
+        resolve(unavailable(key, 'no answer within the ttl'));
+      };
+      const endsAt = sentAt.monotonic + validityMs(settings.ttlMs);
+      const timeout = new Timeout(this.context.watchdog, endsAt, onTimeout, sentAt);
+      const onAnswer = (answer: StoreGrant | FailedAttempt): void => {
+        // After the timeout, nobody waits for the answer, so everything that it brings is released.
+        if (isPending) resolve(isFailedAttempt(answer) ? answer : this.#toLock(keys, owner, settings, sentAt, answer));
+        else if (!isFailedAttempt(answer)) this.#undo(keys, answer.owners ?? owner, settings);
+        else if (answer.reserved) void this.release(answer.reserved);
+        timeout.cancel();
+      };
+      request.then(onAnswer, (error: unknown) => {
+        this.#owners.recordUnanswered(owner);
+        onAnswer(unavailable(key, error));
+      });
+    });
+  }
+
+  /** Resolves when the store has answered for each key. If a release fails, the key is free after its ttl. */
+  release(
+    grants: readonly Pick<KeyGrant, 'key' | 'owner'>[],
+    methods: Pick<LockStore, 'release'> = this.store,
+  ): Promise<unknown> {
+    const release = async ({ key, owner }: (typeof grants)[number]): Promise<boolean> => methods.release(key, owner);
+    return Promise.allSettled(this.#batch(() => grants.map(release)));
+  }
+
+  /**
+   * Returns the lock if the store has handed the key over to this queued attempt. Sends no request. A hand-off is an
+   * exclusive lock, so the next attempt of a reader turns it into a shared one.
+   */
+  takeHandOff(keys: Keys, owner: string, settings: LockSettings): HeldLock | undefined {
+    // The attempt may be that of a call with other options. Then its owner would announce renewals that never come.
+    const announcedTtlMs = readRenewedTtl(owner);
+    if (announcedTtlMs !== undefined && announcedTtlMs !== renewedTtlOf(settings)) return undefined;
+    const handOff = settings.mode === 'shared' ? undefined : this.store.takeHandOff?.(keys[0], owner);
+    if (!handOff) return undefined;
+    this.#owners.unanswered.delete(owner);
+    const { fencingToken, sentAt } = handOff;
+    const grant = { keys, owner, fencingToken, sentAt, leaseMs: Math.min(handOff.leaseMs, settings.ttlMs) };
+    return new HeldLock(grant, settings, this.context, now(this.runtime.clock));
+  }
+
+  /** Replaces a new lock that no caller has received by one with other settings and the same ttl. Sends no request. */
+  reassign(lock: HeldLock, settings: LockSettings): HeldLock {
+    const at = now(this.runtime.clock);
+    const { keys, owner, token: fencingToken, remaining: leaseMs } = lock;
+    if (leaseMs <= 0) return lock;
+    void lock.releaseWith(() => Promise.resolve(true));
+    return new HeldLock({ keys, owner, fencingToken, sentAt: at, leaseMs }, settings, this.context, at);
+  }
+
+  /** Whether this is the owner of an attempt that got no answer in time, so that nobody works under its lock. */
+  isUnanswered(owner: string | undefined): boolean {
+    return owner !== undefined && this.#owners.unanswered.has(owner);
+  }
+
+  /** Whether the store has handed the key over to this queued attempt. */
+  hasHandOff(key: string, owner: string): boolean {
+    return this.store.takeHandOff?.(key, owner) !== undefined;
+  }
+
+  #toLock(
+    keys: Keys,
+    owner: string,
+    settings: LockSettings,
+    sentAt: Timestamp,
+    { fencingToken, owners }: StoreGrant,
+  ): HeldLock | FailedAttempt {
+    const at = now(this.runtime.clock);
+    if (monotonicEnd(sentAt, validityMs(settings.ttlMs), at) <= at.monotonic) {
+      this.#owners.recordUnanswered(owner);
+      this.#undo(keys, owners ?? owner, settings);
+      return unavailable(keys[0], 'it granted the lock, but its answer arrived after the lease had expired');
+    }
+    return new HeldLock({ keys, owner, owners, fencingToken, sentAt }, settings, this.context, at);
+  }
+
+  #requestKey(
+    key: string,
+    owner: string,
+    settings: LockSettings,
+    waitingCall?: WaitingCall,
+  ): Promise<StoreGrant | FailedAttempt> {
+    const request = methodsFor(this.store, settings).acquire(key, owner, settings.ttlMs, waitingCall);
+    return request.then((result) => {
+      if (result.acquired) return result;
+      // This process reports its own missing renewals as they happen.
+      if (!this.#owners.includes(result.owner ?? '')) this.stalledHolders?.check(key, settings.label, result);
+      return busy(key, result, this.#owners, settings.mode);
+    });
+  }
+
+  async #requestKeys(
+    keys: Keys,
+    owner: string,
+    settings: LockSettings,
+    waitingCall?: WaitingCall,
+    collected?: CollectedKeys,
+  ): Promise<StoreGrant | FailedAttempt> {
+    const reserved = collected?.reserved ?? [];
+    // All callers request the keys in the same order, so that two of them rarely get a part each. Only the key that the
+    // call waits for comes first.
+    const first = waitingCall?.key ?? keys[0];
+    const missing = [first, ...keys.filter((key) => key !== first && !reserved.some((grant) => grant.key === key))];
+    const request = async (key: string): Promise<StoreGrant | FailedAttempt> => {
+      try {
+        return await this.#requestKey(key, owner, settings, key === first ? waitingCall : undefined);
+      } catch (error) {
+        return unavailable(key, error);
+      }
+    };
+    const granted: KeyGrant[] = [];
+    let next = collected?.isFirstKeyBusy ? missing.slice(0, 1) : missing;
+    while (next.length > 0) {
+      const requested = next;
+      const answers = await Promise.all(this.#batch(() => requested.map(request)));
+      answers.forEach((answer, index) => {
+        if (!isFailedAttempt(answer))
+          granted.push({ key: requested[index]!, owner, fencingToken: answer.fencingToken });
+      });
+      const refusedAt = answers.findIndex(isFailedAttempt);
+      if (refusedAt >= 0) {
+        const failure = answers[refusedAt] as FailedAttempt;
+        const busyAt = missing.indexOf(requested[refusedAt]!);
+        // If calls keep only the keys before the busy one, they never wait for each other in a circle.
+        const kept = collected ? granted.slice(0, busyAt) : [];
+        if (failure.kind === 'unavailable' && kept.length === 0) this.#owners.recordUnanswered(owner);
+        void this.release(granted.slice(kept.length));
+        return collected
+          ? { ...failure, queued: busyAt === 0 && failure.queued, reserved: [...reserved, ...kept] }
+          : failure;
+      }
+      next = missing.slice(granted.length);
+    }
+    return this.#combine(keys, settings, granted, reserved);
+  }
+
+  /**
+   * Makes one lock of all keys, with the highest of their tokens. The fences of the others are raised to it, so that
+   * the next token of each key is higher. Keys of earlier attempts are renewed, because they may have expired, and
+   * because the lease of the lock counts from this attempt.
+   */
+  async #combine(
+    keys: Keys,
+    { ttlMs }: LockSettings,
+    granted: readonly KeyGrant[],
+    reserved: readonly KeyGrant[],
+  ): Promise<StoreGrant | FailedAttempt> {
+    const grants = [...reserved, ...granted];
+    const fencingToken = Math.max(...grants.map((grant) => grant.fencingToken));
+    const lower = grants.filter((grant) => grant.fencingToken !== fencingToken);
+    const send = (): Promise<boolean>[] => [
+      ...reserved.map(({ key, owner }) => this.store.renew(key, owner, ttlMs)),
+      ...lower.map(({ key, owner }) =>
+        this.context.capabilities.require('severalKeys').raiseFence(key, owner, fencingToken),
+      ),
+    ];
+    const [{ key: requestedKey }] = granted as [KeyGrant];
+    let failure = busy(requestedKey);
+    try {
+      if (await allTrue(this.#batch(send))) {
+        const ownerOf = (key: string): string => grants.find((grant) => grant.key === key)!.owner;
+        return reserved.length === 0 ? { fencingToken } : { fencingToken, owners: keys.map(ownerOf) };
+      }
+    } catch (error) {
+      failure = unavailable(requestedKey, error);
+    }
+    void this.release(grants);
+    return failure;
+  }
+
+  /** Sends the requests together, if the store supports that. */
+  #batch<T>(send: () => T): T {
+    return this.store.batch ? this.store.batch(send) : send();
+  }
+
+  #undo(keys: readonly string[], owners: string | readonly string[], settings: LockSettings): void {
+    const ownerOf = (index: number): string => (typeof owners === 'string' ? owners : owners[index]!);
+    const grants = keys.map((key, index) => ({ key, owner: ownerOf(index) }));
+    void this.release(grants, methodsFor(this.store, settings));
+  }
+}
+
+type RefusedResult = Omit<Extract<AcquireResult, { acquired: false }>, 'acquired'>;
+
+function busy(key: string, refused: RefusedResult = {}, owners?: Owners, mode?: LockSettings['mode']): FailedAttempt {
+  const { retryAfterMs, splitVote = refused.undecided, queued = false } = refused;
+  // Nobody works under this lock. A job that took it for busy would skip its run.
+  if (refused.owner !== undefined && owners?.unanswered.has(refused.owner)) {
+    return { ...unavailable(key, 'it answered an earlier attempt too late, which is still being undone'), queued };
+  }
+  // Most refusals are followed by another attempt, so the details are read only for an error.
+  const error = (waitedMs: number): LockBusyError => {
+    const { owner, released, shared } = refused;
+    const known = owner === undefined ? {} : { holder: readOwner(owner), heldByThisProcess: owners?.includes(owner) };
+    const details = { ...known, released, splitVote, refusedMode: shared && mode };
+    return new LockBusyError(key, retryAfterMs, waitedMs, details);
+  };
+  return { busyKey: key, retryAfterMs, kind: splitVote ? 'splitVote' : 'busy', queued, error };
+}
+
+function unavailable(key: string, cause: unknown): FailedAttempt {
+  const error = toUnavailableError(key, cause);
+  return {
+    busyKey: key,
+    retryAfterMs: undefined,
+    kind: isPermanent(error) ? 'permanent' : 'unavailable',
+    error: () => error,
+  };
+}

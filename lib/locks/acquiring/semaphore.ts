@@ -1,0 +1,51 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { isTooLong, slotKeys } from '../../common/lock-key.js';
+import type { FailedAttempt } from './acquirer.js';
+import type { HeldLock } from '../holding/held-lock.js';
+import type { LockSettings } from '../lock.options.js';
+import { SlotFinder, type SlotContext } from './slot-finder.js';
+import { SlotQueue, type SlotCaller } from './slot-queue.js';
+import type { Wait, Waiters } from './waiters.js';
+
+/**
+ * The calls of a manager with the option `slots`. Each slot is an ordinary lock with its own key, so every store
+ * supports it, and the slot of a crashed holder is free after its ttl.
+ */
+export class Semaphores {
+  readonly #finders = new Map<string, SlotFinder>();
+  readonly #queues = new Map<string, SlotQueue>();
+
+  constructor(private readonly context: SlotContext & { readonly waiters: Waiters }) {}
+
+  /** Takes a free slot, if there is one. */
+  async search(key: string, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
+    const name = `${settings.slots} ${key}`;
+    const finder = this.#finders.get(name) ?? new SlotFinder(key, settings.slots!, this.context);
+    this.#finders.set(name, finder);
+    finder.searches++;
+    try {
+      return await finder.search(settings, isNeeded);
+    } finally {
+      if (--finder.searches === 0) this.#finders.delete(name);
+    }
+  }
+
+  wait(key: string, caller: SlotCaller): Wait {
+    const queue =
+      this.#queues.get(key) ??
+      new SlotQueue(key, {
+        ...this.context,
+        search: (settings, isNeeded) => this.search(key, settings, isNeeded),
+        onEmpty: () => this.#queues.delete(key),
+      });
+    this.#queues.set(key, queue);
+    return queue.join(caller);
+  }
+}
+
+/** @throws LockOptionsError for a key that is too long with the number of a slot. */
+export function checkSlotKey(key: string, slots: number): void {
+  if (!isTooLong(slotKeys(key, slots).at(-1)!)) return;
+  const remedy = 'with `slots`, it needs room for the number of the slot; hash the long part.';
+  throw new LockOptionsError('lock key', key, remedy);
+}

@@ -1,0 +1,59 @@
+import { formatDuration, formatEnd } from '../../common/errors.js';
+import { quote } from '../../common/redact.js';
+import type { Clock } from '../../common/runtime.js';
+import type { AcquireResult } from '../../stores/lock-store.js';
+import { managerOf, readOwner, readRenewedTtl } from '../../stores/support/owner.js';
+import { RENEWALS_PER_TTL } from '../holding/lease.js';
+import type { LockEventMap } from '../lock-events.js';
+
+export type Refusal = Extract<AcquireResult, { acquired: false }>;
+export type StalledHolder = Omit<LockEventMap['holderStalled'], 'manager' | 'keys'>;
+
+/** How much later than due the renewal of a healthy holder may arrive: this share of the ttl, but at least 2 s. */
+const TOLERANCE_SHARE = 0.1;
+const SHORTEST_TOLERANCE_MS = 2000;
+/** A store hands a key over for up to this time, whatever the ttl is. So a shorter lease proves nothing. */
+const LONGEST_HAND_OFF_MS = 2000;
+
+/**
+ * Finds holders that have stopped renewing their locks, without a request of its own. The owner in a refusal says with
+ * which ttl the lock is renewed, and the rest of the lease then shows when that has last happened.
+ */
+export class StalledHolders {
+  /** The processes that were reported, with the end of the lease that has revealed them, on the monotonic clock. */
+  readonly #reported = new Map<string, number>();
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly report: (stalled: StalledHolder) => void,
+  ) {}
+
+  /** Reports a process once for all its keys, because a crashed one can have thousands. */
+  check(key: string, label: string | undefined, refusal: Refusal): void {
+    const { owner, released, retryAfterMs, longestLeaseMs = retryAfterMs } = refusal;
+    if (owner === undefined || released || longestLeaseMs === undefined) return;
+    const ttlMs = readRenewedTtl(owner);
+    if (ttlMs === undefined || longestLeaseMs <= LONGEST_HAND_OFF_MS) return;
+    const silentMs = ttlMs - longestLeaseMs;
+    if (silentMs < ttlMs / RENEWALS_PER_TTL + Math.max(SHORTEST_TOLERANCE_MS, ttlMs * TOLERANCE_SHARE)) return;
+    const holder = readOwner(owner);
+    if (!holder || holder.inTransfer) return;
+
+    const now = this.clock.monotonic();
+    for (const [process, until] of this.#reported) if (until <= now) this.#reported.delete(process);
+    if (this.#reported.has(managerOf(owner))) return;
+    // By then, all locks with this ttl that the process had have expired.
+    this.#reported.set(managerOf(owner), now + ttlMs);
+    this.report({ key, label, holder, ttlMs, silentMs, remainingMs: retryAfterMs ?? longestLeaseMs });
+  }
+}
+
+export function describeStalledHolder(stalled: StalledHolder, wallMs: number, commandFlags: string): string {
+  const { key, holder, ttlMs, silentMs, remainingMs } = stalled;
+  return (
+    `The holder of lock ${quote(key)}, ${holder.pod} (pid ${holder.pid}), has stopped renewing it: ` +
+    `a renewal is due every ${formatDuration(ttlMs / RENEWALS_PER_TTL)}, and none has arrived for ${formatDuration(silentMs)}. ` +
+    `Without one, the key stays taken until ${formatEnd(wallMs + remainingMs)}. ` +
+    `If that process has ended, \`npx nestjs-fenced-lock release <key>${commandFlags}\` frees it earlier. Other keys of that process are not reported.`
+  );
+}

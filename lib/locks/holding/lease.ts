@@ -1,0 +1,111 @@
+import { monotonicEnd, validityMs, type Timestamp } from '../../common/deadline.js';
+import type { LossReason } from '../../common/errors.js';
+import type { LockSettings } from '../lock.options.js';
+
+export const RENEWALS_PER_TTL = 3;
+/** How much of the renewal interval a renewal may be early, so that it is sent together with others. */
+const TOLERANCE_FACTOR = 0.1;
+/** The first renewal after one interval may be delayed or slow. After two intervals, a renewal is missing. */
+const LATE_INTERVALS = 2;
+/** After a renewal without a clear answer: retry soon, but not in a tight loop. */
+const RETRIES_PER_TTL = 15;
+const SHORTEST_RETRY_MS = 5;
+const LONGEST_RETRY_MS = 1000;
+
+/** When a lock was granted, until when it is valid, and when to renew it. The clock decides, not a timer. */
+export class Lease {
+  /** When the request that got the lock was sent, or when the store handed it over. */
+  readonly heldSince: Timestamp;
+  /** When the last successful request was sent. The lease counts from here. */
+  #startsAt: Timestamp;
+  #durationMs: number;
+  #nextRenewalFrom: Timestamp;
+  #nextRenewalAfterMs: number;
+
+  /**
+   * @param sentAt when the request that got the lock was sent
+   * @param initialMs the duration until the first renewal, if the store has handed the key over for a shorter time than
+   *   the ttl
+   */
+  constructor(
+    private readonly settings: LockSettings,
+    sentAt: Timestamp,
+    at: Timestamp,
+    initialMs?: number,
+  ) {
+    this.heldSince = initialMs === undefined ? sentAt : at;
+    this.#startsAt = sentAt;
+    this.#durationMs = initialMs ?? settings.ttlMs;
+    this.#nextRenewalFrom = sentAt;
+    this.#nextRenewalAfterMs = this.intervalMs;
+  }
+
+  /** Whether the lock is renewed, and a renewal is missing. */
+  isLate(at: Timestamp): boolean {
+    const lateAt = monotonicEnd(this.#startsAt, this.intervalMs * LATE_INTERVALS, at);
+    return this.needsRenewals && lateAt <= at.monotonic;
+  }
+
+  /** Whether to send renewals. A lock without `autoRenew` is renewed once if its initial lease is short. */
+  get needsRenewals(): boolean {
+    return this.settings.autoRenew || this.#durationMs < this.settings.ttlMs;
+  }
+
+  /** How much earlier than due a renewal may be sent. */
+  get renewalToleranceMs(): number {
+    return this.intervalMs * TOLERANCE_FACTOR;
+  }
+
+  /** Why the lock is no longer valid, or undefined while it is. */
+  endReason(at: Timestamp): LossReason | undefined {
+    if (monotonicEnd(this.#startsAt, validityMs(this.#durationMs), at) <= at.monotonic) return 'expired';
+    return monotonicEnd(this.heldSince, this.settings.maxHoldMs, at) <= at.monotonic ? 'max-hold' : undefined;
+  }
+
+  /** When the lock ends unless it is renewed, on the monotonic clock. */
+  expiresAt(at: Timestamp): number {
+    const leaseEnd = monotonicEnd(this.#startsAt, validityMs(this.#durationMs), at);
+    return Math.min(leaseEnd, monotonicEnd(this.heldSince, this.settings.maxHoldMs, at));
+  }
+
+  /** When the next renewal is due, on the monotonic clock. */
+  renewalDueAt(at: Timestamp): number {
+    return monotonicEnd(this.#nextRenewalFrom, this.#nextRenewalAfterMs, at);
+  }
+
+  /** How long the key has to stay taken after a release, because of `minHold`. */
+  keepForMs(at: Timestamp): number {
+    const { minHoldMs } = this.settings;
+    return minHoldMs > 0 ? Math.max(0, monotonicEnd(this.heldSince, minHoldMs, at) - at.monotonic) : 0;
+  }
+
+  scheduleRenewal(from: Timestamp): void {
+    this.#nextRenewalFrom = from;
+    this.#nextRenewalAfterMs = this.intervalMs;
+  }
+
+  scheduleRetry(from: Timestamp): void {
+    this.#nextRenewalFrom = from;
+    this.#nextRenewalAfterMs = Math.min(
+      LONGEST_RETRY_MS,
+      Math.max(SHORTEST_RETRY_MS, this.#durationMs / RETRIES_PER_TTL),
+    );
+  }
+
+  /**
+   * Extends the lease after a successful renewal that was sent at this time.
+   * @returns whether the next renewal is due earlier than scheduled, because this one took longer than an interval
+   */
+  extend(sentAt: Timestamp): boolean {
+    const wasRescheduled = this.#nextRenewalFrom !== sentAt;
+    this.#startsAt = sentAt;
+    this.#durationMs = this.settings.ttlMs;
+    this.scheduleRenewal(sentAt);
+    return wasRescheduled;
+  }
+
+  // A method with `#` would add a hidden field to each lease.
+  private get intervalMs(): number {
+    return this.#durationMs / RENEWALS_PER_TTL;
+  }
+}

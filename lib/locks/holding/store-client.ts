@@ -1,0 +1,99 @@
+import type { LossReason } from '../../common/errors.js';
+import { allTrue } from '../../common/promises.js';
+import { answerRenewal, type LockStore, type RenewalRequest, type SharedLocks } from '../../stores/lock-store.js';
+
+/** What the store needs to know about a held lock. */
+export interface StoredLock extends RenewalRequest {
+  readonly keys: readonly [string, ...string[]];
+  /** The owner of each key, if several attempts acquired them. */
+  readonly owners: readonly string[] | undefined;
+  readonly ttlMs: number;
+  readonly mode: 'exclusive' | 'shared';
+}
+
+/** Returns the methods for locks with this `mode`. The lock manager has checked that the store supports it. */
+export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>): LockStore | SharedLocks {
+  return mode === 'shared' ? store.shared! : store;
+}
+
+/** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
+export class StoreClient {
+  /** Calls `onLost` when the store itself notices that the lock is lost. Undefined if the store can't notice. */
+  readonly onLoss: ((lock: StoredLock, onLost: (reason?: LossReason) => void) => () => void) | undefined;
+  /** While a batch is collected: the locks to renew, by ttl. */
+  #batch: Map<number, StoredLock[]> | undefined;
+
+  constructor(private readonly store: LockStore) {
+    if (store.onLoss) this.onLoss = (lock, onLost) => this.#watchLoss(lock, onLost);
+  }
+
+  /** How long the locks last without an answer of the store, in ms, if that does not depend on their ttl. */
+  get sessionRemainingMs(): number {
+    return this.store.sessionRemainingMs?.() ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Runs `send`, and sends all renewals that it requests together, if the store supports that. */
+  batch(send: () => void): void {
+    if (this.store.batch) this.store.batch(() => this.#collect(send));
+    else this.#collect(send);
+  }
+
+  /** The store answers by calling `renewalAnswered` or `renewalFailed` of the lock. */
+  renew(lock: StoredLock): void {
+    const { keys, ttlMs, mode } = lock;
+    if (!this.#batch || !this.store.renewMany || keys.length > 1 || mode === 'shared') return this.#renewSingle(lock);
+    const sameTtl = this.#batch.get(ttlMs);
+    if (sameTtl) sameTtl.push(lock);
+    else this.#batch.set(ttlMs, [lock]);
+  }
+
+  /** @returns whether all keys were still held by this lock */
+  release(lock: StoredLock, keepForMs: number): Promise<boolean> {
+    const keepFor = keepForMs > 0 ? Math.ceil(keepForMs) : undefined;
+    const methods = methodsFor(this.store, lock);
+    return forEachKey(lock, (key, owner) => methods.release(key, owner, keepFor));
+  }
+
+  #collect(send: () => void): void {
+    const batch = (this.#batch = new Map<number, StoredLock[]>());
+    try {
+      send();
+    } finally {
+      this.#batch = undefined;
+      for (const [ttlMs, locks] of batch) {
+        if (locks.length === 1) this.#renewSingle(locks[0]!);
+        else this.store.renewMany?.(locks, ttlMs);
+      }
+    }
+  }
+
+  #renewSingle(lock: StoredLock): void {
+    const methods = methodsFor(this.store, lock);
+    answerRenewal(
+      lock,
+      forEachKey(lock, (key, owner) => methods.renew(key, owner, lock.ttlMs)),
+    );
+  }
+
+  #watchLoss(lock: StoredLock, onLost: (reason?: LossReason) => void): () => void {
+    const { keys, owner, owners } = lock;
+    const methods = methodsFor(this.store, lock);
+    if (keys.length === 1) return methods.onLoss?.(keys[0], owner, onLost) ?? (() => undefined);
+    const stops = keys.map((key, index) => methods.onLoss?.(key, owners?.[index] ?? owner, onLost));
+    return () => stops.forEach((stop) => stop?.());
+  }
+}
+
+/** @returns whether `send` returned true for every key */
+function forEachKey(
+  { keys, owner, owners }: StoredLock,
+  send: (key: string, owner: string) => Promise<boolean>,
+): Promise<boolean> {
+  try {
+    if (keys.length === 1) return send(keys[0], owner);
+    return allTrue(keys.map((key, index) => send(key, owners?.[index] ?? owner)));
+  } catch (error) {
+    // A custom store may throw instead of returning a rejected promise.
+    return Promise.reject(error as Error);
+  }
+}

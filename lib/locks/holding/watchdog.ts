@@ -1,0 +1,244 @@
+import { now, type Timestamp } from '../../common/deadline.js';
+import type { Runtime } from '../../common/runtime.js';
+
+/** Something that the watchdog calls again and again, at times that it determines itself, until `unwatch`. */
+export interface Watchable {
+  /** When to call `onDue`, on the monotonic clock, as seen at this time. Infinity for never. */
+  dueAt(at: Timestamp): number;
+  /** How many ms `onDue` may be early, so that requests are sent together. It may then also be slightly late. */
+  toleranceMs(at: Timestamp): number;
+  /** Must move `dueAt` to a later time, or call `unwatch`. */
+  onDue(at: Timestamp): void;
+  /** Where the watchdog stores it. Only the watchdog writes these fields. */
+  timerSlot: TimerSlot | undefined;
+  timerSlotIndex: number;
+}
+
+/** Everything that is due within the same 50 ms. */
+export interface TimerSlot {
+  readonly index: number;
+  readonly members: Watchable[];
+  /** Not later than the earliest `dueAt` of its members. */
+  firesAt: number;
+}
+
+/** After a machine was suspended, timers are late and only the clocks tell. So no timer is longer than this. */
+const LONGEST_SLEEP_MS = 1000;
+/** Wider slots contain more that isn't due yet. Narrower ones are more to search. */
+const SLOT_MS = 50;
+/** Enough for ttls of half a minute. */
+const MOST_SLOTS = 1024;
+/** Due at once: one script per node, which blocks neither Redis nor this process for much longer than a millisecond. */
+const BATCH_SIZE = 256;
+/** The pause between batches lets other work run, and spreads the renewals of locks that were acquired together. */
+const BATCH_PAUSE_MS = 5;
+/** Two clocks that are read one after the other differ by less than this. */
+const CLOCK_JUMP_MS = 5;
+
+/**
+ * Schedules the renewals and time limits of all locks of a manager, with one timer. What is due at about the same time
+ * is handled together.
+ */
+export class Watchdog {
+  readonly #slots = new Map<number, TimerSlot>();
+  /** What is being handled. */
+  readonly #due = newSlot(Number.NaN);
+  #count = 0;
+  #timerFiresAt = Number.POSITIVE_INFINITY;
+  #cancelTimer: (() => void) | undefined;
+  #clockDifference: number;
+
+  constructor(
+    private readonly runtime: Runtime,
+    /** Runs a function that sends many requests to the store, so that they can be sent as one. */
+    private readonly batch: (send: () => void) => void = (send) => send(),
+  ) {
+    this.#clockDifference = clockDifference(now(runtime.clock));
+  }
+
+  watch(watchable: Watchable, at = now(this.runtime.clock)): void {
+    this.#count++;
+    this.#insert(watchable, at);
+  }
+
+  unwatch(watchable: Watchable): void {
+    if (!watchable.timerSlot) return;
+    remove(watchable);
+    this.#count--;
+    if (this.#count === 0) this.#stopTimer();
+  }
+
+  /** Must be called when `dueAt` has become earlier. If it has become later, the watchdog notices by itself. */
+  reschedule(watchable: Watchable, at = now(this.runtime.clock)): void {
+    if (!watchable.timerSlot || watchable.dueAt(at) >= watchable.timerSlot.firesAt) return;
+    remove(watchable);
+    this.#insert(watchable, at);
+  }
+
+  #insert(watchable: Watchable, at: Timestamp): void {
+    const dueAt = watchable.dueAt(at);
+    const index = Math.floor(dueAt / SLOT_MS);
+    let slot = this.#slots.get(index);
+    if (!slot) {
+      // Empty slots are kept, because most of them are soon used again.
+      if (this.#slots.size >= MOST_SLOTS) this.#deleteEmptySlots();
+      this.#slots.set(index, (slot = newSlot(index)));
+    }
+    add(watchable, slot);
+    slot.firesAt = Math.min(slot.firesAt, dueAt);
+    if (dueAt < this.#timerFiresAt) this.#startTimer(dueAt);
+  }
+
+  #deleteEmptySlots(): void {
+    for (const { index, members } of this.#slots.values()) if (members.length === 0) this.#slots.delete(index);
+  }
+
+  #startTimer(firesAt: number): void {
+    this.#stopTimer();
+    const monotonic = this.runtime.clock.monotonic();
+    const delayMs = Math.min(Math.max(0, Math.ceil(firesAt - monotonic)), LONGEST_SLEEP_MS);
+    this.#timerFiresAt = monotonic + delayMs;
+    this.#cancelTimer = this.runtime.timers.start(this.#onTimer, delayMs);
+  }
+
+  #stopTimer(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#timerFiresAt = Number.POSITIVE_INFINITY;
+  }
+
+  readonly #onTimer = (): void => {
+    this.#stopTimer();
+    this.#deleteEmptySlots();
+    const at = now(this.runtime.clock);
+    this.#followWallClock(at);
+    this.#collectDue(at);
+    const due = [...this.#due.members];
+    if (due.length > 0) {
+      this.batch(() => {
+        // One call may unwatch others.
+        for (const watchable of due) if (watchable.timerSlot) watchable.onDue(at);
+      });
+      const after = now(this.runtime.clock);
+      for (const watchable of due) {
+        if (watchable.timerSlot !== this.#due) continue;
+        remove(watchable);
+        this.#insert(watchable, after);
+      }
+    }
+    let next = Number.POSITIVE_INFINITY;
+    for (const { firesAt } of this.#slots.values()) next = Math.min(next, firesAt);
+    const earliest = next <= at.monotonic ? at.monotonic + BATCH_PAUSE_MS : next;
+    if (this.#count > 0 && earliest < this.#timerFiresAt) this.#startTimer(earliest);
+  };
+
+  /** Moves to `#due` everything that must be on time, and one batch of what may be early or late. */
+  #collectDue(at: Timestamp): void {
+    const { monotonic } = at;
+    const slots = [...this.#slots.values()].sort((a, b) => a.index - b.index);
+    let room = BATCH_SIZE;
+    // Nothing is handled early if nothing is due.
+    if (!slots.some((slot) => slot.firesAt <= monotonic && this.#isDue(slot, at))) return;
+    for (const slot of slots) {
+      if (slot.firesAt > monotonic + LONGEST_SLEEP_MS || (slot.firesAt > monotonic && room === 0)) continue;
+      let firesAt = Number.POSITIVE_INFINITY;
+      // Backwards, because `remove` fills the gap with the last member, which has been checked then.
+      for (let index = slot.members.length - 1; index >= 0; index--) {
+        const watchable = slot.members[index]!;
+        const dueAt = watchable.dueAt(at);
+        const toleranceMs = watchable.toleranceMs(at);
+        if (dueAt - toleranceMs <= monotonic && (toleranceMs === 0 || room-- > 0)) {
+          remove(watchable);
+          add(watchable, this.#due);
+        } else firesAt = Math.min(firesAt, dueAt);
+      }
+      room = Math.max(room, 0);
+      slot.firesAt = firesAt;
+    }
+  }
+
+  /** Moves members whose `dueAt` has become later to their new slot. Returns whether any other is due. */
+  #isDue(slot: TimerSlot, at: Timestamp): boolean {
+    let firesAt = Number.POSITIVE_INFINITY;
+    for (let index = slot.members.length - 1; index >= 0; index--) {
+      const watchable = slot.members[index]!;
+      const dueAt = watchable.dueAt(at);
+      if (Math.floor(dueAt / SLOT_MS) > slot.index) {
+        remove(watchable);
+        this.#insert(watchable, at);
+      } else firesAt = Math.min(firesAt, dueAt);
+    }
+    slot.firesAt = firesAt;
+    return firesAt <= at.monotonic;
+  }
+
+  /** If the wall clock has jumped ahead, everything may be due earlier. */
+  #followWallClock(at: Timestamp): void {
+    const difference = clockDifference(at);
+    const hasJumped = difference > this.#clockDifference + CLOCK_JUMP_MS;
+    this.#clockDifference = difference;
+    if (!hasJumped) return;
+    const all = [...this.#slots.values()].flatMap(({ members }) => members);
+    this.#slots.clear();
+    for (const watchable of all) this.#insert(watchable, at);
+  }
+}
+
+/**
+ * Calls a function once, unless it is cancelled before. Uses the timer of the watchdog, so that it costs no timer per
+ * request.
+ */
+export class Timeout implements Watchable {
+  timerSlot: TimerSlot | undefined = undefined;
+  timerSlotIndex = 0;
+
+  /** @param endsAt on the monotonic clock */
+  constructor(
+    private readonly watchdog: Watchdog,
+    private readonly endsAt: number,
+    private readonly onTimeout: () => void,
+    at: Timestamp,
+  ) {
+    watchdog.watch(this, at);
+  }
+
+  dueAt(): number {
+    return this.endsAt;
+  }
+
+  toleranceMs(): number {
+    return 0;
+  }
+
+  onDue(): void {
+    this.cancel();
+    this.onTimeout();
+  }
+
+  cancel(): void {
+    this.watchdog.unwatch(this);
+  }
+}
+
+function newSlot(index: number): TimerSlot {
+  return { index, members: [], firesAt: Number.POSITIVE_INFINITY };
+}
+
+function add(watchable: Watchable, slot: TimerSlot): void {
+  watchable.timerSlot = slot;
+  watchable.timerSlotIndex = slot.members.push(watchable) - 1;
+}
+
+function remove(watchable: Watchable): void {
+  const { members } = watchable.timerSlot!;
+  const last = members.pop()!;
+  if (last !== watchable) {
+    members[watchable.timerSlotIndex] = last;
+    last.timerSlotIndex = watchable.timerSlotIndex;
+  }
+  watchable.timerSlot = undefined;
+}
+
+function clockDifference({ wall, monotonic }: Timestamp): number {
+  return wall - monotonic;
+}

@@ -1,0 +1,164 @@
+import { formatDuration } from '../../common/errors.js';
+import { waitAtMost } from '../../common/promises.js';
+import type { Runtime } from '../../common/runtime.js';
+import type { LockStore } from '../../stores/lock-store.js';
+import type { HeldLock } from '../holding/held-lock.js';
+import { IndexedSet } from './indexed-set.js';
+import { describeLocks, type LockLog } from '../lock-warnings.js';
+import { WorkGroup, workingMs, type AwaitedRequest, type TimeoutEffect, type Work } from './work-group.js';
+
+/** For `LockManager.shutdown()`. A shorter time cuts off long jobs, a longer one delays deployments. */
+export const DEFAULT_SHUTDOWN_TIMEOUT_MS = 10_000;
+const LONGEST_CLOSING_MS = 1000;
+/** For work that has outlasted the timeout in a request, which has now ended. */
+const AFTER_REQUEST_MS = 1000;
+
+/**
+ * The shutdown of a manager, in three steps. An application runs its own hooks between them.
+ *
+ * 1. `begin` ends elections and scheduled jobs, and waits for running work.
+ * 2. `drain` waits for the work that has started since. Consumers such as microservices still deliver work after the
+ *    first step, and it would be lost without its lock. Each of these calls has the whole timeout.
+ * 3. `close` grants locks only to running work, waits for it, and closes the store.
+ *
+ * Between the first two steps, the application waits for its open requests anyway. So their work keeps its locks beyond
+ * the timeout, and their clients get the answer that they would get without a lock.
+ */
+export class Shutdown {
+  readonly heldLocks = new IndexedSet<HeldLock>();
+  /** Sources of new work that other instances can take over. They are stopped in the first step. */
+  readonly services = new Set<{ stop(): unknown }>();
+  /**
+   * Set while the application starts. Work from that time often lasts until a shutdown hook of the application ends it,
+   * so the first step does not wait for it.
+   */
+  isStartingUp = false;
+  /** Returns the open request of the running code. Undefined without an HTTP server. */
+  findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
+  /** What the timeout does to the work of open requests, until the second step. */
+  effectOnRequests: TimeoutEffect = 'spares';
+  readonly #running = new WorkGroup();
+  readonly #sinceStartup = new WorkGroup();
+  readonly #groups = new Set([this.#running, this.#sinceStartup]);
+  #timeoutMs: number | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(
+    private readonly runtime: Runtime,
+    private readonly store: LockStore,
+    private readonly log: Required<LockLog>,
+  ) {}
+
+  get hasStarted(): boolean {
+    return this.#timeoutMs !== undefined;
+  }
+
+  get hasWork(): boolean {
+    return [...this.#groups].some(({ members }) => members.size > 0);
+  }
+
+  /** Whether a call can still get a lock. `outer` is the group of the running work that makes the call. */
+  admits(outer: WorkGroup | undefined): boolean {
+    if (!outer) return this.#closed === undefined;
+    return !outer.isAborted || (this.effectOnRequests !== 'ends' && this.findRequest?.() !== undefined);
+  }
+
+  /** Returns the group that the work must be removed from when it ends. */
+  add(work: Work, outer: WorkGroup | undefined, mayEndInHook: boolean): WorkGroup {
+    const existing = outer ?? (this.hasStarted ? undefined : mayEndInHook ? this.#sinceStartup : this.#running);
+    const group = existing ?? new WorkGroup();
+    work.request = this.findRequest?.();
+    group.members.add(work);
+    if (!existing) this.#limit(group);
+    return group;
+  }
+
+  /** Keeps the store open until the promise has settled. Calls `onTimeout` when its time is over. */
+  waitFor(task: Promise<unknown>, outer?: WorkGroup, onTimeout?: () => void): void {
+    const work: Work = onTimeout ? { indexInSet: 0, isNested: true, refuse: onTimeout } : { indexInSet: 0 };
+    const group = this.add(work, outer, false);
+    const remove = (): void => group.remove(work);
+    task.then(remove, remove);
+  }
+
+  begin(timeoutMs: number): Promise<void> {
+    if (this.hasStarted) return this.#running.ended;
+    for (const service of this.services) service.stop();
+    this.#timeoutMs = timeoutMs;
+    for (const group of this.#groups) this.#limit(group);
+    if (this.heldLocks.size > 0) {
+      const locks = describeLocks([...this.heldLocks].map(({ key }) => key));
+      this.log.info(`Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end.`);
+    }
+    return this.#running.ended;
+  }
+
+  /** Waits for the work that runs at this moment, except for that from the startup. */
+  waitForPresentWork(): Promise<unknown> {
+    return Promise.all([...this.#groups].filter((group) => group !== this.#sinceStartup).map(({ ended }) => ended));
+  }
+
+  drain(): Promise<unknown> {
+    this.#stopSparingRequests();
+    // A call that has waited since the startup is a standby, not work.
+    refuseOutermostCalls(this.#sinceStartup);
+    return Promise.all([...this.#groups].map(({ ended }) => ended));
+  }
+
+  close(timeoutMs: number): Promise<void> {
+    return (this.#closed ??= this.#close(timeoutMs));
+  }
+
+  #limit(group: WorkGroup): void {
+    this.#groups.add(group);
+    group.limit(this.runtime, this.#timeoutMs!, this.#effectOn);
+    void group.emptied.then(() => this.#groups.delete(group));
+  }
+
+  readonly #effectOn = ({ request }: Work): TimeoutEffect => (request?.isOpen() ? this.effectOnRequests : 'ends');
+
+  #stopSparingRequests(): void {
+    if (this.effectOnRequests === 'ends') return;
+    this.effectOnRequests = 'ends';
+    for (const group of this.#groups) {
+      const hasSparedWork = group.isAborted && [...group.members].some(({ request, lock }) => request && !lock?.loss);
+      if (hasSparedWork) group.limit(this.runtime, Math.min(AFTER_REQUEST_MS, this.#timeoutMs!), this.#effectOn);
+    }
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { runtime } = this;
+    const endsAt = runtime.clock.monotonic() + timeoutMs;
+    void this.begin(timeoutMs);
+    this.#groups.forEach(refuseOutermostCalls);
+    await this.drain();
+    const leftMs = Math.max(0, endsAt - runtime.clock.monotonic());
+    const closingMs = Math.min(LONGEST_CLOSING_MS, leftMs);
+    const closingEndsAt = runtime.clock.monotonic() + closingMs;
+    // The end of work starts last writes. A lock that is still held has arrived after its call had ended.
+    const lastWrites = Promise.all([this.drain(), ...[...this.heldLocks].map((lock) => lock.release())]);
+    await waitAtMost(runtime, closingMs / 2, lastWrites);
+    await waitAtMost(runtime, Math.max(0, closingEndsAt - runtime.clock.monotonic()), this.#closeStore());
+  }
+
+  async #closeStore(): Promise<void> {
+    const groups = [...this.#groups].filter(({ locks }) => locks.length > 0);
+    const locks = groups.flatMap((group) => group.locks);
+    if (locks.length > 0) {
+      const ttlMs = locks.reduce((longest, lock) => Math.max(longest, lock.ttlMs), 0);
+      this.log.warn(
+        `The work under ${describeLocks(locks.map(({ key }) => key))} has not stopped, so each key stays taken for up to ${formatDuration(ttlMs)}. ` +
+          'Stop the work when the signal of its lock aborts, and release each lock that `acquire` has returned.',
+      );
+      // Closing a store whose locks belong to its connection would free the keys under the work.
+      if (this.store.onLoss && this.store.close) {
+        await waitAtMost(this.runtime, ttlMs, Promise.all(groups.map(({ emptied }) => emptied)));
+      }
+    }
+    await this.store.close?.();
+  }
+}
+
+function refuseOutermostCalls({ members }: WorkGroup): void {
+  for (const work of [...members]) if (!work.isNested) work.refuse?.();
+}

@@ -1,0 +1,104 @@
+import { startPause, type Runtime } from '../../common/runtime.js';
+import type { HeldLock } from '../holding/held-lock.js';
+import { IndexedSet, type Indexed } from './indexed-set.js';
+
+/** A request that the application waits for before it exits. */
+export interface AwaitedRequest {
+  isOpen(): boolean;
+}
+
+/** Something that a shutdown waits for: a call from its first attempt to its release, or a write in the background. */
+export interface Work extends Indexed {
+  /** Undefined until the call has its lock. */
+  readonly lock?: HeldLock | undefined;
+  /** Whether running work has started it. Only needed until it has its lock. */
+  readonly isNested?: boolean;
+  /** The request that has made the call, if any. */
+  request?: AwaitedRequest | undefined;
+  /** Makes the call fail with `LockShutdownError`, unless it has its lock already. */
+  refuse?(): void;
+}
+
+/**
+ * What the end of the timeout does to a held lock.
+ * - `ends`: the work is interrupted, and then loses its lock.
+ * - `interrupts`: the work is stopped through its signal, or by its next check of the lock.
+ * - `spares`: the work continues.
+ */
+export type TimeoutEffect = 'ends' | 'interrupts' | 'spares';
+
+/** Work gets 10 % of the timeout to stop. Below 10 s, it gets one second or 20 %, whichever is less. */
+function stoppingMs(timeoutMs: number): number {
+  return Math.max(timeoutMs / 10, Math.min(1000, timeoutMs / 5));
+}
+
+/** The share of that time that is left for closing the store. */
+const CLOSING_SHARE = 0.1;
+
+/** How long work can run during a shutdown until its signal aborts. */
+export function workingMs(timeoutMs: number): number {
+  return timeoutMs - stoppingMs(timeoutMs);
+}
+
+/** Work with the same time limit in a shutdown. The calls that this work makes join its group. */
+export class WorkGroup {
+  readonly members = new IndexedSet<Work>();
+  #isAborted = false;
+  #onEmpty: (() => void) | undefined;
+  #emptied: Promise<void> = Promise.resolve();
+  #ended: Promise<void> = Promise.resolve();
+
+  /** Whether the time is over, so that the work gets no further locks. */
+  get isAborted(): boolean {
+    return this.#isAborted;
+  }
+
+  /** After `limit`: resolves when all work has stopped, however late. */
+  get emptied(): Promise<void> {
+    return this.#emptied;
+  }
+
+  /** After `limit`: resolves when all work has stopped, or has had its time to stop. */
+  get ended(): Promise<void> {
+    return this.#ended;
+  }
+
+  /** The locks whose work has not stopped. */
+  get locks(): HeldLock[] {
+    return [...this.members].flatMap((work) => heldLockOf(work) ?? []);
+  }
+
+  remove(work: Work): void {
+    this.members.delete(work);
+    if (this.members.size === 0) this.#onEmpty?.();
+  }
+
+  /** Starts the countdown, or another one for spared work. It releases no lock: only the work knows when it has stopped. */
+  limit(runtime: Runtime, timeoutMs: number, effectOn: (work: Work) => TimeoutEffect): void {
+    if (this.members.size === 0) return;
+    if (!this.#onEmpty) this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
+    this.#ended = new Promise((resolve) => {
+      const cancelAbort = startPause(runtime, () => this.#abort(effectOn), workingMs(timeoutMs));
+      const end = (): void => {
+        for (const work of [...this.members]) if (effectOn(work) === 'ends') heldLockOf(work)?.abort('shutdown');
+        resolve();
+      };
+      const cancelEnd = startPause(runtime, end, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
+      void this.#emptied.then(() => {
+        cancelAbort();
+        cancelEnd();
+        resolve();
+      });
+    });
+  }
+
+  #abort(effectOn: (work: Work) => TimeoutEffect): void {
+    this.#isAborted = true;
+    for (const work of [...this.members]) work.refuse?.();
+    for (const work of [...this.members]) if (effectOn(work) !== 'spares') heldLockOf(work)?.interrupt();
+  }
+}
+
+function heldLockOf({ lock }: Work): HeldLock | undefined {
+  return lock && !lock.isReleased ? lock : undefined;
+}

@@ -1,0 +1,121 @@
+import { Deadline, now } from '../../common/deadline.js';
+import { queueMicrotask, type Runtime } from '../../common/runtime.js';
+
+/** A key that this process has locked. */
+export interface HeldKey {
+  readonly key: string;
+  /** `lock` identifies the lock in the store. */
+  readonly id: { readonly lock: string };
+  readonly owner: string;
+  lease: Deadline;
+  readonly lossListeners: Set<() => void>;
+}
+
+/**
+ * The keys that this process has locked, with their leases, for stores whose locks have no ttl, but last as long as a
+ * session. One timer serves all.
+ */
+export class HeldKeys<Held extends HeldKey = HeldKey> {
+  readonly #held = new Map<string, Held>();
+  #timerAt = Number.POSITIVE_INFINITY;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(
+    private readonly runtime: Runtime,
+    /** Called after a key whose lease has ended was removed. It must release the lock. */
+    private readonly onExpired: (held: Held) => void,
+  ) {}
+
+  get size(): number {
+    return this.#held.size;
+  }
+
+  /** Returns the key with this lock, also if its lease has just ended. */
+  find(lock: string): Held | undefined {
+    return this.#held.get(lock);
+  }
+
+  /** Returns the key with this lock if this owner has a valid lease. */
+  findOwned(lock: string, owner: string): Held | undefined {
+    const held = this.find(lock);
+    return held?.owner === owner && held.lease.remaining > 0 ? held : undefined;
+  }
+
+  add(lock: Omit<Held, 'lease' | 'lossListeners'>, ttlMs: number): Held {
+    const held = { ...lock, lease: this.#startLease(ttlMs), lossListeners: new Set() } as unknown as Held;
+    this.#held.set(held.id.lock, held);
+    this.#schedule(held);
+    return held;
+  }
+
+  renew(held: Held, ttlMs: number): void {
+    held.lease = this.#startLease(ttlMs);
+    this.#schedule(held);
+  }
+
+  remove(held: Held): void {
+    this.#held.delete(held.id.lock);
+    if (this.#held.size === 0) this.#stopTimer();
+  }
+
+  /** Removes the key if its lease has ended. Returns whether it did. */
+  removeIfExpired(held: Held): boolean {
+    if (held.lease.remaining > 0) return false;
+    this.remove(held);
+    this.onExpired(held);
+    return true;
+  }
+
+  /** Calls `listener` when the lock is lost. Returns the unsubscribe function. */
+  onLoss(lock: string, owner: string, listener: () => void): () => void {
+    const held = this.findOwned(lock, owner);
+    const listeners = held?.lossListeners ?? new Set();
+    listeners.add(listener);
+    // The lock was lost between its grant and this call. The caller first needs the unsubscribe function.
+    if (!held) queueMicrotask(() => listeners.has(listener) && listener());
+    return () => void listeners.delete(listener);
+  }
+
+  removeAll(): readonly Held[] {
+    const all = [...this.#held.values()];
+    this.#held.clear();
+    this.#stopTimer();
+    return all;
+  }
+
+  #startLease(ttlMs: number): Deadline {
+    return new Deadline(this.runtime.clock, now(this.runtime.clock), ttlMs);
+  }
+
+  #schedule({ lease }: HeldKey): void {
+    const endsAt = lease.at(now(this.runtime.clock));
+    if (endsAt < this.#timerAt) this.#startTimer(endsAt);
+  }
+
+  #startTimer(at: number): void {
+    this.#stopTimer();
+    this.#timerAt = at;
+    const delayMs = Math.max(1, Math.ceil(at - this.runtime.clock.monotonic()));
+    this.#cancelTimer = this.runtime.timers.start(() => this.#removeExpired(), delayMs);
+  }
+
+  #stopTimer(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#timerAt = Number.POSITIVE_INFINITY;
+  }
+
+  #removeExpired(): void {
+    this.#timerAt = Number.POSITIVE_INFINITY;
+    const at = now(this.runtime.clock);
+    let nextEnd = Number.POSITIVE_INFINITY;
+    for (const held of this.#held.values()) {
+      if (!this.removeIfExpired(held)) nextEnd = Math.min(nextEnd, held.lease.at(at));
+    }
+    if (nextEnd < this.#timerAt) this.#startTimer(nextEnd);
+  }
+}
+
+export function notifyLost({ lossListeners }: HeldKey): void {
+  for (const listener of [...lossListeners]) listener();
+}

@@ -1,0 +1,69 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockManager } from '../../../../lib/locks/lock-manager.js';
+import type { LockStore } from '../../../../lib/stores/lock-store.js';
+import { MemoryStore } from '../../../../lib/stores/memory.store.js';
+import { manualLocks, withMethods } from '../../../support/manual-locks.js';
+
+/** Notes which acquisitions are asked for inside of `together`. */
+class GatheringStore extends MemoryStore implements LockStore {
+  readonly asked: string[] = [];
+  #gathering = false;
+
+  batch<T>(ask: () => T): T {
+    this.#gathering = true;
+    try {
+      return ask();
+    } finally {
+      this.#gathering = false;
+    }
+  }
+
+  override acquire(...args: Parameters<MemoryStore['acquire']>): ReturnType<MemoryStore['acquire']> {
+    this.asked.push(`${args[0]} ${this.#gathering ? 'together' : 'alone'}`);
+    return super.acquire(...args);
+  }
+}
+
+describe('Acquirer', () => {
+  it.each([[['a']], [['a', 'b']]])('does not take its own unanswered attempt at %j for a holder', async (keys) => {
+    const { locks } = manualLocks((memory) =>
+      withMethods(memory, {
+        acquire: async (key, owner, ttlMs) => {
+          const result = await memory.acquire(key, owner, ttlMs);
+          if (result.acquired) throw new Error('no answer');
+          return result;
+        },
+        release: () => new Promise(() => undefined),
+      }),
+    );
+    await expect(locks.acquire(keys)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(locks.acquire(keys)).rejects.toMatchObject({
+      code: 'LOCK_UNAVAILABLE',
+      message: expect.stringContaining('still being undone'),
+    });
+  });
+
+  it('creates owner ids that begin with a random id of the manager', async () => {
+    const owners: string[] = [];
+    const store = new MemoryStore();
+    const { acquire } = store;
+    store.acquire = async (...args) => {
+      owners.push(args[1]);
+      return acquire.apply(store, args);
+    };
+    for (const locks of [new LockManager(store), new LockManager(store)]) {
+      for (const key of ['a', 'b']) await (await locks.acquire(key)).release();
+    }
+    const processes = owners.map((owner) => owner.slice(0, owner.indexOf('/')));
+    for (const process of processes) expect(process).toMatch(/-[0-9a-f]{12}$/);
+    expect([new Set(owners).size, new Set(processes).size]).toEqual([4, 2]);
+  });
+
+  it('requests several keys in one batch if the store supports that, and a single key directly', async () => {
+    const store = new GatheringStore();
+    const locks = new LockManager(store);
+    await (await locks.acquire(['b', 'a'])).release();
+    await (await locks.acquire('c')).release();
+    expect(store.asked).toEqual(['a together', 'b together', 'c alone']);
+  });
+});
