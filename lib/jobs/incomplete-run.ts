@@ -20,7 +20,7 @@ export interface IncompleteRun {
   readonly result: 'failed' | 'lost' | 'missed' | 'skipped';
   /**
    * Why the time was missed, if that is known:
-   * - `absent`: no instance that has the job was connected to the lock store.
+   * - `absent`: no instance with the job was ready to run it and connected to the lock store.
    * - `busy`: its key was taken.
    * - `unavailable`: the lock store was unavailable.
    */

@@ -59,7 +59,7 @@ function adviseOnRemoval(command: string): string {
 }
 
 const MISS_CAUSES = {
-  absent: 'no instance that has the job was connected to the lock store',
+  absent: 'no instance with the job was ready to run it and connected to the lock store',
   busy: 'its key was taken',
   unavailable: 'the lock store was unavailable',
 };
@@ -173,7 +173,7 @@ export function describeHandover(name: string, time: number): string {
 export function describeOverlap(name: string, situation: string): string {
   return (
     `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
-    'If that run hangs, restart its process, and set `maxHold` to limit such runs. For an hour, further skipped runs of this job are logged at debug level.'
+    'If that process still runs and the run hangs, restart it, and set `maxHold` to limit such runs. For an hour, further skipped runs of this job are logged at debug level.'
   );
 }
 

@@ -17,7 +17,7 @@ import { graphql } from 'graphql';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
-import { firstValueFrom, from, mergeMap, race, tap, throwError } from 'rxjs';
+import { firstValueFrom, from, mergeMap, Observable, race, tap, throwError } from 'rxjs';
 import { freePort } from '../support/free-port.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { deferred, type Deferred } from './nest/deferred.js';
@@ -50,6 +50,18 @@ class Payments {
   @WithLock('plain', { once: '{0}' })
   async plain(@Query('ending') ending: string): Promise<void> {
     await work(ending);
+  }
+
+  @Post('observable')
+  @WithLock('observable', { once: '{0}' })
+  observable(@Query('ending') ending: string): Observable<void> {
+    return from(work(ending));
+  }
+
+  @Post('promised')
+  @WithLock('promised', { once: '{0}' })
+  async promised(@Query('ending') ending: string): Promise<Observable<void>> {
+    return from(work(ending));
   }
 
   @Post('sent')
@@ -99,7 +111,9 @@ describe('The result of a locked method', () => {
       const { url, locks, nextRelease } = await start(adapter(), { intercept: TIMEOUTS[timeout]! });
       const cases = [
         ...['sent', 'passthrough'].flatMap((route) => Object.keys(ENDINGS).map((ending) => [route, ending] as const)),
-        ...['sends nothing', 'throws'].map((ending) => ['plain', ending] as const),
+        ...['plain', 'observable', 'promised'].flatMap((route) =>
+          ['sends nothing', 'throws'].map((ending) => [route, ending] as const),
+        ),
       ];
       for (const [route, ending] of cases) {
         [started, mayEnd] = [deferred(), deferred()];

@@ -88,7 +88,9 @@ export class Shutdown {
     for (const group of this.#groups) this.#limit(group);
     if (this.heldLocks.size > 0) {
       const locks = describeLocks([...this.heldLocks].map(({ key }) => key));
-      this.log.info(`Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end.`);
+      this.log.info(
+        `Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end, and then asking it to stop.`,
+      );
     }
     return this.#running.ended;
   }

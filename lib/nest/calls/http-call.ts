@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import { isObservable, Observable } from 'rxjs';
+import { isObservable, lastValueFrom, Observable, takeUntil } from 'rxjs';
 import { formatDuration } from '../../common/errors.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
@@ -16,9 +16,10 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
       // A handler that sends the response itself may wait until the client has received it.
       let removeLimits = response.isSentByHandler ? limitResponse(call, response, lock) : undefined;
       try {
-        const invoke = (): Promise<unknown> => call.invokeAsync(lock);
         // Only work with `once` needs to know whether it has failed.
-        const result = await (call.method.workOf ? response.watchHandler(invoke) : invoke());
+        const result = await (call.method.workOf
+          ? response.watchHandler(() => invokeToEnd(call, lock))
+          : call.invokeAsync(lock));
         if (response.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
@@ -34,6 +35,19 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
     };
     call.withLock(handle, undefined, onSkip).then(resolve, reject);
   });
+}
+
+/**
+ * Nest responds with the last value of an Observable. A timeout interceptor would unsubscribe before it, which doesn't
+ * stop a payment behind the Observable, but would leave it unmarked. So this subscribes in its place.
+ */
+async function invokeToEnd(call: LockedCall, lock: Lock): Promise<unknown> {
+  const result = await call.invokeAsync(lock);
+  if (!isObservable(result) || isServerSentEvents(call.handler)) return result;
+  const failsWhenLost = new Observable<never>((subscriber) =>
+    call.onLoss(lock, () => subscriber.error(lock.signal.reason)),
+  );
+  return lastValueFrom(result.pipe(takeUntil(failsWhenLost)));
 }
 
 /** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */

@@ -1,5 +1,4 @@
-import { EMPTY, isObservable, Observable, Subscription, type Subscriber } from 'rxjs';
-import { leaveUndone } from '../../locks/holding/held-lock.js';
+import { defer, EMPTY, isObservable, Observable, Subscription, type Subscriber } from 'rxjs';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 
@@ -12,6 +11,9 @@ export function callAsObservable(call: LockedCall): Observable<unknown> | Promis
     // With an Observable, Nest would send the status of the event stream before it is known whether the key is busy.
     return callForRequest(call, call.response).then((events) => events ?? EMPTY);
   }
+  const { response } = call;
+  // With `once`, the outcome of the handler counts, also if an interceptor has stopped waiting for it.
+  if (response && call.method.workOf) return defer(() => callForRequest(call, response));
   return new Observable((subscriber) => subscribe(call, subscriber));
 }
 
@@ -23,7 +25,6 @@ function subscribe(call: LockedCall, subscriber: Subscriber<unknown>): void {
     if (subscriber.closed) return;
     const lastValue = await forwardValues(call, lock, subscriber);
     if (!response) return void call.refuseStream(lastValue);
-    if (response.hasHandlerFailed(lastValue)) leaveUndone(lock);
     if (!response.isStreamed(lastValue)) return;
     const removeLimits = limitResponse(call, response, lock);
     // Nest sends the last value only when the Observable has completed.

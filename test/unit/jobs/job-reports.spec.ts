@@ -177,7 +177,7 @@ describe('A missed time names its cause:', () => {
     await pass(60_000);
     await start(job('Billing.bill', MONTHLY));
     await pass(5000);
-    expect([await cause(), reports()]).toEqual(['absent', [expect.stringMatching(/was connected .* --retry/)]]);
+    expect([await cause(), reports()]).toEqual(['absent', [expect.stringMatching(/was ready to run it .* --retry/)]]);
   });
 
   it('a taken key', async () => {

@@ -39,7 +39,9 @@ describe('LockManager.shutdown', () => {
     const locks = new LockManager(new MemoryStore(runtime), { log }, runtime);
     const lock = await locks.acquire('job:report');
     const shutdown = locks.shutdown(10_000);
-    expect(info).toEqual(['Waiting up to 9 s for the work under lock "job:report" to end.']);
+    expect(info).toEqual([
+      'Waiting up to 9 s for the work under lock "job:report" to end, and then asking it to stop.',
+    ]);
     await lock.release();
     await shutdown;
   });
