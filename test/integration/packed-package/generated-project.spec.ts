@@ -44,11 +44,10 @@ describe('A project that the latest `nest new` generates, after the first steps 
     );
     await edit('src/main.ts', (text) => text.replace('await app.listen', `${hooks}\n  await app.listen`));
     await edit('test/app.e2e-spec.ts', (text) => applyDiff(text, e2eTest!.code));
-    const command = install!.code
-      .trim()
-      .replace(/git\+\S+/, packedTarball())
-      .split(' ');
-    await runCommand(command[0]!, [...command.slice(1), '--prefer-offline', '--no-audit', '--no-fund'], folder);
+    const command = install!.code.trim().replace(/git\+\S+/, '"$TARBALL"');
+    await runCommand('sh', ['-c', `${command} --prefer-offline --no-audit --no-fund`], folder, {
+      TARBALL: packedTarball(),
+    });
   });
 
   afterAll(async () => {
