@@ -84,7 +84,11 @@ export async function jobs(
     all.find((job) => job.name === given)?.name ?? all.find((job) => toPrintable(job.name) === given)?.name ?? given;
   if (forget) {
     const isForgotten = await locks.forgetJob(name);
-    print(isForgotten ? 'Removed. If the job runs again, it is back.\n' : `No such job${namespaceHint(namespace)}\n`);
+    print(
+      isForgotten
+        ? 'Removed. Running instances notice that within a minute. If the job runs again, it is back.\n'
+        : `No such job${namespaceHint(namespace)}\n`,
+    );
     return isForgotten ? EXIT.ok : EXIT.notFound;
   }
   const found = name === '' ? all : all.filter((job) => job.name === name);

@@ -121,8 +121,11 @@ function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: stri
 export function describeMissedJobs(misses: readonly { job: ReportedJob; time: Date }[], flags: string): string {
   const jobs = [...new Set(misses.map(({ job }) => job))];
   const entries = jobs.map((job) => {
-    const times = misses.filter((miss) => miss.job === job).map(({ time }) => formatTime(time));
-    return `${job.name} (${times.join(' to ')})`;
+    const times = misses.filter((miss) => miss.job === job).map(({ time }) => Number(time));
+    // While no run has followed, the history knows when the gap began.
+    const gap = job.missed.filter(({ until }) => !until).map(({ scheduledAt }) => Number(scheduledAt));
+    const range = new Set([Math.min(...times, ...gap), Math.max(...times)]);
+    return `${job.name} (${[...range].map((time) => formatTime(new Date(time))).join(' to ')})`;
   });
   const urgent = jobs.filter(({ needsAction }) => needsAction).map(({ name }) => name);
   const advice =
@@ -220,8 +223,9 @@ export function describeInterruptedCaller(name: string, time: number): string {
 }
 
 export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time: number): string {
-  const fact = `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped, and no other instance has completed it so far. `;
-  if (catchUpMs) return `${fact}\`catchUp\` repeats it, if the job has attempts left.`;
+  const fact = `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped here because its key was taken, and no other instance has completed it so far. `;
+  if (catchUpMs)
+    return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
   return (
     fact +
     'To outlast other work with this key, or a crashed holder, give its @WithLock a `wait` longer than that work and the `ttl`. A call that has crashed then starts again.'

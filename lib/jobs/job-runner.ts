@@ -9,6 +9,7 @@ import { START_GRACE_MS, type TimeEntry } from './job-record.js';
 import {
   ended,
   handedOver,
+  isFrequent,
   nextAttempt,
   reached,
   started,
@@ -30,10 +31,7 @@ import { attemptOf, type CallingJobs } from './kinds/calling-jobs.js';
 import { CALLER_LEASE_MS } from './kinds/job-kind.js';
 import type { OverlappingRuns } from './overlapping-runs.js';
 import type { RecordedRun } from './storage/job-events.js';
-import { toEvent } from './storage/job-history.js';
-
-/** How long a run waits for each read or write of its record. It also runs while nothing can be recorded. */
-const LONGEST_REQUEST_MS = 500;
+import { LONGEST_REQUEST_MS, toEvent } from './storage/job-history.js';
 
 /** The pauses before `catchUp` repeats an error. A few attempts outlast the restart of a database. */
 const FIRST_RETRY_MS = 5000;
@@ -81,7 +79,7 @@ export class JobRunner {
     const { context, ownJobs, monitor, overlappingRuns, stopped } = this.jobs;
     const { job } = this.call;
     overlappingRuns.ended(job.name, lock.key);
-    if (!(await (job.kind === 'called' ? this.#mayCall() : this.#claim(lock)))) return { result: 'declined' };
+    if (job.kind !== 'called' && !(await this.#claim(lock))) return { result: 'declined' };
     const { tokens } = ownJobs.activityOf(job);
     const handOver = (): void => this.#handOver();
     tokens.add(lock.fencingToken);
@@ -105,13 +103,6 @@ export class JobRunner {
 
   get #isFromMonitor(): boolean {
     return this.tick.repeat?.reason === 'catchUp' || this.tick.repeat?.reason === 'requested';
-  }
-
-  async #mayCall(): Promise<boolean> {
-    const { callers, history } = this.jobs;
-    const { time = history.now } = this.tick;
-    const isPaused = await callers.isPaused(this.#own, time, this.scope!, () => this.#readRecord(time));
-    return !isPaused || this.#declineForPause();
   }
 
   #declineForPause(): false {
@@ -259,8 +250,9 @@ export class JobRunner {
     // A free key without an end looks like a crash. But the mark of a success is more urgent, and shows the end too.
     if (type !== 'done' || marks.length === 0 || ignoresMarks(repeat))
       await waitAtMost(context.runtime, LONGEST_REQUEST_MS, written);
-    // At the level of the warning that it answers.
-    if (type === 'done' && this.#isFromMonitor) context.log.warn(describeCompletion(job.name, time));
+    // A warning, so that it appears beside the one about this run. A frequent job can have hundreds of them.
+    const level = isFrequent(time, this.tick.nextTime) && repeat?.reason === 'catchUp' ? 'debug' : 'warn';
+    if (type === 'done' && this.#isFromMonitor) context.log[level](describeCompletion(job.name, time));
     if (result === 'handed over' && job.catchUpMs) context.log.warn(describeHandover(job.name, time));
     const hasFailed = type === 'failed' || ignoresMarks(repeat);
     this.retryTick = { ...this.tick, repeat: { reason: 'decorator', afterToken: run.token, hasFailed } };

@@ -46,8 +46,8 @@ interface Logged {
 /** Logs each problem of a job once. */
 export class JobWarnings {
   readonly #jobs = new Map<string, Logged>();
-  /** By the monotonic clock. */
-  #lastWarningAt = -Infinity;
+  /** When missed times were last listed in a warning, by the monotonic clock. */
+  #listedAt = -Infinity;
 
   constructor(private readonly context: JobContext) {}
 
@@ -55,16 +55,18 @@ export class JobWarnings {
     const news = findings.flatMap((finding) => [...this.#findEarlierNews(finding), ...this.#findLatestNews(finding)]);
     const misses = news.filter(({ missed }) => missed);
     const isList = misses.some(({ job }) => job.isFrequent || job !== misses[0]!.job);
-    for (const { text, missed } of news) if (!(isList && missed)) this.#warn(text);
+    for (const { text, missed } of news) if (!(isList && missed)) this.context.log.warn(text);
     if (!isList) return;
     const text = describeMissedJobs(
       misses.map(({ job, missed }) => ({ job, time: missed!.scheduledAt })),
       this.context.warnings.commandFlags,
     );
-    // One downtime shows in several checks, and often follows a crash that is reported already.
-    const isRepetition = this.context.runtime.clock.monotonic() - this.#lastWarningAt < QUIET_MS;
-    if (isRepetition && misses.every(({ job }) => job.isFrequent)) this.context.log.debug(text);
-    else this.#warn(text);
+    const now = this.context.runtime.clock.monotonic();
+    // One downtime shows in several checks.
+    if (now - this.#listedAt < QUIET_MS && misses.every(({ job }) => job.isFrequent))
+      return this.context.log.debug(text);
+    this.#listedAt = now;
+    this.context.log.warn(text);
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times since the last run in this zone. */
@@ -82,11 +84,6 @@ export class JobWarnings {
     if (!other || logged.hasZones) return;
     logged.hasZones = true;
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
-  }
-
-  #warn(text: string): void {
-    this.#lastWarningAt = this.context.runtime.clock.monotonic();
-    this.context.log.warn(text);
   }
 
   #findEarlierNews({ id, job, earlier }: Finding): News[] {

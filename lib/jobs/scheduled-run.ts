@@ -61,7 +61,8 @@ export class ScheduledRun {
     const { time, repeat, isFalseStart } = this.tick;
     if (isFalseStart) return undefined;
     ownJobs.activityOf(job).pausedUntil = 0;
-    if (job.kind === 'called' && time !== undefined) callers.called(this.#own, time, this.#scope!);
+    if (job.kind === 'called' && time !== undefined && !(await callers.admits(this.#own, time, this.#scope!)))
+      return undefined;
     try {
       const result = await this.#attemptAsConfigured();
       if (!this.#runner.hasStarted && !this.#runner.isPaused && time !== undefined) this.#onDone(time);
@@ -119,7 +120,7 @@ export class ScheduledRun {
     if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs, 'unavailable');
     ownJobs.activityOf(job).refusal = { time, cause: 'busy' };
     // The holder may be doing this work, for an earlier time or for a call of the application.
-    if (call && settings.once !== undefined) skippedCalls.follow({ ...call, onDone: () => this.#onDone(time) });
+    if (call && settings.once !== undefined) void skippedCalls.follow({ ...call, onDone: () => this.#onDone(time) });
     // The first release relies on `minHold`, and records no runs.
     if (!job.catchUpMs || minHoldMs === 0 || Number(error.holder?.since ?? time) <= time - minHoldMs) return;
     void history.note(this.#own, { kind: 'unclear', scheduledAt: time });

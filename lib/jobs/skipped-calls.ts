@@ -15,7 +15,7 @@ export interface SkippedCall {
 
 /** Waits until the keys of skipped calls are free, and looks for their marks. */
 export class SkippedCalls {
-  readonly #calls = new Set<SkippedCall>();
+  readonly #calls = new Map<SkippedCall, () => void>();
 
   constructor(
     private readonly context: JobContext,
@@ -23,9 +23,12 @@ export class SkippedCalls {
     private readonly stopped: AbortSignal,
   ) {}
 
-  follow(call: SkippedCall): void {
+  /** Resolves when the call is not followed any more. Never rejects. */
+  async follow(call: SkippedCall): Promise<void> {
     if (!this.monitor.isRunning || !this.context.capabilities.find('inspect')) return;
-    if (this.#calls.add(call).size === 1) this.context.shutdown.waitFor(this.#followAll());
+    const ended = new Promise<void>((resolve) => this.#calls.set(call, resolve));
+    if (this.#calls.size === 1) this.context.shutdown.waitFor(this.#followAll());
+    await ended;
   }
 
   async #followAll(): Promise<void> {
@@ -33,10 +36,12 @@ export class SkippedCalls {
     while (this.#calls.size > 0) {
       await pause(context.runtime, WATCH_MS, stopped, true);
       let isAvailable = true;
-      for (const call of this.#calls) {
+      for (const [call, end] of this.#calls) {
         let isSettled = context.runtime.clock.wall() >= call.until;
         if (!isSettled && isAvailable) isSettled = await this.#settle(call).catch(() => (isAvailable = false));
-        if (isSettled || stopped.aborted) this.#calls.delete(call);
+        if (!isSettled && !stopped.aborted) continue;
+        this.#calls.delete(call);
+        end();
       }
     }
   }

@@ -1,7 +1,8 @@
+import { waitAtMost } from '../../common/promises.js';
 import { toVariant } from '../job-identity.js';
 import { describeInterruptedCaller, describeOmittedCall } from '../job-messages.js';
 import type { JobMonitor, MonitorContext } from '../job-monitor.js';
-import { isHeldBack } from '../job-planner.js';
+import { hasEarlierWork, isHeldBack } from '../job-planner.js';
 import {
   findTime,
   FURTHER_CALLS,
@@ -15,6 +16,7 @@ import {
   ended,
   handedOver,
   newEntry,
+  reached,
   started,
   succeeded,
   withEntry,
@@ -24,6 +26,7 @@ import {
 import { QUIET_MS } from '../job-warnings.js';
 import type { Job, Tick, TickScope } from '../job.js';
 import type { SkippedCall, SkippedCalls } from '../skipped-calls.js';
+import { LONGEST_REQUEST_MS } from '../storage/job-history.js';
 import { ifShort } from '../storage/record-format.js';
 import { CALLER_LEASE_MS } from './job-kind.js';
 
@@ -46,8 +49,12 @@ interface Loop {
   readonly attempt: number;
   /** Whether `catchUp` has started the job for this method. */
   readonly isRepeated: boolean;
-  /** Decided at the first call, so that a pause lets the loop finish. */
-  isPaused?: Promise<boolean>;
+  /** Whether its calls run. Decided at the first one, so that a pause lets the loop finish. */
+  admission?: Promise<boolean>;
+  /** It is paused, or waits for an earlier time, so it records nothing. */
+  isDeclined?: true;
+  /** With `catchUp`: each resolves when it is known whether another instance has completed a skipped call. */
+  readonly skips: Promise<void>[];
   isHandedOver?: true;
   /** How long after the scheduled time the first call came. Undefined until then. */
   delayMs?: number;
@@ -96,14 +103,10 @@ export class CallingJobs {
     return repeat!.recordId === recordIdOf(job) || this.jobs.history.now < time! + (job.catchUpMs ?? -Infinity);
   }
 
-  /** @param readRecord is called once for all calls of the tick */
-  isPaused(own: ScheduledJob, time: number, scope: TickScope, readRecord: () => Promise<void>): Promise<boolean> {
-    const decide = (): boolean => {
-      const { record } = this.jobs.records.of(own.job);
-      // Another instance can have begun the loop before the pause.
-      return scope.tick.repeat || scope.tick.isSimulated ? isHeldBack(record, time) : isInPause(record, time);
-    };
-    return (this.called(own, time, scope).isPaused ??= readRecord().then(decide));
+  /** Must be called before each call. Returns false if the job is paused, or has to run an earlier time first. */
+  admits(own: ScheduledJob, time: number, scope: TickScope): Promise<boolean> {
+    const loop = this.called(own, time, scope);
+    return (loop.admission ??= this.#admit(loop, scope));
   }
 
   /** Resolves when the records have the ends of all loops that have returned. */
@@ -168,12 +171,37 @@ export class CallingJobs {
     if (!call) return;
     const [[key], mark] = [call.keys, ifShort(call.mark)];
     const onMissing = async (isHeld: boolean): Promise<void> => {
-      if (isInPause(await this.#read(loop), time)) return;
       if (!isHeld) this.#warn(loop, key);
       const noted = this.jobs.history.note(own, { kind: 'omitted', scheduledAt: time, mark }, key);
       await Promise.all([noted, this.#recordCall(loop, { state: 'missed', token: 0, key, mark })]);
     };
-    this.jobs.skippedCalls.follow({ ...call, onMissing });
+    const settled = this.jobs.skippedCalls.follow({ ...call, onMissing });
+    if (own.job.catchUpMs) loop.skips.push(settled);
+  }
+
+  async #admit(loop: Loop, scope: TickScope): Promise<boolean> {
+    const { context, history, records } = this.jobs;
+    const { own, time } = loop;
+    const isOnTime = !scope.tick.repeat && !scope.tick.isSimulated;
+    const read = history.inBackground(() => records.read([records.of(own.job)]));
+    await waitAtMost(context.runtime, LONGEST_REQUEST_MS, read);
+    const { record } = records.of(own.job);
+    // Another instance can have begun the loop before the pause.
+    scope.isPaused = isOnTime ? isInPause(record, time) : isHeldBack(record, time);
+    const mustWait = isOnTime && !scope.isPaused && this.#hasEarlierLoop(loop);
+    if (mustWait) void this.#update(loop, (current, now) => reached(current, own, time, now));
+    if (!scope.isPaused && !mustWait) return true;
+    loop.isDeclined = true;
+    return false;
+  }
+
+  /** The record has room for only a few unsettled times, so with `times: 'all'`, each one waits for the earlier ones. */
+  #hasEarlierLoop({ own, time }: Loop): boolean {
+    const { history, records } = this.jobs;
+    if (!own.job.catchUpRules?.isForAllTimes) return false;
+    const record = records.change(own.job, (current, now) => reached(current, own, time - 1, now));
+    const isRunning = record.times.some((entry) => entry.time < time && entry.state === 'running');
+    return isRunning || hasEarlierWork(record, time, history.now);
   }
 
   #loopOf(own: ScheduledJob, time: number, scope: TickScope): Loop {
@@ -181,7 +209,7 @@ export class CallingJobs {
     const found = loops.get(recordIdOf(own.job));
     if (found) return found;
     const isRepeated = scope.tick.repeat?.recordId === recordIdOf(own.job);
-    const loop: Loop = { own, time, attempt: attemptOf(scope.tick), isRepeated, failedKeys: new Set() };
+    const loop: Loop = { own, time, attempt: attemptOf(scope.tick), isRepeated, failedKeys: new Set(), skips: [] };
     this.#loops.set(scope, loops.set(recordIdOf(own.job), loop));
     loop.cancelHeartbeat = this.jobs.context.runtime.timers.start(() => this.#beat(loop), PREPARATION_MS);
     // The attempt also counts if the job fails before its first call.
@@ -189,7 +217,11 @@ export class CallingJobs {
     // The scheduled code returns its promise only after a call that it makes at once.
     void Promise.resolve()
       .then(() => scope.ended)
-      .then(() => this.#end(loop, scope.ended !== undefined));
+      .then(async () => {
+        // Once the time is settled, `catchUp` can't repeat a call whose instance turns out to have crashed.
+        if (loop.skips.length > 0) await Promise.all(loop.skips);
+        this.#end(loop, scope.ended !== undefined);
+      });
     return loop;
   }
 
@@ -275,13 +307,8 @@ export class CallingJobs {
     });
   }
 
-  async #read({ own: { job } }: Loop): Promise<JobRecord> {
-    const { history, records } = this.jobs;
-    await history.inBackground(() => records.read([records.of(job)]));
-    return records.of(job).record;
-  }
-
-  async #update({ own: { job }, time }: Loop, transition: Transition): Promise<void> {
+  async #update({ own: { job }, time, isDeclined }: Loop, transition: Transition): Promise<void> {
+    if (isDeclined) return;
     const { history, records, monitor } = this.jobs;
     const unlessPaused: Transition = (record, now) => (isInPause(record, time) ? record : transition(record, now));
     const update = history.inBackground(() => records.update(job, unlessPaused));

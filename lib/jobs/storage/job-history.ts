@@ -13,6 +13,8 @@ import {
   type RecordedRun,
 } from './job-events.js';
 
+/** How long a run waits for each read or write of its record. It also runs while nothing can be recorded. */
+export const LONGEST_REQUEST_MS = 500;
 const DAY_MS = 86_400_000;
 /** How long an overdue job is reported, for example if it was removed from the application. */
 export const KEEP_OVERDUE_MS = 30 * DAY_MS;

@@ -183,9 +183,12 @@ describe('A schedule from the configuration', () => {
   const TENANTS = 'abcdefghij'.split('');
   const billed = (hour: number) => TENANTS.map((tenant) => `${hour}${tenant}`);
 
-  async function startLoop(rules: Rules = {}, { goesOn = false, Other = undefined as any } = {}) {
+  async function startLoop(
+    rules: Rules = {},
+    { goesOn = false, Other = undefined as any, cronTime = HOURLY, ttl = 6 } = {},
+  ) {
     const Billing = tenantBilling(rules);
-    const instance = await start(Other ? [Billing, Other] : Billing);
+    const instance = await start(Other ? [Billing, Other] : Billing, { defaults: { ttl } });
     const onTick = async () => {
       if (Other) await instance.app.get(Other).send();
       for (const tenant of TENANTS) {
@@ -193,7 +196,7 @@ describe('A schedule from the configuration', () => {
         await (goesOn ? call.catch(() => undefined) : call);
       }
     };
-    const job = CronJob.from({ cronTime: HOURLY, timeZone: 'UTC', onTick, errorHandler: () => undefined });
+    const job = CronJob.from({ cronTime, timeZone: 'UTC', onTick, errorHandler: () => undefined });
     instance.app.get(SchedulerRegistry).addCronJob('billing', job as never);
     job.start();
     return instance;
@@ -231,6 +234,18 @@ describe('A schedule from the configuration', () => {
     first.crash();
     await pass(40_000);
     expect([starts.filter((run) => run === '0a').length, await incomplete()]).toEqual([2, []]);
+  });
+
+  it('repeats a crashed call whose key outlasts many later times, and then runs those', async () => {
+    const options = { cronTime: '* * * * *', ttl: 480 };
+    const [first] = [await startLoop({ times: 'all' }, options), await startLoop({ times: 'all' }, options)];
+    await pass(11_000);
+    first.crash();
+    await first.app.get(SchedulerRegistry).getCronJob('billing').stop();
+    await pass(15 * 60_000 - 5000);
+    expect(starts.filter((run) => run === '0a')).toHaveLength(2);
+    const expected = Array.from({ length: 15 }, (_, minute) => billed((minute * 60_000) / HOUR_MS)).flat();
+    expect([new Set(ends), await incomplete()]).toEqual([new Set(expected), []]);
   });
 
   it('uses no attempt for a shutdown', async () => {
