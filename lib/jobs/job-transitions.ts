@@ -121,7 +121,8 @@ export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now
     handovers: 0,
     token: 0,
     catchUpUntil: job.catchUpMs && time + job.catchUpMs,
-    backlog: job.catchUpRules?.isForAllTimes ? findSchedule(record, own)?.since : undefined,
+    // A run can come before the first check, and then registers its schedule itself.
+    backlog: job.catchUpRules?.isForAllTimes ? (findSchedule(record, own)?.since ?? now) : undefined,
   };
 }
 

@@ -144,6 +144,17 @@ describe("`times: 'all'`", () => {
     expect(starts.join(' ')).toBe('0 1 2 2 3 4 5');
   });
 
+  it('completes a first run that has begun before the job was registered, also after later times', async () => {
+    jest.setSystemTime(Number(DUE) - 200);
+    const { crash } = await start(all());
+    await pass(500);
+    crash();
+    await pass(2 * HOUR_MS + 60_000);
+    await start(all());
+    await pass(60_000);
+    expect(starts.join(' ')).toBe('0 0 1 2');
+  });
+
   it.each([
     ['its window', 6, '3h', 4],
     ['the last 100', 120, '30d', 21],
