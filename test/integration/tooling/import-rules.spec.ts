@@ -12,7 +12,7 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/common/errors.ts': { imports: `export * from '../stores/memory.store.js';`, breaks: 'layers-common' },
   'lib/stores/memory.store.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-stores' },
   'lib/fencing/claim-fence.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-fencing' },
-  'lib/locks/holding/watchdog.ts': {
+  'lib/locks/watchdog.ts': {
     imports: `import type { Module } from '../nest/lock.module.js';\nexport type M = Module;`,
     breaks: 'layers-locks',
   },
@@ -22,7 +22,7 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/index.ts': { imports: `export * from './testing/clock.js';`, breaks: 'layers-index.ts' },
   'lib/testing/locks.ts': { imports: `export * from '../cli/main.js';`, breaks: 'layers-testing' },
   'lib/testing/clock.ts': { imports: `import '@jest/globals';`, breaks: 'no-test-runner-in-lib' },
-  'lib/locks/acquiring/waiters.ts': { imports: `import '@nestjs/common';`, breaks: 'nest-stays-in-its-layer' },
+  'lib/locks/waiters.ts': { imports: `import '@nestjs/common';`, breaks: 'nest-stays-in-its-layer' },
   'lib/stores/redis/node.ts': {
     imports: `import type { Redis } from 'ioredis';\nexport type R = Redis;`,
     breaks: 'optional-peers-are-loaded-on-demand',
@@ -31,7 +31,7 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/fencing/fenced-set.ts': { imports: `export * from '../../test/helper.js';`, breaks: 'lib-imports-only-itself' },
   'lib/jobs/job.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-jobs' },
   'lib/jobs/tick.ts': { imports: `import 'cron';`, breaks: 'nest-stays-in-its-layer' },
-  'lib/locks/holding/lease.ts': { imports: `export * from '../jobs/job.js';`, breaks: 'only-the-manager-knows-jobs' },
+  'lib/locks/lease.ts': { imports: `export * from '../jobs/job.js';`, breaks: 'only-the-manager-knows-jobs' },
   'lib/dashboard/routes.ts': {
     imports: `export * from '../nest/internals/keys.js';`,
     breaks: 'internals-stay-in-nest',
