@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { swcOptions } from './test/support/swc-options.mjs';
+import { INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
 /** @type {import('jest').Config} */
 const common = {
@@ -67,7 +68,7 @@ export default {
     project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
     // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
     ...['binding', 'transparent', 'marking'].map((INSTRUMENT) =>
-      project(`instrument-${INSTRUMENT}`, [NEST], {
+      project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {
         testEnvironmentOptions: { env: { INSTRUMENT } },
         setupFiles: ['./test/support/instrumented-nest.ts'],
       }),

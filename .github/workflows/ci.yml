@@ -78,6 +78,7 @@ jobs:
       - run: npm test
       - run: npm run test:long
         if: matrix.long
+        env: { THOROUGH: '1' }
 
   sample:
     runs-on: ubuntu-24.04

@@ -2,14 +2,15 @@ import { describe, expect, it } from '@jest/globals';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { codeBlocks } from '../docs/markdown.js';
 import { Application, packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 const COMMANDS: Readonly<Record<string, () => [string, ...string[]]>> = {
-  // This installs the last commit, without the changes of the working tree.
-  'npm from a git URL': () => ['npm', 'install', `git+${pathToFileURL(resolve(root)).href}`],
+  // This installs the last commit, without the changes of the working tree. npm builds it, which takes minutes.
+  ...(IS_THOROUGH && { 'npm from a git URL': () => ['npm', 'install', `git+${pathToFileURL(resolve(root)).href}`] }),
   'pnpm from a tarball': () => ['npx', '--yes', 'pnpm@10.34.10', 'add', '--strict-peer-dependencies', packedTarball()],
 };
 

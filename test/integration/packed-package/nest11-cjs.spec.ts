@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { installApplication } from './application.js';
 import { testNestApplication, testOtherNodeVersions, testRedisClientTypes } from './shared-tests.js';
 import { copyTests, NEST_TESTS, runJest, toCommonJsJest } from './test-runners.js';
@@ -22,5 +23,5 @@ describe('a CommonJS application with Nest 11', () => {
   it('locks when Jest installs fake timers before it loads the package', () =>
     app.node('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
 
-  testOtherNodeVersions(app);
+  if (IS_THOROUGH) testOtherNodeVersions(app);
 });

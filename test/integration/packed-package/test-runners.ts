@@ -1,5 +1,6 @@
-import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
-import { join, relative } from 'node:path';
+import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { basename, join, relative } from 'node:path';
+import { IS_THOROUGH, VERSION_TESTS } from '../../support/thorough.mjs';
 import type { Application } from './application.js';
 import { root } from './run-command.js';
 
@@ -29,6 +30,11 @@ export async function copyTests(
 ): Promise<string[]> {
   const folder = join(app.folder, to);
   await cp(from, folder, { recursive: true });
+  if (from === NEST_TESTS && !IS_THOROUGH) {
+    const isLeftOut = (file: string) =>
+      file.endsWith('.spec.ts') && !VERSION_TESTS.includes(basename(file, '.spec.ts'));
+    for (const file of (await readdir(folder)).filter(isLeftOut)) await rm(join(folder, file));
+  }
   const files = (await readdir(folder, { recursive: true })).filter((file) => file.endsWith('.ts'));
   for (const file of files) {
     const path = join(folder, file);

@@ -8,6 +8,7 @@ import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { openStore } from '../../stores/fixtures/open-store.js';
 import { Prng } from '../simulation/prng.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -27,11 +28,13 @@ function toJobFactory(code: string) {
     .concat('\nreturn BillingService;\n};\nconst pool = new Pool({ connectionString: process.env.DATABASE_URL });');
 }
 
-it.each([
+const STORES: [string, number][] = [
   ['one Redis', 1],
   ['three Redis nodes', 3],
   ['PostgreSQL', 0],
-])(
+];
+
+it.each(IS_THOROUGH ? STORES : STORES.slice(0, 1))(
   `${RUNS} billing runs under SIGKILL and SIGTERM leave one invoice for each customer and period, on %s`,
   async (_, nodeCount) => {
     const snippets = new Snippets('docs/scheduled-jobs.md');

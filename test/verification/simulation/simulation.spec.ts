@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { inPlainNode } from '../../support/plain-node.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import type { RunResult } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import type { FailoverRunResult } from './failover/simulation.js';
@@ -7,6 +8,11 @@ import * as manager from './manager/scenarios.js';
 import * as tokens from './tokens/scenarios.js';
 
 const call = inPlainNode<typeof import('./run-scenario.js')>(new URL('./run-scenario.ts', import.meta.url));
+
+/** `npm run simulate` runs many more seeds. */
+const MOST_QUICK_RUNS = 50;
+/** A mutation that needs more seeds is only tried in a thorough run. */
+const MOST_QUICK_MUTATION_RUNS = 400;
 
 interface Campaign {
   readonly scenarios: Record<'SCENARIOS' | 'MUTATIONS', readonly { readonly name: string; readonly runs: number }[]>;
@@ -17,15 +23,17 @@ interface Campaign {
 
 function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): void {
   it.each(scenarios.SCENARIOS)('violates no invariant: $name', async ({ name, runs: allRuns }) => {
-    // `npm run simulate` runs many more seeds.
-    const runs = Math.ceil(allRuns / 2);
+    const runs = IS_THOROUGH ? allRuns : Math.min(allRuns, MOST_QUICK_RUNS);
     const result = await call('run', name, 100_001, runs);
     expect(await call('explain', name, result)).toBe('');
     expect(result.grants).toBeGreaterThan(minGrantsPerRun * runs);
     checkCoverage?.(result.runs);
   });
 
-  it.each(scenarios.MUTATIONS.filter(({ runs }) => runs > 0))('detects the mutation: $name', async ({ name, runs }) => {
+  const mutations = scenarios.MUTATIONS.filter(
+    ({ runs }) => runs > 0 && (IS_THOROUGH || runs <= MOST_QUICK_MUTATION_RUNS),
+  );
+  it.each(mutations)('detects the mutation: $name', async ({ name, runs }) => {
     expect((await call('run', name, 1, runs, 1)).failed).not.toEqual([]);
   });
 }

@@ -7,7 +7,7 @@ export interface Scenario {
   readonly nodes: number;
   readonly FailoverLeaseClass: typeof FailoverLease;
   readonly Postgres: typeof SimulatedPostgres;
-  /** The number of runs in `npm run test:all`, of which a scenario takes half. A mutation has to be detected within them. 0: too rare for a test. */
+  /** The number of runs in `THOROUGH=1 npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
   readonly runs: number;
 }
 

@@ -60,7 +60,7 @@ export function guaranteesUnder({ dataLoss, expiry, quarantine, skewMs, falseGua
 
 export interface Scenario extends Conditions {
   readonly name: string;
-  /** The number of runs in `npm run test:all`, of which a scenario takes half. For a mutation, it has to be detected within them. */
+  /** The number of runs in `THOROUGH=1 npm run test:all`. For a mutation, it has to be detected within them. */
   readonly runs: number;
 }
 
