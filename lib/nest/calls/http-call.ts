@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import { isObservable, lastValueFrom, Observable, takeUntil } from 'rxjs';
+import { isObservable, lastValueFrom, Observable } from 'rxjs';
 import { formatDuration } from '../../common/errors.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
@@ -44,10 +44,11 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
 async function invokeToEnd(call: LockedCall, lock: Lock): Promise<unknown> {
   const result = await call.invokeAsync(lock);
   if (!isObservable(result) || isServerSentEvents(call.handler)) return result;
-  const failsWhenLost = new Observable<never>((subscriber) =>
-    call.onLoss(lock, () => subscriber.error(lock.signal.reason)),
-  );
-  return lastValueFrom(result.pipe(takeUntil(failsWhenLost)));
+  const untilLost = new Observable((subscriber) => {
+    subscriber.add(call.onLoss(lock, () => subscriber.error(lock.signal.reason)));
+    return result.subscribe(subscriber);
+  });
+  return lastValueFrom(untilLost);
 }
 
 /** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */
