@@ -1,11 +1,15 @@
 import { availableParallelism } from 'node:os';
 import { swcOptions } from './test/support/swc-options.mjs';
-import { INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
+import { BEYOND_TIME_LIMIT, HAS_TIME_LIMIT, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
 /** @type {import('jest').Config} */
 const common = {
   roots: ['<rootDir>/lib', '<rootDir>/test'],
   modulePathIgnorePatterns: ['/packed-package/applications/'],
+  testPathIgnorePatterns: [
+    '/node_modules/',
+    ...(HAS_TIME_LIMIT ? BEYOND_TIME_LIMIT : []).map((file) => `/test/${file}[.]spec[.]ts$`),
+  ],
   testEnvironment: './test/support/jest/environment.mjs',
   extensionsToTreatAsEsm: ['.ts', '.tsx'],
   resolver: './test/support/jest/resolver.cjs',
@@ -80,7 +84,10 @@ export default {
         'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
         'integration/nest/{http,module,providers,schedule,shutdown}*',
       ],
-      { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } },
+      {
+        testEnvironmentOptions: { env: { LOCKS_USER: 'least' } },
+        ...(HAS_TIME_LIMIT && { testMatch: ['**/test/integration/nest/module.spec.ts'] }),
+      },
     ),
   ],
 };

@@ -32,7 +32,7 @@ jobs:
   test:
     name: Node ${{ matrix.node }}, ${{ matrix.redis }}, PostgreSQL ${{ matrix.postgres }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
