@@ -196,8 +196,10 @@ describe.each(['session', 'transaction'] as const)('In %s mode', (mode) => {
 
   it('the first lock succeeds after the connections were dropped during a freeze', async () => {
     const proxy = await forTest(TcpProxy.start(server.port));
-    const { locks } = await open(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`, { mode });
+    const { store, locks } = await open(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`, { mode });
     for (const options of [{}, {}, { once: mode }]) {
+      // A lock in transaction mode can succeed while the store still reconnects. Resetting that would be an outage.
+      await eventually(async () => expect((await store.checkHealth()).status).toBe('up'));
       proxy.reset();
       expect(await locks.withLock('thawed', options, async () => 'ran')).toBe('ran');
     }
