@@ -95,7 +95,7 @@ function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
     return false;
   if ((state === 'failed' || hasFailed) && retryAt === undefined) return false;
   // The attempts of a call are those of the job that makes it.
-  const { attempts, handovers } = findTime(record, time) ?? entry;
+  const { attempts, handovers } = (entry.isCall && findTime(record, time)) || entry;
   if (attempts - handovers >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
   const outlastsWindow = attempts > 0 && current.catchUpAttempts !== undefined;
   return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);

@@ -189,8 +189,8 @@ export function describeZones(name: string, text: string, zone: string, otherZon
 
 export function describeSharedState(name: string, key: string, otherKey: string): string {
   return (
-    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both runs count as one job, and one can hide that the other is not completed. ` +
-    'If they do different work, give each its own `name` in @Cron. Otherwise, take the date out of the key.'
+    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both count as one job: a time that only one of them misses is not reported, and a run is repeated only while its key is the same. ` +
+    'If they do different work, give each its own `name` in @Cron, and then remove the shared job with `--forget`. Otherwise, take the date out of the key.'
   );
 }
 

@@ -275,7 +275,7 @@ export class JobMonitor {
   #plan({ id, readAt }: KnownJob, record: JobRecord): Plan {
     const own = this.jobs.ownJobs.find(id);
     const active = own?.switch?.isOn
-      ? { ...own, doneBefore: this.jobs.ownJobs.activityOf(own.job).doneBefore }
+      ? { ...own, key: own.job.key, doneBefore: this.jobs.ownJobs.activityOf(own.job).doneBefore }
       : undefined;
     return planJob(record, active, readAt);
   }

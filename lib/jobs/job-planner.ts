@@ -1,3 +1,4 @@
+import { asRepeatSeesIt } from './changing-keys.js';
 import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
 import {
   findTime,
@@ -24,6 +25,8 @@ const RECONSIDER_MS = 900_000;
 export interface ActiveJob {
   readonly schedule: JobSchedule;
   readonly lagMs: number;
+  /** The first key that an attempt would lock now. */
+  readonly key?: string | undefined;
   /** This instance has seen that the times before this one are done. */
   readonly doneBefore: number;
 }
@@ -61,7 +64,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
       : Infinity,
     next?.retryAt ?? Infinity,
   ];
-  const toStart = next ?? (incomplete && latest);
+  const toStart = findOwnRepeat(record, active?.key, now);
   return {
     start: active && toStart && !isPaused(record) ? toRepeat(record, toStart, active.schedule, now) : undefined,
     incomplete,
@@ -84,12 +87,6 @@ export function hasEarlierWork(record: JobRecord, time: number, now: number): bo
   );
   const next = findNextCatchUp({ ...record, times }, now);
   return next !== undefined && next.time < time && isInBacklog(record, next);
-}
-
-/** Returns the key of a run for this time that is other work, because the key function has returned another result. */
-export function findOtherKey(record: JobRecord, time: number, key: string): string | undefined {
-  const found = record.label.hasChangingKey ? findTime(record, time)?.key : undefined;
-  return found === key ? undefined : found;
 }
 
 /**
@@ -125,6 +122,13 @@ function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined 
       (entry.time === latestTime || isInBacklog(record, entry)) &&
       toIncompleteRun(record, entry, now)?.retry === 'catchUp',
   );
+}
+
+/** Returns the entry that an instance with this key would repeat. It leaves the runs of other regions to their instances. */
+function findOwnRepeat(record: JobRecord, key: string | undefined, now: number): TimeEntry | undefined {
+  const times = record.times.filter((entry) => asRepeatSeesIt(record, entry.time, key).times.includes(entry));
+  const own = { ...record, times };
+  return findNextCatchUp(own, now) ?? latestEntry(own, now);
 }
 
 function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, now: number): TimedTick | undefined {

@@ -17,6 +17,7 @@ const MOST_SCHEDULES = 4;
 const MOST_PAST_TIMES = 5;
 const MOST_FUTURE_TIMES = 3;
 const MOST_CALLS = 5;
+const MOST_KEYS = 5;
 /** Stands for the calls for which the record has no room. */
 export const FURTHER_CALLS = '…';
 
@@ -36,7 +37,7 @@ export interface JobLabel {
   readonly kind: JobKind;
   /** The first key of its lock. Undefined if only a call reveals it. */
   readonly key?: string | undefined;
-  /** The key function returns other keys over time, so all of them have this record. */
+  /** The key function returns other keys over time. All of them have this record, and each has its own entries in it. */
   readonly hasChangingKey?: boolean | undefined;
 }
 
@@ -58,6 +59,8 @@ export interface RecordedSchedule {
   readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
+  /** Each instance counts an interval from its own start, so its times are not those of other instances. */
+  readonly isInterval?: boolean | undefined;
   /** The application has disabled or stopped the job. */
   readonly isOff?: boolean | undefined;
 }
@@ -81,6 +84,8 @@ export interface TimeEntry {
   /** An attempt has failed and left the marks of this time, so they say nothing about later attempts. */
   readonly hasFailed?: boolean | undefined;
   readonly key?: string | undefined;
+  /** The key of the first attempt, if the result of the key function has changed since. */
+  readonly firstKey?: string | undefined;
   /** Identifies the process of a running attempt. */
   readonly holder?: string | undefined;
   /**
@@ -161,6 +166,11 @@ export function findTime({ times }: JobRecord, time: number): TimeEntry | undefi
   return times.find((entry) => entry.time === time && !entry.isCall);
 }
 
+/** Two first attempts with different keys for one time do different work, for example in two regions. */
+export function firstKeyOf({ firstKey, key }: TimeEntry): string | undefined {
+  return firstKey ?? key;
+}
+
 export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
   return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
 }
@@ -204,16 +214,20 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     .flatMap((part) => part.schedules ?? [])
     .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
   const times = all.flatMap((part) => part.times ?? []);
+  const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   const merged: JobRecord = {
     label: {
       ...label,
       at: present(label.at),
       id: record.label.id,
       variant: record.label.variant,
-      hasChangingKey: labels.some((each) => each.hasChangingKey) || undefined,
+      hasChangingKey,
     },
     schedules: mergeSchedules(schedules.filter(({ seenAt }) => seenAt >= forgottenAt)),
-    times: mergeTimes(times.filter(({ time, at }) => time >= settledBefore && at >= forgottenAt)),
+    times: mergeTimes(
+      times.filter(({ time, at }) => time >= settledBefore && at >= forgottenAt),
+      hasChangingKey,
+    ),
     settledBefore,
     forgottenAt,
     success: latestFact('success'),
@@ -234,10 +248,18 @@ function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[]
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
 }
 
-function mergeTimes(copies: readonly TimeEntry[]): TimeEntry[] {
+function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
   return groupBy(copies, ({ time, isCall, key }) => (isCall ? `${time} ${key}` : String(time)))
+    .flatMap((same) => (hasChangingKey ? splitByFirstKey(same) : [same]))
     .map((same) => highest(same, ({ token, state, attempts, at }) => [token, RUN_STATES.indexOf(state), attempts, at])!)
     .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
+}
+
+/** An entry without a key says that no run is known, so it counts only while no two runs have different keys. */
+function splitByFirstKey(copies: TimeEntry[]): TimeEntry[][] {
+  const keys = [...new Set(copies.flatMap((entry) => firstKeyOf(entry) ?? []))].sort();
+  if (keys.length < 2) return [copies];
+  return keys.slice(0, MOST_KEYS).map((key) => copies.filter((entry) => firstKeyOf(entry) === key));
 }
 
 /** Keeps the record small, however long the job runs or fails. */

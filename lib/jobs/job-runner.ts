@@ -1,10 +1,11 @@
 import { toUnavailableError } from '../common/errors.js';
 import { waitAtMost } from '../common/promises.js';
 import { podName } from '../stores/support/owner.js';
+import { asRepeatSeesIt, findRunsWithOtherKeys, withoutOtherKeys } from './changing-keys.js';
 import { holderOf, workName } from './job-identity.js';
 import { describeBrokenRetryRule, describeCompletion, describeHandover } from './job-messages.js';
 import type { JobMonitor, MonitorContext } from './job-monitor.js';
-import { findOtherKey, hasEarlierWork, isHeldBack, mayStart } from './job-planner.js';
+import { hasEarlierWork, isHeldBack, mayStart } from './job-planner.js';
 import { START_GRACE_MS, type TimeEntry } from './job-record.js';
 import {
   ended,
@@ -143,10 +144,11 @@ export class JobRunner {
       if (isHeldBack(records.of(job).record, time)) return this.#declineForPause();
       if (this.#joinsBacklog(time)) return false;
     }
-    const [{ record }, { now }] = [records.of(job), history];
-    const otherKey = repeat ? undefined : findOtherKey(record, time, key);
-    if (otherKey !== undefined) this.jobs.warnOfSharedState(job.name, key, otherKey);
-    else if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
+    const [{ record: shared }, { now }] = [records.of(job), history];
+    const [otherRun] = repeat ? [] : findRunsWithOtherKeys(shared, time, key);
+    if (otherRun) this.jobs.warnOfSharedState(job.name, key, otherRun.key!);
+    const record = repeat ? asRepeatSeesIt(shared, time, key) : withoutOtherKeys(shared, time, key);
+    if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
     const holder = holderOf({ pod: podName(), pid: process.pid });
     const entry = (this.#entry = nextAttempt(record, this.#own, { time, token, key, holder }, now));
     records.change(job, (current) => started(current, this.#own, entry, now));

@@ -3,6 +3,7 @@ import {
   CLOCK_TOLERANCE_MS,
   emptyRecord,
   findTime,
+  firstKeyOf,
   isPaused,
   isSameSchedule,
   isSuspended,
@@ -17,6 +18,7 @@ import {
   type RecordPart,
   type TimeEntry,
 } from './job-record.js';
+import { withoutOtherKeys } from './changing-keys.js';
 import type { Job, JobSchedule, Switch } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
 import { latestTime } from './scheduled-times.js';
@@ -69,7 +71,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
   const next = withCurrentBacklog(passed, own, now);
   const [current] = next.schedules;
-  const hasRules = Object.entries(toRules(own.job)).every(([name, value]) => Reflect.get(current!, name) === value);
+  const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
   const isCurrent = current === findSchedule(next, own) && hasRules;
   return isCurrent ? next : confirmed(next, own, now, findSchedule(next, own)!);
 }
@@ -97,6 +99,7 @@ export interface Attempt {
 export function nextAttempt(record: JobRecord, own: ScheduledJob, attempt: Attempt, now: number): TimeEntry {
   const last = findTime(record, attempt.time);
   const hasFailed = last?.state === 'failed' || last?.hasFailed;
+  const firstKey = last && firstKeyOf(last);
   return {
     ...newEntry(record, own, attempt.time, now),
     ...attempt,
@@ -105,6 +108,7 @@ export function nextAttempt(record: JobRecord, own: ScheduledJob, attempt: Attem
     handovers: last?.handovers ?? 0,
     hasFailed,
     retryAt: last?.retryAt,
+    ...(firstKey !== attempt.key && { firstKey }),
     ...(last?.backlog !== undefined && { backlog: last.backlog }),
   };
 }
@@ -188,7 +192,10 @@ export function foundDone(record: JobRecord, own: ScheduledJob, time: number, no
 
 /** A time that is done stays done, also for a job that runs on each instance. Only a calling job can have calls left. */
 export function withEntry(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
-  const last = entry.isCall || record.label.kind === 'called' ? undefined : findTime(record, entry.time);
+  const mayFollowDone = entry.isCall || record.label.kind === 'called';
+  const last = mayFollowDone
+    ? undefined
+    : findTime(withoutOtherKeys(record, entry.time, firstKeyOf(entry)), entry.time);
   return last?.state === 'done' && last.token !== entry.token ? record : merge(record, [{ times: [entry] }], now);
 }
 
@@ -225,8 +232,8 @@ export function emptied(record: JobRecord): JobRecord {
 }
 
 /** A calling job with an interval has no common times either. */
-export function hasCommonTimes({ label }: JobRecord, { text }: Pick<JobSchedule, 'text'>): boolean {
-  return JOB_KINDS[label.kind].hasCommonTimes && !text.startsWith('every ');
+export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
+  return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
 
 /** A schedule is not registered if the store has lost it, or if only a wrong clock has confirmed it. */
@@ -239,16 +246,21 @@ function newSchedule({ schedule }: ScheduledJob, from: number, now: number): Rec
   return { text, zone, since: now, seenAt: now, nextAt: timeAfter?.(from), overdueAt: overdueTime(schedule, now, 0) };
 }
 
-function toRules({ catchUpMs, catchUpRules }: Job): Partial<RecordedSchedule> {
-  return { catchUpMs, catchUpAttempts: catchUpRules?.attempts, catchesUpAll: catchUpRules?.isForAllTimes || undefined };
+function toRules({ job: { catchUpMs, catchUpRules }, schedule }: ScheduledJob): Partial<RecordedSchedule> {
+  return {
+    catchUpMs,
+    catchUpAttempts: catchUpRules?.attempts,
+    catchesUpAll: catchUpRules?.isForAllTimes || undefined,
+    isInterval: schedule.intervalMs !== undefined || undefined,
+  };
 }
 
 /** Makes this schedule the current one. */
-function confirmed(record: JobRecord, { job }: ScheduledJob, now: number, schedule: RecordedSchedule): JobRecord {
+function confirmed(record: JobRecord, own: ScheduledJob, now: number, schedule: RecordedSchedule): JobRecord {
   const at = nextStamp(record, now);
   const part: RecordPart = {
-    label: { ...emptyRecord(job).label, at },
-    schedules: [{ ...schedule, seenAt: at, ...toRules(job) }],
+    label: { ...emptyRecord(own.job).label, at },
+    schedules: [{ ...schedule, seenAt: at, ...toRules(own) }],
   };
   return merge(record, [part], now);
 }

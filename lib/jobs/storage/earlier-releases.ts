@@ -67,6 +67,11 @@ function announcesNextTime({ note }: JobEvent): boolean {
   return !note || note.kind === 'called' || note.kind === 'unneeded';
 }
 
+/** In the format of the history, the schedule of an interval is `every <duration>`. */
+function isOfInterval({ schedule }: JobEvent): boolean {
+  return schedule.startsWith('every ');
+}
+
 function scheduleOf({ schedule: text, zone }: JobEvent): string {
   return scheduleIdOf({ text, zone });
 }
@@ -79,7 +84,8 @@ function importSchedules(events: JobEvents): RecordedSchedule[] {
     const registration = own.findLast(({ type }) => type === 'scheduled') ?? own[0]!;
     const lastRun = own.findLast(({ run }) => run)?.run;
     const { at: since, overdueAt } = registration;
-    return { text, zone, since, seenAt: at, nextAt, overdueAt, catchUpMs, lastRun: lastRun && timeOf(lastRun) };
+    const times = { since, seenAt: at, nextAt, overdueAt, lastRun: lastRun && timeOf(lastRun) };
+    return { text, zone, ...times, catchUpMs, isInterval: isOfInterval(registration) || undefined };
   });
 }
 
@@ -87,9 +93,8 @@ function importSchedules(events: JobEvents): RecordedSchedule[] {
 function findLatestTime(events: JobEvents): number[] {
   const last = events.findLast(announcesNextTime);
   const times = events.flatMap((event) => {
-    const { run, note, nextAt = Infinity, schedule } = event;
-    const isPassed =
-      last && nextAt < last.at && scheduleOf(event) === scheduleOf(last) && !schedule.startsWith('every ');
+    const { run, note, nextAt = Infinity } = event;
+    const isPassed = last && nextAt < last.at && scheduleOf(event) === scheduleOf(last) && !isOfInterval(event);
     return [
       ...(run ? [timeOf(run)] : []),
       ...(note ? [note.scheduledAt] : []),
@@ -111,7 +116,9 @@ function importRun(events: JobEvents, time: number): TimeEntry[] {
   const isExhausted = notesOf(events, time, 'exhausted').length > 0;
   const attempts = Math.max(entry.attempts, isExhausted ? DEFAULT_ATTEMPTS : 0);
   const hasFailed = runs.some((run) => run !== last && run.type === 'failed') || undefined;
-  return [{ ...entry, attempts, hasFailed }];
+  // These releases repeat a run with the key that the function returns by then.
+  const firstKey = entry.attempts > 1 && runs[0]!.run.key !== last.run.key ? runs[0]!.run.key : undefined;
+  return [{ ...entry, attempts, hasFailed, firstKey }];
 }
 
 function toEntry(event: RunEvent): TimeEntry {

@@ -56,6 +56,7 @@ const ITEMS = {
     cause: optional((value) => MISS_CAUSES.some((cause) => cause === value)),
     retryAt: optional(isTime),
     backlog: optional(isTime),
+    firstKey: optional(isText),
   } satisfies Fields<TimeEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',
@@ -77,6 +78,7 @@ const ITEMS = {
     isOff: isFlag,
     catchUpAttempts: optional(Number.isInteger),
     catchesUpAll: isFlag,
+    isInterval: isFlag,
   } satisfies Fields<RecordedSchedule>,
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
@@ -107,7 +109,9 @@ export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, success, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
-    ...times.map((entry) => encodeItem('time', { ...entry, key: ifShort(entry.key), mark: ifShort(entry.mark) })),
+    ...times.map(({ key, mark, firstKey, ...entry }) =>
+      encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
+    ),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(success ? [encodeItem('success', success)] : []),

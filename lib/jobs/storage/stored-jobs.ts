@@ -103,9 +103,24 @@ function splitByVariant(family: readonly Trace[]): Trace[][] {
   return rest.some(({ event }) => !event || event.run) ? [...variants, rest] : variants;
 }
 
+/** Returns the ids under which several regions have run with changing keys. No single job can continue such an id. */
+function findSharedIds(traces: readonly Trace[]): Set<string | undefined> {
+  const changingIds = new Set(traces.flatMap(({ id, copy }) => (copy?.label.hasChangingKey ? id : [])));
+  const firstKeys = new Map<string, string>();
+  const sharedIds = new Set<string | undefined>();
+  for (const { id, run } of traces) {
+    if (!changingIds.has(id) || run?.scheduledAt === undefined || (run.attempt ?? 1) > 1) continue;
+    const name = `${id} ${run.scheduledAt}`;
+    if (!firstKeys.has(name)) firstKeys.set(name, run.key);
+    if (firstKeys.get(name) !== run.key) sharedIds.add(id);
+  }
+  return sharedIds;
+}
+
 function groupById(traces: readonly Trace[]): Trace[][] {
   const earlierIds = new Map<string, string>();
   const firstId = (id: string): string => (earlierIds.has(id) ? firstId(earlierIds.get(id)!) : id);
+  const sharedIds = findSharedIds(traces);
   const idsByTrait = new Map<string, string>();
   const found: [id: string, trace: Trace][] = [];
   // Runs come before other events without an id, because only their key reveals a job that has another name now.
@@ -123,7 +138,8 @@ function groupById(traces: readonly Trace[]): Trace[][] {
     const id = trace.id ?? traits.map((trait) => idsByTrait.get(trait)).find(Boolean);
     // The id changes if the job gets a name in `@Cron`, or another job gets its key.
     const sameJob = trace.id && key !== '' ? idsByTrait.get(exact) : undefined;
-    if (sameJob && firstId(sameJob) !== firstId(id!)) earlierIds.set(firstId(id!), firstId(sameJob));
+    const isContinued = sameJob !== undefined && !sharedIds.has(sameJob) && !sharedIds.has(id);
+    if (isContinued && firstId(sameJob) !== firstId(id!)) earlierIds.set(firstId(id!), firstId(sameJob));
     for (const trait of id ? [exact, ...withKey, ...withoutKey, ...(mode === 'called' ? [anyKey] : [])] : []) {
       if (!idsByTrait.has(trait)) idsByTrait.set(trait, id!);
     }

@@ -173,6 +173,51 @@ describe('Different work has its own state', () => {
     expect([starts, await problems()]).toEqual([[DUE, hour(1), hour(2)], [[NAME, undefined]]]);
   });
 
+  describe('for each region, also if its key changes with the time', () => {
+    const startRegion = (region: string, cron: CronOptions = {}) =>
+      start(billing({ schedule: HOURLY, cron, key: () => `${region}:${new Date(Date.now() + 60_000).getUTCHours()}` }));
+
+    it.each(['eu', 'us'])('so that the lost run of %s is reported, and only that region repeats it', async (region) => {
+      const regions = { eu: await startRegion('eu'), us: await startRegion('us') };
+      await passUntil(hour(1), 1000);
+      regions[region as 'eu'].crash();
+      await pass(30_000);
+      expect([starts.length, await problems()]).toEqual([4, [[NAME, 'lost']]]);
+      await startRegion(region);
+      await pass(20_000);
+      expect([starts.slice(4), await problems()]).toEqual([[hour(1)], [[NAME, undefined]]]);
+    });
+
+    it('and as separate jobs with the names that the warning asks for', async () => {
+      const regions = [await startRegion('eu'), await startRegion('us')];
+      await passUntil(hour(2), 60_000);
+      expect(linesWith('give each its own `name`')).not.toEqual([]);
+      for (const { stop } of regions) await stop();
+      world.lines = [];
+      await startRegion('eu', { name: 'eu' });
+      await startRegion('us', { name: 'us' });
+      await passUntil(hour(4), 120_000);
+      expect([starts.length, linesWith('give each its own `name`')]).toEqual([10, []]);
+      const [shared] = (await world.operator.jobs()).filter(({ overdue }) => overdue);
+      await world.operator.forgetJob(shared!.name);
+      expect(await problems()).toEqual([
+        [`${NAME} (eu:7)`, undefined],
+        [`${NAME} (us:7)`, undefined],
+      ]);
+    });
+  });
+
+  it('but a run that is repeated after its key has changed is the same run', async () => {
+    const job = () => billing({ schedule: HOURLY, key: () => `billing:${new Date().getUTCMinutes()}` });
+    const { crash } = await start(job());
+    await passUntil(hour(1), 1000);
+    crash();
+    await pass(120_000);
+    await start(job());
+    await pass(90_000);
+    expect([starts, await problems()]).toEqual([[DUE, hour(1), hour(1)], [[NAME, undefined]]]);
+  });
+
   async function startCallers(callers: Record<string, number>) {
     const Tenants = jobClass('Tenants.bill', [WithLock('tenant:{0}', { oncePerTick: true })], (tenant) => {
       if (tenant === 0) throw new RangeError();

@@ -141,8 +141,8 @@ describe('An instance that has the job', () => {
     expect(observed(record(), OWN, ON, T - HOUR)).toEqual(record());
     expect(observed(record(), { ...OWN, lagMs: HOUR }, ON, NOW)).toEqual(record());
     expect(observed(record({}, { kind: 'interval' }), OWN, ON, NOW).times).toEqual([]);
-    const called = record({ schedules: [schedule({ text: 'every 1 d' })] }, { kind: 'called' });
-    expect(observed(called, { ...OWN, schedule: every(DAY, 'every 1 d') }, ON, NOW).times).toEqual([]);
+    const called = record({ schedules: [schedule({ isInterval: true })] }, { kind: 'called' });
+    expect(observed(called, { ...OWN, schedule: { ...DAILY, intervalMs: DAY } }, ON, NOW).times).toEqual([]);
   });
 
   it('makes its schedule the current one again after a visitor, also with a clock that is behind', () => {
