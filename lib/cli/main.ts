@@ -40,7 +40,7 @@ async function execute(args: CliArguments): Promise<number> {
   if (address.nodes.length === 0 && args.command !== 'run' && !args.store) {
     printError('Using the PostgreSQL of DATABASE_URL, because no --node or REDIS_NODES is given.');
   }
-  const ttlMs = toMs('ttl', args.ttl ?? DEFAULT_TTL);
+  const ttlMs = toMs('ttl', args.lockOptions.ttl ?? DEFAULT_TTL);
   // `run` can take days, so it prints problems of nodes. The other commands print only their result.
   const log = args.command === 'run' ? printError : (): void => undefined;
   const store = await openStore(args, address, { ttlMs, log, namespace: args.namespace });

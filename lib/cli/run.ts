@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { toMs } from '../common/duration.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
-import type { LockOptions } from '../locks/lock.options.js';
 import { ProcessGroup } from './process-group.js';
 import { type CliArguments, EXIT } from './usage.js';
 
@@ -33,7 +32,7 @@ export async function run(
   };
   for (const signal of FORWARDED_SIGNALS) process.on(signal, forward);
   try {
-    const lock = await locks.acquire(args.key, { ...lockOptionsOf(args), signal: waitAbort.signal });
+    const lock = await locks.acquire(args.key, { ...args.lockOptions, signal: waitAbort.signal });
     // A shell takes a missing variable as empty, so the command can do the wrong thing and still succeed.
     const needed = removed.filter((name) => readsVariable(args.program, name));
     if (needed.length > 0) {
@@ -85,13 +84,4 @@ async function waitForExit(lock: Lock, group: ProcessGroup, printError: (message
 function environmentOf(lock: Lock, removed: readonly string[]): NodeJS.ProcessEnv {
   const inherited = Object.entries(process.env).filter(([name]) => !removed.includes(name));
   return { ...Object.fromEntries(inherited), FENCING_TOKEN: String(lock.fencingToken), LOCK_KEY: lock.key };
-}
-
-function lockOptionsOf({ ttl, wait, minHold, maxHold }: CliArguments): LockOptions {
-  return {
-    ...(ttl === undefined ? {} : { ttl }),
-    ...(wait === undefined ? {} : { wait }),
-    ...(minHold === undefined ? {} : { minHold }),
-    ...(maxHold === undefined ? {} : { maxHold }),
-  };
 }

@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
 import type { Duration } from '../common/duration.js';
+import { optionsFor, type LockOptions } from '../locks/lock.options.js';
 
 /** Exit codes as in sysexits.h and of shells. `run` exits with the code of its command if the lock was held until the end. */
 export const EXIT = {
@@ -116,10 +117,8 @@ export interface CliArguments {
   readonly resume: boolean;
   readonly prefix: string | undefined;
   readonly nodeTimeout: Duration | undefined;
-  readonly ttl: Duration | undefined;
-  readonly wait: Duration | undefined;
-  readonly minHold: Duration | undefined;
-  readonly maxHold: Duration | undefined;
+  /** For `run`. */
+  readonly lockOptions: LockOptions;
   readonly grace: Duration | undefined;
   readonly quarantine: Duration | undefined;
   readonly replicas: number | undefined;
@@ -132,6 +131,11 @@ const STRING = { type: 'string' } as const;
 const FLAG = { type: 'boolean' } as const;
 
 const COMMANDS: readonly string[] = ['ls', 'status', 'inspect', 'release', 'jobs', 'run'] satisfies CommandName[];
+
+/** The names of lock options, by their flags. */
+const LOCK_FLAGS = new Map(
+  optionsFor('command line').map((name) => [name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`), name]),
+);
 
 /** All options, with the commands that accept them. */
 export const OPTIONS = {
@@ -151,10 +155,7 @@ export const OPTIONS = {
   resume: { ...FLAG, commands: ['jobs'] },
   prefix: { ...STRING, commands: ['ls'] },
   yes: { ...FLAG, short: 'y', commands: ['release'] },
-  ttl: { ...STRING, commands: ['run'] },
-  wait: { ...STRING, commands: ['run'] },
-  'min-hold': { ...STRING, commands: ['run'] },
-  'max-hold': { ...STRING, commands: ['run'] },
+  ...Object.fromEntries([...LOCK_FLAGS.keys()].map((flag) => [flag, { ...STRING, commands: ['run'] }])),
   grace: { ...STRING, commands: ['run'] },
   quarantine: { ...STRING, commands: ['ls', 'status', 'run'] },
   replicas: { ...STRING, commands: ['status', 'run'] },
@@ -218,10 +219,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     resume: values.resume ?? false,
     prefix: values.prefix,
     nodeTimeout: duration(values['node-timeout']),
-    ttl: duration(values.ttl),
-    wait: duration(values.wait),
-    minHold: duration(values['min-hold']),
-    maxHold: duration(values['max-hold']),
+    lockOptions: lockOptionsOf(values),
     grace: duration(values.grace),
     quarantine: duration(values.quarantine),
     replicas: values.replicas === undefined ? undefined : Number(values.replicas),
@@ -257,6 +255,11 @@ function storeOf({
     );
   }
   return cluster || sentinel ? 'redis' : store;
+}
+
+function lockOptionsOf(values: object): LockOptions {
+  const given = [...LOCK_FLAGS].filter(([flag]) => flag in values);
+  return Object.fromEntries(given.map(([flag, name]) => [name, duration(Reflect.get(values, flag) as string)]));
 }
 
 function duration(text: string | undefined): Duration | undefined {

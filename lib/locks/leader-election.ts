@@ -9,7 +9,7 @@ import type { HeldLock } from './holding/held-lock.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
 import { findScope } from './holding/lock-scope.js';
 import type { Lock } from './lock.js';
-import { toLockSettings, type LockSettings } from './lock.options.js';
+import { toElectionSettings, type LockSettings } from './lock.options.js';
 import { ReentrantLock } from './holding/reentrancy.js';
 
 /** Options of `elect` and `@LeaderElection`. */
@@ -82,13 +82,7 @@ export class LeaderElector implements Election {
   ) {
     const { defaults, shutdown } = context;
     this.#keys = toKeys(key);
-    this.#settings = {
-      ...toLockSettings(options, defaults, ['ttl', 'label']),
-      // The other defaults of the application are for work that ends.
-      ...{ waitMs: Number.POSITIVE_INFINITY, maxWaiting: Number.POSITIVE_INFINITY },
-      ...{ autoRenew: true, minHoldMs: 0, maxHoldMs: Number.POSITIVE_INFINITY },
-      ...{ isElection: true, signal: this.#stopped.signal },
-    };
+    this.#settings = { ...toElectionSettings(options, defaults), signal: this.#stopped.signal };
     if (typeof callbacks?.onLeadershipAcquired !== 'function') {
       const remedy = 'it has no method onLeadershipAcquired(lock); add it.';
       throw new LockOptionsError('participant of a leader election', callbacks, remedy);
@@ -144,7 +138,7 @@ export class LeaderElector implements Election {
     const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.callbacks[name]?.(lock);
     let failure: Error | undefined;
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
-    const work = call('onLeadershipAcquired').catch((error: unknown) => {
+    const leading = call('onLeadershipAcquired').catch((error: unknown) => {
       // Work that is interrupted fails.
       if (signal.aborted) return;
       failure = toFailure('onLeadershipAcquired', error);
@@ -156,7 +150,7 @@ export class LeaderElector implements Election {
     });
     // Otherwise, the work of two leaders could overlap.
     const stopTimer = runtime.timers.start(() => log.warn(describeUnfinishedWork(lock)), this.#settings.ttlMs);
-    await work;
+    await leading;
     stopTimer();
     if (failure) throw failure;
   }

@@ -145,34 +145,67 @@ const DEFAULT_SETTINGS: LockSettings = {
 };
 export const LONGEST_LABEL = 128;
 const MOST_SLOTS = 100;
-const MOST_CACHED_DURATIONS = 64;
 
-/** Applications pass the same few durations in each call, and parsing one takes longer than all other options. */
-function cachingParser(option: string, leastMs: number): (duration: Duration) => number {
-  const cache = new Map<Duration, number>();
-  return (duration) => {
-    const cachedMs = cache.get(duration);
-    if (cachedMs !== undefined) return cachedMs;
-    const ms = toMs(option, duration, leastMs);
-    if (cache.size < MOST_CACHED_DURATIONS) cache.set(duration, ms);
-    return ms;
-  };
+/** Where an option is accepted, apart from a call for a lock. The command line reads only durations. */
+type OptionPlace = 'defaults' | 'election' | 'resume' | 'command line';
+
+/**
+ * - `lease`: what the store grants, and for how long.
+ * - `holding`: what a held lock reads. A lock that renews itself can get another value after its grant.
+ * - `call`: only the call reads it.
+ */
+type OptionEffect = 'lease' | 'holding' | 'call';
+
+/** Elections, transfers, slots and the command line read this table, so they need no change for a new option. */
+const OPTION_TRAITS: Record<keyof WithLockOptions, { effect: OptionEffect; places: readonly OptionPlace[] }> = {
+  ttl: { effect: 'lease', places: ['defaults', 'election', 'resume', 'command line'] },
+  autoRenew: { effect: 'lease', places: ['defaults', 'resume'] },
+  wait: { effect: 'call', places: ['defaults', 'command line'] },
+  maxWaiting: { effect: 'call', places: ['defaults'] },
+  minHold: { effect: 'holding', places: ['defaults', 'command line'] },
+  maxHold: { effect: 'lease', places: ['defaults', 'resume', 'command line'] },
+  reentrant: { effect: 'call', places: [] },
+  slots: { effect: 'lease', places: [] },
+  mode: { effect: 'lease', places: [] },
+  once: { effect: 'holding', places: [] },
+  rememberFor: { effect: 'call', places: ['defaults'] },
+  signal: { effect: 'call', places: [] },
+  onLost: { effect: 'call', places: ['defaults'] },
+  label: { effect: 'holding', places: ['election', 'resume'] },
+};
+
+export const LOCK_OPTIONS = Object.keys(OPTION_TRAITS) as (keyof WithLockOptions)[];
+
+export function optionsFor(place: OptionPlace): (keyof WithLockOptions)[] {
+  return LOCK_OPTIONS.filter((name) => OPTION_TRAITS[name].places.includes(place));
 }
 
-const parseTtl = cachingParser('ttl', SHORTEST_TTL_MS);
-const parseWait = cachingParser('wait', 0);
-
 /** The setting for a duration has the name of its option, with the unit. */
-export const LOCK_OPTIONS = Object.keys(DEFAULT_SETTINGS).map((name) => name.replace(/Ms$/, ''));
-const SINGLE_CALL_OPTIONS = ['signal', 'reentrant', 'slots', 'mode', 'label', 'once'];
+function settingOf(option: keyof WithLockOptions): keyof LockSettings {
+  return (option in DEFAULT_SETTINGS ? option : `${option}Ms`) as keyof LockSettings;
+}
+
+/** Returns a function that compares the settings with this effect. */
+export function comparerOf(effect: OptionEffect): (one: LockSettings, other: LockSettings) => boolean {
+  const names = LOCK_OPTIONS.filter((name) => OPTION_TRAITS[name].effect === effect).map(settingOf);
+  return (one, other) => names.every((name) => one[name] === other[name]);
+}
+
+/** Checks the options of an election. The other defaults of the application don't apply, because they are for work that ends. */
+export function toElectionSettings(options: LockOptions | undefined, defaults?: LockSettings): LockSettings {
+  const known = optionsFor('election');
+  const settings = toLockSettings(options, defaults, known);
+  const own = Object.fromEntries(known.map(settingOf).map((name) => [name, settings[name]]));
+  const endless = { waitMs: Number.POSITIVE_INFINITY, maxWaiting: Number.POSITIVE_INFINITY };
+  return { ...DEFAULT_SETTINGS, ...own, ...endless, isElection: true };
+}
 
 /**
  * Checks the default options of a manager.
  * @throws LockOptionsError also for an option that makes sense only for a single call
  */
 export function toDefaultSettings(defaults: LockDefaults): LockSettings {
-  const known = LOCK_OPTIONS.filter((name) => !SINGLE_CALL_OPTIONS.includes(name));
-  return toLockSettings(defaults, undefined, known);
+  return toLockSettings(defaults, undefined, optionsFor('defaults'));
 }
 
 /**
@@ -193,9 +226,9 @@ export function toLockSettings(
   }
   const { ttl, wait, maxWaiting, minHold, maxHold, slots, mode, once, rememberFor, signal, label } = options;
   const settings: LockSettings = {
-    ttlMs: ttl === undefined ? defaults.ttlMs : parseTtl(ttl),
+    ttlMs: ttl === undefined ? defaults.ttlMs : toMs('ttl', ttl, SHORTEST_TTL_MS),
     autoRenew: checkChoice('autoRenew', options.autoRenew, [true, false]) ?? defaults.autoRenew,
-    waitMs: wait === undefined ? defaults.waitMs : parseWait(wait),
+    waitMs: wait === undefined ? defaults.waitMs : toMs('wait', wait),
     maxWaiting: maxWaiting ?? defaults.maxWaiting,
     // The default is for exclusive locks. Readers that keep the key would only delay them.
     minHoldMs: minHold !== undefined ? toMs('minHold', minHold) : mode === 'shared' ? 0 : defaults.minHoldMs,

@@ -5,7 +5,7 @@ import type { Stoppable } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { KeyCollector } from './key-collector.js';
-import type { LockSettings } from '../lock.options.js';
+import { comparerOf, type LockSettings } from '../lock.options.js';
 import { allTaken, isUnknown, type SlotContext } from './slot-finder.js';
 import type { Wait, Waiters } from './waiters.js';
 
@@ -194,7 +194,7 @@ export class SlotQueue {
   #serve(call: SlotCall | undefined, lock: HeldLock, settings: LockSettings): void {
     if (!call) return void lock.release();
     this.#failure = undefined;
-    call.resolve(isAlike(settings, call.settings) ? lock : this.context.acquirer.reassign(lock, call.settings));
+    call.resolve(isHeldAlike(settings, call.settings) ? lock : this.context.acquirer.reassign(lock, call.settings));
     this.#leave(call);
   }
 
@@ -232,14 +232,10 @@ export class SlotQueue {
   }
 }
 
+const hasSameLease = comparerOf('lease');
+const isHeldAlike = comparerOf('holding');
+
 /** Whether a slot that was requested with the settings of one call can serve another one. */
 function fits(one: LockSettings, other: LockSettings): boolean {
-  const hasSameLease =
-    one.ttlMs === other.ttlMs && one.maxHoldMs === other.maxHoldMs && one.autoRenew === other.autoRenew;
-  return one.slots === other.slots && hasSameLease && (one.autoRenew || isAlike(one, other));
-}
-
-/** Compares the other settings that a held slot reads. */
-function isAlike(one: LockSettings, other: LockSettings): boolean {
-  return one.label === other.label && one.minHoldMs === other.minHoldMs;
+  return hasSameLease(one, other) && (one.autoRenew || isHeldAlike(one, other));
 }

@@ -17,6 +17,7 @@ import { ticketOwner } from '../../stores/support/owner.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from '../acquiring/acquirer.js';
 import type { HeldLock } from './held-lock.js';
 import {
+  optionsFor,
   SHORTEST_TTL_MS,
   toLockSettings,
   type LockSettings,
@@ -41,7 +42,6 @@ interface TicketContent {
   readonly secret: string;
 }
 
-const RESUME_OPTIONS = ['ttl', 'autoRenew', 'maxHold', 'label'];
 /** Two keys of the maximum length, with escapes and in base64. */
 const LONGEST_TICKET = 10_000;
 const TICKET = /^([\w-]+)\.([0-9a-f]{16})$/;
@@ -153,7 +153,7 @@ export class TransferredLock {
   toSettings(options: ResumeOptions | undefined, defaults: LockSettings): LockSettings {
     const { once, rememberForMs, keepForMs } = this.#content;
     const minHoldMs = Math.max(0, keepForMs - this.#elapsedMs);
-    const settings = toLockSettings(options, defaults, RESUME_OPTIONS);
+    const settings = toLockSettings(options, defaults, optionsFor('resume'));
     return { ...settings, once, rememberForMs, minHoldMs };
   }
 

@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../common/errors.js';
 import type { LeaderElectionOptions, OnLeadershipAcquired } from '../../locks/leader-election.js';
-import { toLockSettings } from '../../locks/lock.options.js';
+import { toElectionSettings } from '../../locks/lock.options.js';
 import { injectManager } from '../manager-injection.js';
 import { KeyTemplate } from './key-template.js';
 
@@ -45,7 +45,7 @@ export function LeaderElection(
   if (template.arguments.length > 0) {
     throw new LockOptionsError('key template', key, 'a leader election has no arguments; use {this.name}.');
   }
-  toLockSettings(options, undefined, ['ttl', 'label']);
+  toElectionSettings(options);
   return (target) => {
     const { prototype } = target;
     Reflect.defineMetadata(ELECTION, { key: template, manager, options } satisfies ElectionDefinition, prototype);

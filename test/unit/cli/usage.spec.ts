@@ -24,7 +24,7 @@ describe('parseArguments', () => {
     expect(parse('jobs')).toMatchObject({ command: 'jobs', key: '', json: false, forget: false });
     expect(parse('jobs Jobs.report --forget')).toMatchObject({ key: 'Jobs.report', forget: true });
     expect(parse('run job:a --ttl 30 --wait 10s --min-hold .5 -- tool --ttl 5 -- x')).toMatchObject({
-      ...{ command: 'run', key: 'job:a', ttl: 30, wait: '10s', minHold: 0.5 },
+      ...{ command: 'run', key: 'job:a', lockOptions: { ttl: 30, wait: '10s', minHold: 0.5 } },
       program: ['tool', '--ttl', '5', '--', 'x'],
     });
   });
