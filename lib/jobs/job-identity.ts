@@ -62,6 +62,6 @@ export function toVariant(text: string): string {
 }
 
 /** Returns the name of the mark for the run of a job, by its id or its name, at this scheduled time. */
-export function workName(job: string, time: number): string {
+export function markName(job: string, time: number): string {
   return `${job} at ${new Date(time).toISOString()}`;
 }

@@ -1,6 +1,6 @@
 import { readOwner } from '../stores/support/owner.js';
 import { owedEntries } from './incomplete-run.js';
-import { holderOf, workName } from './job-identity.js';
+import { holderOf, markName } from './job-identity.js';
 import { isSettled, type JobRecord, type TimeEntry } from './job-record.js';
 import type { JobState } from './job-status.js';
 import { lost, marked, observed, presumed } from './job-transitions.js';
@@ -136,7 +136,7 @@ function marksOf({ record: { label }, events }: KnownJob, { time, state, hasFail
   if (mark !== undefined) return [mark];
   if (!JOB_KINDS[label.kind].hasOneRun || state === 'failed' || hasFailed) return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
-  return [...names].map((name) => workName(name, time));
+  return [...names].map((name) => markName(name, time));
 }
 
 function toHolding({ run }: RunEvent): Holding {

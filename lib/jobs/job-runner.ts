@@ -2,7 +2,7 @@ import { toUnavailableError } from '../common/errors.js';
 import { waitAtMost } from '../common/promises.js';
 import { podName } from '../stores/support/owner.js';
 import { asRepeatSeesIt, findRunsWithOtherKeys, withoutOtherKeys } from './changing-keys.js';
-import { holderOf, workName } from './job-identity.js';
+import { holderOf, markName } from './job-identity.js';
 import { describeBrokenRetryRule, describeCompletion, describeHandover } from './job-messages.js';
 import type { JobMonitor, MonitorContext } from './job-monitor.js';
 import { hasEarlierWork, isHeldBack, mayStart } from './job-planner.js';
@@ -21,7 +21,8 @@ import {
 } from './job-transitions.js';
 import {
   currentTick,
-  type JobCall,
+  type Job,
+  type JobCallback,
   type JobLock,
   type Repeat,
   type RunOutcome,
@@ -62,13 +63,15 @@ export class JobRunner {
   /** Undefined for a call of a calling job, which has one entry for all its calls. */
   #entry: TimeEntry | undefined;
 
+  /** @param once the name of the work, if the method gives it one */
   constructor(
     private readonly jobs: RunnerContext,
-    private readonly call: JobCall,
+    private readonly job: Job,
     private readonly tick: Tick,
+    private readonly once: string | undefined,
     private readonly scope: TickScope | undefined,
   ) {
-    this.#own = { job: call.job, schedule: tick.schedule };
+    this.#own = { job, schedule: tick.schedule };
     this.retryTick = tick;
   }
 
@@ -76,9 +79,9 @@ export class JobRunner {
    * @param marks say that the scheduled time is done
    * @throws LockUnavailableError if the start of a repeated run is not stored, because it would be repeated again
    */
-  async run(lock: JobLock, work: () => Promise<unknown>, marks: readonly string[]): Promise<RunOutcome> {
+  async run(lock: JobLock, callback: JobCallback, marks: readonly string[]): Promise<RunOutcome> {
     const { context, ownJobs, monitor, overlappingRuns, stopped } = this.jobs;
-    const { job } = this.call;
+    const { job } = this;
     overlappingRuns.ended(job.name, lock.key);
     if (job.kind !== 'called' && !(await this.#claim(lock))) return { result: 'declined' };
     const { tokens } = ownJobs.activityOf(job);
@@ -89,7 +92,7 @@ export class JobRunner {
       const start = context.runtime.clock.monotonic();
       if (stopped.aborted) handOver();
       stopped.addEventListener('abort', handOver);
-      const outcome = await this.#work(lock, work);
+      const outcome = await this.#callMethod(lock, callback);
       stopped.removeEventListener('abort', handOver);
       await this.#recordEnd(lock, marks, outcome, {
         ...run,
@@ -114,7 +117,7 @@ export class JobRunner {
 
   async #readRecord(time: number): Promise<void> {
     const { context, history, records, inspector } = this.jobs;
-    const known = [records.of(this.call.job)];
+    const known = [records.of(this.job)];
     if (this.#isFromMonitor) return void (await inspector.inspect(known));
     if (history.isPaused) return;
     // Before a late start, an earlier release can have had an attempt, which only the history shows.
@@ -125,7 +128,7 @@ export class JobRunner {
   /** Records the time as one that `catchUp` runs later, if it has to run an earlier one first. */
   #joinsBacklog(time: number): boolean {
     const { history, records, monitor } = this.jobs;
-    const { job } = this.call;
+    const { job } = this;
     if (!job.catchUpRules?.isForAllTimes || this.tick.isSimulated) return false;
     const record = records.change(job, (current, now) => reached(current, this.#own, time - 1, now));
     if (!hasEarlierWork(record, time, history.now)) return false;
@@ -136,7 +139,7 @@ export class JobRunner {
   /** Returns false if the record allows no attempt. */
   async #claim({ fencingToken: token, key }: JobLock): Promise<boolean> {
     const { history, records } = this.jobs;
-    const { job, settings } = this.call;
+    const { job } = this;
     const { time = history.now, repeat } = this.tick;
     await this.#readRecord(time);
     // A decorator only continues a run, which a pause lets finish.
@@ -148,7 +151,7 @@ export class JobRunner {
     const [otherRun] = repeat ? [] : findRunsWithOtherKeys(shared, time, key);
     if (otherRun) this.jobs.warnOfSharedState(job.name, key, otherRun.key!);
     const record = repeat ? asRepeatSeesIt(shared, time, key) : withoutOtherKeys(shared, time, key);
-    if (!mayStart(record, { ...this.tick, time }, settings.onBusy === 'rerun', now)) return false;
+    if (!mayStart(record, { ...this.tick, time }, job.options?.onBusy === 'rerun', now)) return false;
     const holder = holderOf({ pod: podName(), pid: process.pid });
     const entry = (this.#entry = nextAttempt(record, this.#own, { time, token, key, holder }, now));
     records.change(job, (current) => started(current, this.#own, entry, now));
@@ -157,7 +160,7 @@ export class JobRunner {
 
   async #recordStart(lock: JobLock, marks: readonly string[]): Promise<RecordedRun> {
     const { context, history, records, monitor } = this.jobs;
-    const { job } = this.call;
+    const { job } = this;
     const { time, repeat } = this.tick;
     const entry = this.#entry;
     const isCounted = entry !== undefined && marks.length > 0 && (repeat !== undefined || job.catchUpMs !== undefined);
@@ -173,7 +176,7 @@ export class JobRunner {
     const write = async (): Promise<void> => {
       const [isHeld] = await Promise.all([
         // The release f16ca6f counts attempts by these marks.
-        !isCounted || lock.addMark(`attempt ${entry.attempts - entry.handovers} of ${workName(job.id, entry.time)}`),
+        !isCounted || lock.addMark(`attempt ${entry.attempts - entry.handovers} of ${markName(job.id, entry.time)}`),
         entry && records.save(job),
         history.append(job.name, 'running', toEvent(this.#own, run.startedAt, run)),
       ]);
@@ -193,16 +196,15 @@ export class JobRunner {
     return run;
   }
 
-  async #work(lock: JobLock, work: () => Promise<unknown>): Promise<RunOutcome> {
+  async #callMethod(lock: JobLock, callback: JobCallback): Promise<RunOutcome> {
     const { callers, stopped } = this.jobs;
-    const { job, settings } = this.call;
-    const { tick, scope } = this;
+    const { job, tick, scope } = this;
     this.hasStarted = true;
     if (scope) scope.hasWorked = true;
     if (job.kind === 'called') callers.working(this.#own, tick.time, scope!);
     const inner: TickScope = { tick, calls: new Map(), isInRun: true, isRepeatable: job.kind === 'cron' };
     const [settled] = await Promise.allSettled([
-      settings.oncePerTick === false ? work() : currentTick.run(inner, work),
+      job.options?.oncePerTick === false ? callback(lock) : currentTick.run(inner, callback, lock),
     ]);
     // A shutdown may have closed what the job needs.
     const isInterrupted =
@@ -213,7 +215,7 @@ export class JobRunner {
 
   /** Recorded when the shutdown begins, because the process ends without another write if the method does not stop. */
   #handOver(): void {
-    if (!this.#entry || !this.call.job.catchUpMs) return;
+    if (!this.#entry || !this.job.catchUpMs) return;
     const entry = (this.#entry = handedOver(this.#entry));
     void this.#update((record, now) => withEntry(record, entry, now));
   }
@@ -225,7 +227,7 @@ export class JobRunner {
     run: RecordedRun,
   ): Promise<void> {
     const { context, history, records, callers } = this.jobs;
-    const { job, settings } = this.call;
+    const { job } = this;
     const { time = 0, repeat } = this.tick;
     const type = result === 'done' || result === 'failed' ? result : 'lost';
     // The message can contain data of customers.
@@ -237,7 +239,7 @@ export class JobRunner {
     const retryAt =
       settled?.status === 'rejected' && type === 'failed' ? this.#findRetryTime(settled.reason) : undefined;
     // A failed call is marked, unless the method names its work itself.
-    const mark = type === 'failed' ? settings.once : (settings.once ?? marks[0]);
+    const mark = type === 'failed' ? this.once : (this.once ?? marks[0]);
     const written = Promise.all([
       history.record(job.name, type, event),
       this.#entry
@@ -270,7 +272,7 @@ export class JobRunner {
   /** Returns undefined if the error is final. */
   #findRetryTime(error: unknown): number | undefined {
     const { context, history } = this.jobs;
-    const { name, catchUpRules } = this.call.job;
+    const { name, catchUpRules } = this.job;
     try {
       const answer = catchUpRules?.retriesError?.(error) ?? false;
       if (typeof answer !== 'boolean') throw new TypeError('It must return true or false, and not a promise.');
@@ -285,7 +287,7 @@ export class JobRunner {
 
   #endEntry(entry: TimeEntry, state: 'done' | 'failed' | 'lost', durationMs: number): Promise<void> {
     const { history, monitor } = this.jobs;
-    const decoratorEnded = state === 'failed' && this.call.isWrapped ? this.scope?.ended : undefined;
+    const decoratorEnded = state === 'failed' && this.job.isWrapped ? this.scope?.ended : undefined;
     const end: Transition = (record, now) => ended(record, entry, state, now);
     if (state === 'done')
       return this.#update((record, now) => succeeded(end(record, now), this.tick.schedule, durationMs, now));
@@ -293,14 +295,14 @@ export class JobRunner {
     // A failure is final only when the decorator has given up. Its next attempt has a higher token, and replaces both.
     const pending = { ...entry, aliveUntil: history.now + CALLER_LEASE_MS };
     const written = this.#update((record, now) => ended(record, pending, state, now));
-    void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(this.call.job));
+    void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(this.job));
     return written;
   }
 
   /** The record was read before the start, so this takes one request. */
   #update(transition: Transition): Promise<void> {
     const { history, records } = this.jobs;
-    records.change(this.call.job, transition);
-    return history.inBackground(() => records.save(this.call.job));
+    records.change(this.job, transition);
+    return history.inBackground(() => records.save(this.job));
   }
 }

@@ -77,11 +77,22 @@ export interface TickScope {
 
 export const currentTick = new AsyncLocalStorage<TickScope | undefined>();
 
-export function runWithTick<T>(tick: Tick | undefined, work: () => T): T {
-  return currentTick.run(tick && { tick, calls: new Map() }, work);
+export function runWithTick<T>(tick: Tick | undefined, callback: () => T): T {
+  return currentTick.run(tick && { tick, calls: new Map() }, callback);
 }
 
-export type Job = JobLabel & CatchUp;
+/** What the decorators of a method say about its runs. */
+export interface JobRules {
+  readonly options?: Partial<JobSettings>;
+  /** The lock options that the method sets itself. Otherwise the schedule decides about them. */
+  readonly hasOwnMinHold?: boolean;
+  readonly hasOwnRememberFor?: boolean;
+  /** Whether another decorator wraps the method, and so can call it again. */
+  readonly isWrapped?: boolean;
+}
+
+export type Job = JobLabel & CatchUp & JobRules;
+export type JobKeys = readonly [string, ...string[]];
 
 /** Whether the scheduler of one instance starts a job, and since when. */
 export interface Switch {
@@ -122,15 +133,13 @@ export interface JobContext {
   readonly store: LockStore;
   readonly capabilities: Capabilities;
   readonly runtime: Runtime;
-  readonly shutdown: { waitFor(task: Promise<unknown>, outer?: undefined, onTimeout?: () => void): void };
+  readonly shutdown: { waitFor(promise: Promise<unknown>, outer?: undefined, onTimeout?: () => void): void };
   readonly warnings: { readonly commandFlags: string };
   readonly completedWork: {
-    isDone(
-      keys: JobCall['keys'],
-      work: string,
-      settings: { ttlMs: number; usesFirstKeyOnly: boolean },
-    ): Promise<boolean>;
+    isDone(keys: JobKeys, work: string, settings: { ttlMs: number; usesFirstKeyOnly: boolean }): Promise<boolean>;
   };
+  /** Acquires the lock for an attempt. Settles as the method has, and marks the work of `once` only if it is done. */
+  withLock(keys: JobKeys, settings: RunSettings, attempt: JobAttempt): Promise<unknown>;
   /** An application replaces it by a logger that has these levels. */
   log: Readonly<Record<'debug' | 'warn' | 'error', (message: string) => void>>;
 }
@@ -143,7 +152,7 @@ export function hasMark({ completedWork }: JobContext, key: string, mark: string
 }
 
 /** Whether the work that a call names with `once` is done. Rejects if the store does not say. */
-export function isWorkDone({ completedWork }: JobContext, keys: JobCall['keys'], work: string): Promise<boolean> {
+export function isWorkDone({ completedWork }: JobContext, keys: JobKeys, work: string): Promise<boolean> {
   return completedWork.isDone(keys, work, { ttlMs: LONGEST_MARK_CHECK_MS, usesFirstKeyOnly: false });
 }
 
@@ -158,7 +167,7 @@ export interface JobLock {
   complete(): Promise<void>;
 }
 
-/** The settings of a lock that a job reads or changes. */
+/** The settings of a lock that a job reads or changes. It passes the other ones on. */
 export interface RunSettings {
   readonly once?: string | undefined;
   readonly aliases?: readonly string[];
@@ -179,17 +188,7 @@ export interface RunOutcome {
   readonly settled?: PromiseSettledResult<unknown>;
 }
 
-/** A call of a locked method for a tick. */
-export interface JobCall {
-  readonly job: Job;
-  readonly keys: readonly [string, ...string[]];
-  /** Has `rememberForMs` only if the method sets it. */
-  readonly settings: JobSettings & RunSettings & { readonly hasOwnMinHold?: boolean };
-  /** Whether another decorator wraps the method, and so can call it again. */
-  readonly isWrapped?: boolean;
-  /** Acquires the lock and calls `run`, whose `work` calls the method. Settles as the method has. */
-  withLock(
-    settings: RunSettings,
-    run: (lock: JobLock, work: () => Promise<unknown>) => Promise<RunOutcome>,
-  ): Promise<unknown>;
-}
+export type JobAttempt = (lock: JobLock) => Promise<RunOutcome>;
+
+/** Calls the method of a job, which holds this lock. */
+export type JobCallback = (lock: JobLock) => Promise<unknown>;

@@ -12,7 +12,7 @@ import { JobMonitor } from './job-monitor.js';
 import { JobOutages } from './job-outages.js';
 import { JobOverview } from './job-overview.js';
 import { recordIdOf, type Decision } from './job-record.js';
-import type { JobCall, JobContext, JobHost, Tick } from './job.js';
+import type { Job, JobCallback, JobContext, JobHost, JobKeys, RunSettings, Tick } from './job.js';
 import { CallingJobs } from './kinds/calling-jobs.js';
 import { OverlappingRuns } from './overlapping-runs.js';
 import { OwnJobs } from './own-jobs.js';
@@ -72,12 +72,13 @@ export class ScheduledJobs {
   }
 
   /** Resolves with undefined if another instance has done the run. Rejects if the call does not get its lock. */
-  run(call: JobCall, tick: Tick): Promise<unknown> {
-    const job = this.ownJobs.place(call.job);
+  run(described: Job, tick: Tick, keys: JobKeys, settings: RunSettings, callback: JobCallback): Promise<unknown> {
+    const job = this.ownJobs.place(described);
     const isRepeatedCall = job.kind === 'called' && tick.repeat?.reason === 'catchUp';
     if (isRepeatedCall && !this.callers.takesPart(job, tick)) return Promise.resolve(undefined);
     // The calling job is repeated, but each of its calls is made as in the first attempt.
-    return new ScheduledRun(this, { ...call, job }, isRepeatedCall ? { ...tick, repeat: undefined } : tick).start();
+    const ownTick = isRepeatedCall ? { ...tick, repeat: undefined } : tick;
+    return new ScheduledRun(this, job, ownTick, keys, settings, callback).start();
   }
 
   /** Must be called if a scheduled job without a lock calls a locked method that does not run once for each tick. */

@@ -2,12 +2,20 @@ import { Backoff } from '../common/backoff.js';
 import { LONGEST_MS } from '../common/duration.js';
 import { LockBusyError, LockShutdownError, LockUnavailableError } from '../common/errors.js';
 import { pause } from '../common/promises.js';
-import { shortHash, workName } from './job-identity.js';
+import { shortHash, markName } from './job-identity.js';
 import type { JobOutages } from './job-outages.js';
 import { recordIdOf, type MissCause } from './job-record.js';
 import { ignoresMarks, JobRunner, type RunnerContext } from './job-runner.js';
 import { foundDone, newEntry, withEntry, type ScheduledJob, type Transition } from './job-transitions.js';
-import { currentTick, type Job, type JobCall, type JobSchedule, type RunSettings, type Tick } from './job.js';
+import {
+  currentTick,
+  type Job,
+  type JobCallback,
+  type JobKeys,
+  type JobSchedule,
+  type RunSettings,
+  type Tick,
+} from './job.js';
 import { attemptOf } from './kinds/calling-jobs.js';
 import type { SkippedCalls } from './skipped-calls.js';
 
@@ -46,25 +54,28 @@ export class ScheduledRun {
 
   constructor(
     private readonly jobs: RunContext,
-    private readonly call: JobCall,
+    private readonly job: Job,
     private readonly tick: Tick,
+    private readonly keys: JobKeys,
+    private readonly settings: RunSettings,
+    private readonly callback: JobCallback,
   ) {
-    this.#own = { job: call.job, schedule: tick.schedule };
-    this.#runner = new JobRunner(jobs, call, tick, this.#scope);
-    this.#waitMs = call.settings.waitMs ?? 0;
+    this.#own = { job, schedule: tick.schedule };
+    this.#runner = new JobRunner(jobs, job, tick, settings.once, this.#scope);
+    this.#waitMs = settings.waitMs ?? 0;
   }
 
   /** Resolves with undefined if the run is done. */
   async start(): Promise<unknown> {
     const { ownJobs, callers } = this.jobs;
-    const { job } = this.call;
+    const { job } = this;
     const { time, repeat, isFalseStart } = this.tick;
     if (isFalseStart) return undefined;
     ownJobs.activityOf(job).pausedUntil = 0;
     if (job.kind === 'called' && time !== undefined && !(await callers.admits(this.#own, time, this.#scope!)))
       return undefined;
     try {
-      const result = await this.#attemptAsConfigured();
+      const result = await this.#runAsConfigured();
       if (!this.#runner.hasStarted && !this.#runner.isPaused && time !== undefined) this.#onDone(time);
       return result;
     } catch (error) {
@@ -76,24 +87,25 @@ export class ScheduledRun {
     }
   }
 
-  #attemptAsConfigured(): Promise<unknown> {
+  #runAsConfigured(): Promise<unknown> {
     const { context } = this.jobs;
-    const { settings } = this.call;
+    const { job, settings } = this;
     const { time, nextTime, schedule, repeat } = this.tick;
-    if (settings.once !== undefined || settings.oncePerTick === false) return this.#attempt({});
+    if (settings.once !== undefined || job.options?.oncePerTick === false) return this.#runWithLock({});
     if (time === undefined || !context.capabilities.find('marks')) {
-      return this.#attempt({ minHoldMs: minHoldOf(this.call, schedule, nextTime - context.runtime.clock.wall()) });
+      const untilNextMs = nextTime - context.runtime.clock.wall();
+      return this.#runWithLock(job.hasOwnMinHold ? {} : { minHoldMs: minHoldOf(settings, schedule, untilNextMs) });
     }
-    if (settings.onBusy === 'rerun' || repeat) this.#waitMs = 0;
+    if (job.options?.onBusy === 'rerun' || repeat) this.#waitMs = 0;
     // The monitor starts a repeated run again.
     const isFromMonitor = repeat !== undefined && repeat.reason !== 'decorator';
-    return isFromMonitor ? this.#attempt(this.#nameRun(time)) : this.#attemptUntilNextTick(this.#nameRun(time));
+    return isFromMonitor ? this.#runWithLock(this.#nameRun(time)) : this.#runBeforeNextTick(this.#nameRun(time));
   }
 
   /** A mark or the record has shown that this instance has nothing to do. */
   #onDone(time: number): void {
     const { history, records, ownJobs, monitor, callers } = this.jobs;
-    const { job, settings } = this.call;
+    const { job, settings } = this;
     if (job.kind === 'called') return callers.foundDone(this.#own, time, this.#scope!, settings.once !== undefined);
     if (this.tick.repeat) return monitor.check(job);
     if (settings.once === undefined) {
@@ -110,7 +122,7 @@ export class ScheduledRun {
   /** Makes sure that the run is reported, unless another instance completes it. */
   #onSkipped(time: number, error: unknown): void {
     const { history, ownJobs, callers, skippedCalls } = this.jobs;
-    const { job, keys, settings } = this.call;
+    const { job, keys, settings } = this;
     const { once: mark = this.#marks[0], minHoldMs = 0 } = settings;
     const call =
       mark === undefined ? undefined : { keys, mark, until: Math.max(this.tick.nextTime, time + (job.catchUpMs ?? 0)) };
@@ -139,7 +151,7 @@ export class ScheduledRun {
 
   /** Earlier releases know only the mark with the name of the job. The one with its id survives a rename. */
   #nameRun(time: number): RunSettings {
-    const { job, keys, settings } = this.call;
+    const { job, keys, settings } = this;
     const { nextTime, repeat } = this.tick;
     const id = keys.length === 1 ? job.id : shortHash([job.id, keys]);
     // A second call with the same key in one tick is other work.
@@ -148,14 +160,16 @@ export class ScheduledRun {
     if (job.kind === 'called') calls?.set(id + keys[0], count);
     const formerNames = job.kind === 'cron' ? this.jobs.ownJobs.formerNames(recordIdOf(job)) : [];
     const names = new Set([job.name, id, ...formerNames]);
-    this.#marks = [...names].map((name) => workName(name, time) + (count > 1 ? `, call ${count}` : ''));
+    this.#marks = [...names].map((name) => markName(name, time) + (count > 1 ? `, call ${count}` : ''));
     if (job.kind === 'called' && job.catchUpRules?.retriesError)
       this.#marks = [...this.#marks, `${this.#marks.at(-1)}, attempt ${attemptOf(this.#scope!.tick)}`];
     const [once, ...aliases] = this.#marks;
     // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
-    const lasting = (attemptsMs: number): number =>
-      Math.min(Math.max(2 * Math.min(attemptsMs, nextTime - time), HOUR_MS), LONGEST_MS);
-    const usualMs = settings.rememberForMs ?? lasting(Math.max(settings.retryFor ?? 0, LONGEST_WAIT_MS));
+    const lasting = (tryingMs: number): number =>
+      Math.min(Math.max(2 * Math.min(tryingMs, nextTime - time), HOUR_MS), LONGEST_MS);
+    const usualMs = job.hasOwnRememberFor
+      ? settings.rememberForMs!
+      : lasting(Math.max(job.options?.retryFor ?? 0, LONGEST_WAIT_MS));
     const rememberForMs = Math.max(
       usualMs,
       job.catchUpMs ? lasting(job.catchUpMs) : 0,
@@ -166,15 +180,15 @@ export class ScheduledRun {
     return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
   }
 
-  async #attemptUntilNextTick(mark: RunSettings): Promise<unknown> {
+  async #runBeforeNextTick(mark: RunSettings): Promise<unknown> {
     const { runtime } = this.jobs.context;
-    const { retryFor = LONGEST_WAIT_MS } = this.call.settings;
+    const retryFor = this.job.options?.retryFor ?? LONGEST_WAIT_MS;
     const untilNextMs = this.tick.nextTime - runtime.clock.wall();
     const startedAt = runtime.clock.monotonic();
     const leftOf = (ms: number): number => startedAt + Math.min(ms, untilNextMs) - runtime.clock.monotonic();
     for (;;) {
       try {
-        return await this.#attempt(mark);
+        return await this.#runWithLock(mark);
       } catch (error) {
         if (this.#runner.hasStarted || this.jobs.stopped.aborted) throw error;
         const pauseMs =
@@ -186,29 +200,28 @@ export class ScheduledRun {
     }
   }
 
-  async #attempt(settings: RunSettings): Promise<unknown> {
-    const { stopped } = this.jobs;
+  async #runWithLock(changes: RunSettings): Promise<unknown> {
+    const { context, stopped } = this.jobs;
     const waitMs = this.#waitMs;
     try {
       const mayStop = !this.#scope?.hasWorked;
       if (mayStop) stopped.throwIfAborted();
-      // A single attempt is not aborted: other instances have seen its lock, and skip the run.
+      // A single request is not aborted: other instances have seen its lock, and skip the run.
       const signal = mayStop && waitMs > 0 ? stopped : undefined;
-      return await this.call.withLock({ ...settings, waitMs, signal, wasRefused: this.#wasRefused }, (lock, work) =>
-        this.#runner.run(lock, work, this.#marks),
-      );
+      const settings = { ...this.settings, ...changes, waitMs, signal, wasRefused: this.#wasRefused };
+      return await context.withLock(this.keys, settings, (lock) => this.#runner.run(lock, this.callback, this.#marks));
     } catch (error) {
-      throw stopped.aborted && error === stopped.reason ? new LockShutdownError(this.call.keys[0]) : error;
+      throw stopped.aborted && error === stopped.reason ? new LockShutdownError(this.keys[0]) : error;
     }
   }
 
-  /** Returns the pause before the next attempt. Throws the error if there is none, as does `#onBusy`. */
+  /** Returns the pause before the next request. Throws the error if there is none, as does `#onBusy`. */
   #onFailure(error: unknown, leftMs: number): number {
     const isOutage = error instanceof LockUnavailableError && !(error instanceof LockShutdownError);
     if (!isOutage || leftMs < OUTAGE_BACKOFF.firstMs) throw error;
     // The time can count as missed while this instance still tries.
-    this.jobs.ownJobs.activityOf(this.call.job).refusal = { time: this.tick.time!, cause: 'unavailable' };
-    this.jobs.outages.delayed(this.call.job.name, error);
+    this.jobs.ownJobs.activityOf(this.job).refusal = { time: this.tick.time!, cause: 'unavailable' };
+    this.jobs.outages.delayed(this.job.name, error);
     return Math.min(OUTAGE_BACKOFF.pauseMs(this.#failures++, this.jobs.context.runtime.random), leftMs * 0.75);
   }
 
@@ -219,7 +232,7 @@ export class ScheduledRun {
     this.#holder = JSON.stringify(error.holder);
     // The holder may only find out that its own run is done, for example of another job with this key.
     if (this.#holder !== lastHolder) return HOLDER_BACKOFF.pauseMs(0, this.jobs.context.runtime.random);
-    if (this.call.settings.onBusy !== 'rerun' || leftMs < 1) throw error;
+    if (this.job.options?.onBusy !== 'rerun' || leftMs < 1) throw error;
     // The next tick continues to wait, so a job runs only once for all the ticks that it has missed.
     this.#waitMs = Math.floor(leftMs);
     return 0;
@@ -233,9 +246,7 @@ function callMemoryOf({ kind, catchUpMs = 0, catchUpRules }: Job, periodMs: numb
 }
 
 /** For intervals, and for cron jobs whose completed runs can't be remembered. */
-function minHoldOf({ settings }: JobCall, { intervalMs }: JobSchedule, untilNextMs: number): number {
-  const { minHoldMs = 0, hasOwnMinHold } = settings;
-  if (hasOwnMinHold) return minHoldMs;
+function minHoldOf({ minHoldMs = 0 }: RunSettings, { intervalMs }: JobSchedule, untilNextMs: number): number {
   if (intervalMs === undefined) return minHoldMs || Math.min(untilNextMs * CRON_SHARE, LONGEST_CRON_MIN_HOLD_MS);
   return Math.max(minHoldMs, intervalMs * CRON_SHARE, intervalMs * INTERVAL_SHARE - ACQUIRE_DELAY_MS);
 }

@@ -1,10 +1,10 @@
 import { pause } from '../common/promises.js';
 import { WATCH_MS, type JobMonitor } from './job-monitor.js';
-import { isWorkDone, type JobCall, type JobContext } from './job.js';
+import { isWorkDone, type JobKeys, type JobContext } from './job.js';
 
 /** A call that has not got its lock. Usually, another instance has it for the same work. */
 export interface SkippedCall {
-  readonly keys: JobCall['keys'];
+  readonly keys: JobKeys;
   readonly mark: string;
   /** The next scheduled time. */
   readonly until: number;

@@ -19,7 +19,6 @@ import {
   type FailedAttempt,
   type Keys,
 } from './acquiring/acquirer.js';
-import { CallWork } from './shutdown/call-work.js';
 import type { CompletedWork } from './completed-work.js';
 import type { ForcedReleases } from './holding/forced-releases.js';
 import type { HeldLock } from './holding/held-lock.js';
@@ -33,6 +32,7 @@ import { type LockSettings } from './lock.options.js';
 import { isReleased, ReentrantLock } from './holding/reentrancy.js';
 import { checkSlotKey, type Semaphores } from './acquiring/semaphore.js';
 import type { Shutdown } from './shutdown/shutdown.js';
+import type { AwaitedRequest, Task, TaskGroup } from './shutdown/task-group.js';
 import type { Wait, Waiters } from './acquiring/waiters.js';
 
 /** What all calls of a manager share. */
@@ -55,10 +55,16 @@ export interface LockCallContext {
 /** For a store that grants a lock, and then can't tell whether its work is done. */
 const DONE_CHECK_BACKOFF = new Backoff(50, 250);
 
-/** One call for a lock, from its first attempt until its work has ended and the lock is released. */
-export class LockCall {
+/** One call for a lock, from its first attempt until its callback has ended and the lock is released. */
+export class LockCall implements Task {
+  /** Undefined until the call has its lock. */
+  lock: HeldLock | undefined = undefined;
   isNested = false;
-  readonly #work = new CallWork(this);
+  request: AwaitedRequest | undefined = undefined;
+  indexInSet = 0;
+  #group: TaskGroup | undefined = undefined;
+  /** A shutdown waits until the last part of the call has ended: acquiring, holding the lock, and the callback. */
+  #openParts = 0;
   #isRefused = false;
   #stopWaiting: ((reason: unknown) => void) | undefined = undefined;
 
@@ -69,11 +75,6 @@ export class LockCall {
     private readonly settings: LockSettings,
     private readonly transferred?: TransferredLock,
   ) {}
-
-  /** Undefined until the call has its lock. */
-  get lock(): HeldLock | undefined {
-    return this.#work.lock;
-  }
 
   /** `LockManager.acquire` describes the errors. */
   async acquire(): Promise<Lock> {
@@ -94,8 +95,8 @@ export class LockCall {
       throw new LockShutdownError(keys[0]);
     }
     this.isNested = outer !== undefined;
-    this.#work.group = shutdown.add(this.#work, outer?.group, shutdown.isStartingUp && !settings.isElection);
-    this.#work.beginPart();
+    this.#group = shutdown.add(this, outer?.group, shutdown.isStartingUp && !settings.isElection);
+    this.#openParts++;
     const startedAt = runtime.clock.monotonic();
     try {
       // A leader keeps its key, and so does a holder that awaits this call.
@@ -105,7 +106,7 @@ export class LockCall {
         await (transferred ? transferred.giveBack(lock) : lock.release());
         this.#throwIfStopped();
       }
-      this.#work.hold(lock);
+      this.#hold(lock);
       reporter.granted(lock, runtime.clock.monotonic() - startedAt);
       return lock;
     } catch (error) {
@@ -114,19 +115,19 @@ export class LockCall {
       reporter.refused({ keys, label: settings.label }, error, runtime.clock.monotonic() - startedAt);
       throw error;
     } finally {
-      this.#work.endPart();
+      this.#endPart();
     }
   }
 
   /** `LockManager.withLock` describes the result and the errors. */
-  async run<T>(work: (lock: Lock) => Promise<T> | T, progress?: CallProgress): Promise<T | undefined> {
+  async run<T>(callback: (lock: Lock) => Promise<T> | T, progress?: CallProgress): Promise<T | undefined> {
     let handle: Lock;
     let result: T;
-    this.#work.beginPart();
+    this.#openParts++;
     try {
       handle = await this.acquire();
     } catch (error) {
-      this.#work.endPart();
+      this.#endPart();
       if (error instanceof LockDoneError) return undefined;
       throw error;
     }
@@ -135,7 +136,7 @@ export class LockCall {
     try {
       if (hasOnce) lock.awaitsMark = true;
       progress?.granted(handle);
-      result = await this.runInScope(handle, () => work(handle));
+      result = await this.runInScope(handle, () => callback(handle));
       if (hasOnce && lock.awaitsMark) {
         // The work is done, also if the store can't remember that. So its result is returned.
         await lock.complete().catch((error) => this.context.warnings.notMarked(lock, error));
@@ -143,16 +144,16 @@ export class LockCall {
     } finally {
       if (hasOnce) lock.awaitsMark = false;
       await handle.release();
-      this.#work.endPart();
+      this.#endPart();
     }
     if (handle.loss && this.settings.onLost === 'throw') throw handle.loss.withResult(result);
     return result;
   }
 
-  /** Runs `work` with `handle` as its current lock. The call must have its lock. */
-  runInScope<T>(handle: Lock, work: () => Promise<T> | T): Promise<T> {
+  /** Runs `callback` with `handle` as its current lock. The call must have its lock. */
+  runInScope<T>(handle: Lock, callback: () => Promise<T> | T): Promise<T> {
     const { lock, context: manager } = this;
-    return runInLockScope({ handle, lock: lock!, manager, group: this.#work.group! }, work);
+    return runInLockScope({ handle, lock: lock!, manager, group: this.#group! }, callback);
   }
 
   refuse(): void {
@@ -161,12 +162,22 @@ export class LockCall {
     this.#stopWaiting?.(new LockShutdownError(this.keys[0]));
   }
 
+  #hold(lock: HeldLock): void {
+    this.lock = lock;
+    this.#openParts++;
+    lock.whenSettled(() => this.#endPart());
+  }
+
+  #endPart(): void {
+    if (--this.#openParts === 0) this.#group?.remove(this);
+  }
+
   #throwIfStopped(): void {
     this.settings.signal?.throwIfAborted();
     if (this.#isRefused) throw new LockShutdownError(this.keys[0]);
   }
 
-  /** Returns the work around the running code that holds one of the keys. */
+  /** Returns the scope around the running code that holds one of the keys. */
   #findHolder(): LockScope | undefined {
     const { keys, settings, context } = this;
     const isRequested = (key: string): boolean => keys.includes(settings.slots === undefined ? key : semaphoreOf(key));
@@ -185,8 +196,8 @@ export class LockCall {
 
   /** The outer call stays in its group until the last holder has released the lock. */
   #reenter({ lock, group }: LockScope): Lock {
-    this.#work.lock = lock;
-    this.#work.group = group;
+    this.lock = lock;
+    this.#group = group;
     return new ReentrantLock(lock, lock.addHolder());
   }
 
@@ -240,7 +251,7 @@ export class LockCall {
     if (slots === undefined) return this.#waitForKeys(keys, settings, onWait);
     checkSlotKey(keys[0], slots);
     if (waitMs === 0) return this.#attemptOnce(() => semaphores.search(keys[0], settings));
-    const waitFor = (attempts: Promise<unknown>): void => this.context.shutdown.waitFor(attempts, this.#work.group);
+    const waitFor = (attempts: Promise<unknown>): void => this.context.shutdown.waitFor(attempts, this.#group);
     return this.#wait(semaphores.wait(keys[0], { settings, onWait, waitFor }));
   }
 
@@ -256,7 +267,7 @@ export class LockCall {
       return await lock;
     } catch (error) {
       // An attempt may still get the lock, which then has to be released before the store is closed.
-      if (collector) this.context.shutdown.waitFor(collector.cancel(), this.#work.group);
+      if (collector) this.context.shutdown.waitFor(collector.cancel(), this.#group);
       throw error;
     } finally {
       this.#stopWaiting = undefined;

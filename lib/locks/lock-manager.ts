@@ -9,6 +9,8 @@ import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { listLocks, releaseByForce } from './administration.js';
+import type { HeldLock } from './holding/held-lock.js';
+import { runAttempt } from './job-attempt.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
 import { LeaderElector } from './leader-election.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
@@ -55,7 +57,7 @@ export interface LockManagerOptions {
   readonly tracer?: CallTracer;
 }
 
-type Work<T> = (lock: Lock) => Promise<T> | T;
+type LockCallback<T> = (lock: Lock) => Promise<T> | T;
 
 // docs/architecture.md shows the path of one `acquire`, from here to Redis and back.
 /** Acquires, renews and releases locks. Inject it into your services, or create one for a store outside of Nest. */
@@ -83,7 +85,12 @@ export class LockManager {
     this.events = new LockEventEmitter(warn);
     const reporter = new LockEventReporter(this.events, this.name, runtime.clock);
     this.context = createLockContext({ store, runtime, defaults, log, reporter });
-    this.scheduledJobs = new ScheduledJobs({ ...this.context, log: { warn, error: warn, debug: () => undefined } });
+    this.scheduledJobs = new ScheduledJobs({
+      ...this.context,
+      log: { warn, error: warn, debug: () => undefined },
+      withLock: (keys, settings, attempt) =>
+        this.withSettings(keys, { ...defaults, ...settings }, (lock) => runAttempt(lock as HeldLock, attempt)),
+    });
     this.context.shutdown.services.add(this.scheduledJobs);
     // The store may have lost the history while it was away.
     this.events.on('nodeUp', () => this.scheduledJobs.monitor.checkAll());
@@ -136,41 +143,41 @@ export class LockManager {
   }
 
   /**
-   * Runs `work` under a lock and returns its result. The lock is released afterwards, also if `work` throws. If the
+   * Runs `callback` under a lock and returns its result. The lock is released afterwards, also if `callback` throws. If the
    * option `once` names work that is done, resolves with undefined.
-   * @throws the error of `work`, before any error of the lock; LockLostError, with the result, if the lock was lost
-   *   while `work` ran and returned normally (unless `onLost: 'ignore'`); everything that `acquire` throws.
+   * @throws the error of `callback`, before any error of the lock; LockLostError, with the result, if the lock was lost
+   *   while `callback` ran and returned normally (unless `onLost: 'ignore'`); everything that `acquire` throws.
    */
-  withLock<T>(keys: string | readonly string[], work: Work<T>): Promise<T>;
+  withLock<T>(keys: string | readonly string[], callback: LockCallback<T>): Promise<T>;
   withLock<T>(
     keys: string | readonly string[],
     options: WithLockOptions & { readonly once: string },
-    work: Work<T>,
+    callback: LockCallback<T>,
   ): Promise<T | undefined>;
-  withLock<T>(keys: string | readonly string[], options: WithLockOptions, work: Work<T>): Promise<T>;
+  withLock<T>(keys: string | readonly string[], options: WithLockOptions, callback: LockCallback<T>): Promise<T>;
   withLock<T>(
     keys: string | readonly string[],
-    first: WithLockOptions | Work<T>,
-    second?: Work<T>,
+    first: WithLockOptions | LockCallback<T>,
+    second?: LockCallback<T>,
   ): Promise<T | undefined> {
     try {
-      const [options, work] = typeof first === 'function' ? [undefined, first] : [first, second];
-      if (typeof work !== 'function') {
-        throw new LockOptionsError('work', work, 'give the function to run under the lock.');
+      const [options, callback] = typeof first === 'function' ? [undefined, first] : [first, second];
+      if (typeof callback !== 'function') {
+        throw new LockOptionsError('work', callback, 'give the function to run under the lock.');
       }
       const settings = toLockSettings(options, this.context.defaults);
-      return this.withSettings(toKeys(keys), settings, work);
+      return this.withSettings(toKeys(keys), settings, callback);
     } catch (error) {
       return Promise.reject(error as Error);
     }
   }
 
-  /** @internal `withLock` for keys and options that are checked. */
-  withSettings<T>(keys: Keys, settings: LockSettings, work: Work<T>): Promise<T | undefined> {
+  /** `withLock` for keys and options that are checked. */
+  private withSettings<T>(keys: Keys, settings: LockSettings, callback: LockCallback<T>): Promise<T | undefined> {
     const call = new LockCall(this.context, keys, settings);
-    if (!this.tracer) return call.run(work);
+    if (!this.tracer) return call.run(callback);
     return this.tracer.trace({ manager: this.name, keys, label: settings.label }, (progress) =>
-      call.run(work, progress),
+      call.run(callback, progress),
     );
   }
 

@@ -59,11 +59,11 @@ export class ApplicationShutdown {
   async begin(): Promise<void> {
     if (this.hasBegun) return;
     this.hasBegun = true;
-    const { hasWork } = this;
+    const { hasTasks } = this;
     // The next process needs the port already.
-    if (hasWork && this.isInWatchMode) this.server?.close();
+    if (hasTasks && this.isInWatchMode) this.server?.close();
     const ended = [...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs));
-    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasWork)]);
+    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasTasks)]);
     await (this.longestDelayMs === undefined ? allEnded : waitAtMost(systemRuntime, this.longestDelayMs, allEnded));
   }
 
@@ -73,7 +73,7 @@ export class ApplicationShutdown {
       await Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.close(timeoutMs)));
     } else {
       this.hasDrained = true;
-      const workers = this.hasWork ? this.closeQueueWorkers(true) : undefined;
+      const workers = this.hasTasks ? this.closeQueueWorkers(true) : undefined;
       await Promise.all([workers, ...[...this.timeouts.keys()].map((shutdown) => shutdown.drain())]);
     }
   }
@@ -82,8 +82,8 @@ export class ApplicationShutdown {
     return this.http.httpAdapter?.getHttpServer() as Server | undefined;
   }
 
-  private get hasWork(): boolean {
-    return [...this.timeouts.keys()].some(({ hasWork }) => hasWork);
+  private get hasTasks(): boolean {
+    return [...this.timeouts.keys()].some(({ hasTasks }) => hasTasks);
   }
 
   /**
@@ -96,6 +96,6 @@ export class ApplicationShutdown {
     if (closed.length === 0) return;
     await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
     // A job that arrived in the last moment may have started further work, such as an event handler.
-    await Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentWork()));
+    await Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentTasks()));
   }
 }

@@ -1,6 +1,6 @@
 import type { RegisteredJob } from '../jobs/job.js';
 import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
-import { describeJob, toJob } from './calls/job-call.js';
+import { describeJob, toJob } from './method-job.js';
 import { instancesOf, type NestModule } from './internals/container.js';
 import type { ScheduledMethod } from './internals/scheduler.js';
 import { lockedMethodsOf } from './lock-explorer.js';

@@ -2,7 +2,7 @@ import type { Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
-import { logger } from './calls/locked-call.js';
+import { logger } from './calls/method-call.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
@@ -87,8 +87,8 @@ function checkClass(classPrototype: object | null | undefined): void {
     for (const locked of declaredLockedMethods(prototype)) {
       checkMessageHandler(decoratedMethod(prototype, locked.name));
       const { kind, schedule, isScheduled, isBackground } = roleOf(locked);
-      const { oncePerTick = kind === 'cron', onBusy, workOf } = locked;
-      if (onBusy === 'rerun' && (!oncePerTick || workOf)) {
+      const { oncePerTick = kind === 'cron', onBusy, workNameOf } = locked;
+      if (onBusy === 'rerun' && (!oncePerTick || workNameOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
       }
       if (
@@ -99,7 +99,7 @@ function checkClass(classPrototype: object | null | undefined): void {
           "`onBusy: 'postpone'` works only on the method `process` of a class with `@Processor` of @nestjs/bullmq; move the lock there, or use `wait`.";
         throw misuse(locked, remedy);
       }
-      const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workOf;
+      const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workNameOf;
       if (locked.catchUp !== undefined && !isRepeatable) {
         throw misuse(
           locked,

@@ -16,7 +16,7 @@ export interface LockedMethod extends MethodSettings {
   readonly returnsObservable: boolean;
   readonly keysOf: (instance: unknown, args: unknown[]) => string | readonly string[];
   /** Returns the name of the work: the option `once`. */
-  readonly workOf: ((instance: unknown, args: unknown[]) => string) | undefined;
+  readonly workNameOf: ((instance: unknown, args: unknown[]) => string) | undefined;
   /** As the decorator has received it. */
   readonly key: string | readonly string[] | ((...args: never) => unknown);
   readonly managerProperty: symbol;

@@ -48,8 +48,8 @@ function findRole(method: LockedMethod): MethodRole {
   };
 }
 
-function kindOf({ workOf, oncePerTick }: LockedMethod, hasCron: boolean): JobKind | undefined {
+function kindOf({ workNameOf, oncePerTick }: LockedMethod, hasCron: boolean): JobKind | undefined {
   if (!hasCron) return oncePerTick ? 'called' : undefined;
-  if (workOf) return 'once';
+  if (workNameOf) return 'once';
   return oncePerTick === false ? 'each' : 'cron';
 }

@@ -26,14 +26,14 @@ export interface Failure {
 export interface Guard {
   claim(claim: Claim): Promise<void>;
   /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
-  beforeWork(): Promise<void>;
+  beforeCallback(): Promise<void>;
   /** Runs the work, and keeps it from ending the transaction, as far as the client can. */
-  watch(work: () => Promise<unknown>): Promise<unknown>;
+  watch(callback: () => Promise<unknown>): Promise<unknown>;
   /** Returns undefined only if the marked transaction is still open, and can commit. */
   verify(): Promise<Failure | undefined>;
-  /** Undoes the effects of `beforeWork` that would outlast the transaction. */
+  /** Undoes the effects of `beforeCallback` that would outlast the transaction. */
   beforeCommit(): Promise<void>;
-  /** Does the same after any error, also of `beforeWork` or `beforeCommit`. It never rejects. */
+  /** Does the same after any error, also of `beforeCallback` or `beforeCommit`. It never rejects. */
   beforeRollback(): Promise<void>;
   /** Whether the guard has caused this error of the work, to stop it from running outside of the transaction. */
   hasCaused(error: unknown): boolean;

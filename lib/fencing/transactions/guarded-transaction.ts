@@ -6,7 +6,7 @@ import { FailedCommit, type Database, type Failure, type Guard } from './databas
 import { toDatabase } from './libraries.js';
 import { MYSQL_DEADLOCK } from './mysql-guard.js';
 
-type Work = (tx: any) => unknown;
+type Callback = (tx: any) => unknown;
 
 /** A call of `fencedTransaction`, as its work sees it. */
 interface Call {
@@ -23,25 +23,25 @@ const CLAIM_ATTEMPTS = 5;
 
 const ignore = (): void => undefined;
 
-/** Runs `work` in the guarded transaction that the running code has on `db`, or else in a new one. */
-export async function runGuarded(db: unknown, claim: Claim, work: Work): Promise<unknown> {
-  if (typeof work !== 'function')
-    throw new LockOptionsError('work', work, 'give a function that takes the transaction.');
+/** Runs `callback` in the guarded transaction that the running code has on `db`, or else in a new one. */
+export async function runGuarded(db: unknown, claim: Claim, callback: Callback): Promise<unknown> {
+  if (typeof callback !== 'function')
+    throw new LockOptionsError('work', callback, 'give a function that takes the transaction.');
   const outerCalls = openCalls();
   const findOuter = (matches: (outer: GuardedTransaction) => boolean): GuardedTransaction | undefined =>
     outerCalls.map(({ transaction }) => transaction).find(matches);
 
   const given = findOuter(({ tx }) => tx === db);
-  if (given) return given.join(claim, work);
+  if (given) return given.join(claim, callback);
   const database = toDatabase(db);
   const outer =
     findOuter(({ tx }) => tx === database.handle) ?? findOuter((each) => each.database.handle === database.handle);
-  if (outer) return outer.join(claim, work);
+  if (outer) return outer.join(claim, callback);
   // A second transaction could wait for the connection or the rows of the first one, which waits for it.
   if (findOuter((each) => poolOf(each.database) === poolOf(database))) throw cannotJoin();
 
-  if (!database.isSingleConnection) return runNew(database, claim, work);
-  const result = Promise.resolve(lastTransactions.get(poolOf(database))).then(() => runNew(database, claim, work));
+  if (!database.isSingleConnection) return runNew(database, claim, callback);
+  const result = Promise.resolve(lastTransactions.get(poolOf(database))).then(() => runNew(database, claim, callback));
   lastTransactions.set(poolOf(database), result.then(ignore, ignore));
   return result;
 }
@@ -55,7 +55,7 @@ function poolOf({ pool, handle }: Database): object {
   return pool ?? handle;
 }
 
-async function runNew(database: Database, claim: Claim, work: Work): Promise<unknown> {
+async function runNew(database: Database, claim: Claim, callback: Callback): Promise<unknown> {
   if (database.isInTransaction?.()) {
     const remedy =
       '`fencedTransaction` must begin and commit the transaction itself. Call it outside of that transaction, ' +
@@ -70,7 +70,7 @@ async function runNew(database: Database, claim: Claim, work: Work): Promise<unk
     try {
       await database.transaction(async (tx) => {
         transaction = new GuardedTransaction(database, tx);
-        await (running = calls.run(outerCalls, () => transaction!.run(claim, work)));
+        await (running = calls.run(outerCalls, () => transaction!.run(claim, callback)));
       });
       // Some libraries resolve at once if the work rolls back, and this rejects then.
       if (running) return await running;
@@ -84,7 +84,7 @@ async function runNew(database: Database, claim: Claim, work: Work): Promise<unk
       );
       if (error instanceof FailedCommit) throw toError(claim, error.failure);
       // If the first claim of a resource is rolled back, the claims that wait for it deadlock.
-      const isRepeatable = transaction?.hasStartedWork === false && hasCode(error, MYSQL_DEADLOCK);
+      const isRepeatable = transaction?.hasStartedCallback === false && hasCode(error, MYSQL_DEADLOCK);
       if (!isRepeatable || attempt === CLAIM_ATTEMPTS) throw error;
     }
   }
@@ -111,16 +111,16 @@ class GuardedTransaction {
     return this.#state === 'working';
   }
 
-  get hasStartedWork(): boolean {
+  get hasStartedCallback(): boolean {
     return this.#state !== 'claiming';
   }
 
   /** Resolves only if the transaction that has made the claim is still open, and has all of the work. */
-  async run(claim: Claim, work: Work): Promise<unknown> {
+  async run(claim: Claim, callback: Callback): Promise<unknown> {
     await this.#claim(claim);
     try {
-      await this.#guard.beforeWork();
-      const result = await this.#guard.watch(() => this.#runAllWork(claim, work));
+      await this.#guard.beforeCallback();
+      const result = await this.#guard.watch(() => this.#runAllCallbacks(claim, callback));
       const failure = (await this.#guard.verify()) ?? this.#joinedFailure;
       if (failure) throw toError(claim, failure);
       await this.#guard.beforeCommit();
@@ -133,7 +133,7 @@ class GuardedTransaction {
   }
 
   /** Runs the work of a nested call. If that fails, the transaction can't commit, because it has a part of that work. */
-  join(claim: Claim, work: Work): Promise<unknown> {
+  join(claim: Claim, callback: Callback): Promise<unknown> {
     const hasOtherToken = (outer: Call): boolean =>
       outer.transaction === this && outer.claim.token !== claim.token && overlaps(outer.claim, claim);
     if (openCalls().some(hasOtherToken)) {
@@ -142,7 +142,7 @@ class GuardedTransaction {
       throw new LockOptionsError('token', claim.token, remedy);
     }
     this.#lastClaim = this.#lastClaim.then(() => this.#claim(claim));
-    const result = this.#lastClaim.then(() => this.#runWork(claim, work));
+    const result = this.#lastClaim.then(() => this.#runCallback(claim, callback));
     const ended: Promise<unknown> = result
       .catch((cause: unknown) => (this.#joinedFailure ??= { reason: 'rolled-back', cause }))
       .then(() => this.#joinedCalls.delete(ended));
@@ -160,10 +160,10 @@ class GuardedTransaction {
     await this.#guard.claim(claim);
   }
 
-  async #runAllWork(claim: Claim, work: Work): Promise<unknown> {
+  async #runAllCallbacks(claim: Claim, callback: Callback): Promise<unknown> {
     this.#state = 'working';
     try {
-      return await this.#runWork(claim, work);
+      return await this.#runCallback(claim, callback);
     } finally {
       // The work may not await a joined call, as after `emit()`. Its statements must not run after the transaction.
       while (this.#joinedCalls.size > 0) await Promise.all(this.#joinedCalls);
@@ -171,9 +171,9 @@ class GuardedTransaction {
     }
   }
 
-  #runWork(claim: Claim, work: Work): Promise<unknown> {
+  #runCallback(claim: Claim, callback: Callback): Promise<unknown> {
     // Query builders run when they are awaited, which must happen inside of the context.
-    return calls.run([{ transaction: this, claim }, ...openCalls()], async () => await work(this.tx));
+    return calls.run([{ transaction: this, claim }, ...openCalls()], async () => await callback(this.tx));
   }
 }
 

@@ -17,6 +17,6 @@ export function outletsOfKnex(trx: any): Outlets {
   return {
     statements: [[trx?.client, 'query']],
     position: 1,
-    isFromWork: (statement) => typeof statement === 'object',
+    isFromCallback: (statement) => typeof statement === 'object',
   };
 }

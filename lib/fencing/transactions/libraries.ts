@@ -138,7 +138,7 @@ function outletsOfSequelize(transaction: any): Outlets {
   return {
     statements: [[transaction.connection, 'query', 'execute', 'all', 'run']],
     takesCallbacks: true,
-    isFromWork: () => !transaction.finished,
+    isFromCallback: () => !transaction.finished,
   };
 }
 

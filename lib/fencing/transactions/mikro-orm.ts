@@ -46,7 +46,7 @@ class MikroOrmGuard extends SqlGuard {
     // The first check keeps the changes from being written after the transaction has ended.
     const failure = await super.verify();
     if (failure) return failure;
-    await this.beforeWork();
+    await this.beforeCallback();
     await this.em.flush();
     return super.verify();
   }

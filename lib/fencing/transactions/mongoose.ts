@@ -28,18 +28,18 @@ class MongoGuard implements Guard {
     return claimInMongo({ db: this.connection, session: this.session }, claim);
   }
 
-  async beforeWork(): Promise<void> {
+  async beforeCallback(): Promise<void> {
     // The session knows its transaction, so that needs no mark.
   }
 
   /** After the end of its transaction, the session would save each write at once. So the work must not end it. */
-  async watch(work: () => Promise<unknown>): Promise<unknown> {
+  async watch(callback: () => Promise<unknown>): Promise<unknown> {
     const refuse = async (): Promise<never> => {
       throw (this.#refusal ??= new Error('Only fencedTransaction may end this transaction.'));
     };
     for (const name of ENDINGS) this.session[name] = refuse;
     try {
-      return await work();
+      return await callback();
     } finally {
       for (const name of ENDINGS) delete this.session[name];
     }

@@ -13,8 +13,8 @@ export class MysqlGuard extends SqlGuard {
   #hasStoppedAutocommit = false;
   #isSessionReadOnly = false;
 
-  override async beforeWork(): Promise<void> {
-    await super.beforeWork();
+  override async beforeCallback(): Promise<void> {
+    await super.beforeCallback();
     // After a deadlock, the next statement would be committed at once. Now it begins a transaction, which is rolled back.
     if (Number(await evaluate(this.session, '@@autocommit')) === 1) {
       this.#hasStoppedAutocommit = true;

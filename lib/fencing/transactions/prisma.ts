@@ -62,7 +62,7 @@ async function runInSavepoint(tx: any, run: (tx: unknown) => Promise<void>): Pro
 
 /** Needs no mark of its own, because `runInSavepoint` has one. */
 class GuardInSavepoint extends SqlGuard {
-  override beforeWork(): Promise<void> {
+  override beforeCallback(): Promise<void> {
     return Promise.resolve();
   }
 
@@ -72,8 +72,8 @@ class GuardInSavepoint extends SqlGuard {
 }
 
 class PrismaGuard extends SqlGuard {
-  override async beforeWork(): Promise<void> {
-    await super.beforeWork().catch((cause: unknown) => {
+  override async beforeCallback(): Promise<void> {
+    await super.beforeCallback().catch((cause: unknown) => {
       if (!hasCode(cause, CANNOT_BE_PREPARED)) throw cause;
       const remedy =
         'on MySQL, `fencedTransaction` needs a version with nested transactions, such as 7.10. Upgrade Prisma, or call `claimFence` in `$transaction()`.';

@@ -47,15 +47,15 @@ export class SqlGuard implements Guard {
     return claimInSql(this.session, claim);
   }
 
-  async beforeWork(): Promise<void> {
+  async beforeCallback(): Promise<void> {
     if (this.session.dialect === 'postgres') this.#mark = await this.#choosePostgresMark();
     await this.run(this.#mark.set);
   }
 
-  async watch(work: () => Promise<unknown>): Promise<unknown> {
+  async watch(callback: () => Promise<unknown>): Promise<unknown> {
     this.#filter.start();
     try {
-      return await work();
+      return await callback();
     } finally {
       this.#filter.stop();
     }

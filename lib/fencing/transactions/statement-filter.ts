@@ -13,7 +13,7 @@ export interface Outlets {
   /** Whether a function as the last argument gets the error of the statement. */
   readonly takesCallbacks?: boolean;
   /** Returns false for a statement of the library itself, if the library can't cope with its failure. */
-  readonly isFromWork?: (statement: any) => boolean;
+  readonly isFromCallback?: (statement: any) => boolean;
   /** Methods that end the transaction, and after which the library would send statements outside of it. */
   readonly endings?: StatementMethods;
 }
@@ -71,9 +71,9 @@ export class StatementFilter {
   }
 
   #send(send: (args: unknown[]) => any, args: any[]): unknown {
-    const { position = 0, isFromWork = () => true } = this.outlets;
+    const { position = 0, isFromCallback = () => true } = this.outlets;
     const statement = args[position];
-    if (isFromWork(statement) && endsTransaction(textOf(statement), this.dialect)) {
+    if (isFromCallback(statement) && endsTransaction(textOf(statement), this.dialect)) {
       this.#refuse();
       args[position] = toRefusal(statement);
     }

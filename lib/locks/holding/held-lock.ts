@@ -72,10 +72,6 @@ class Ending {
   constructor(readonly noticedAt: number) {}
 }
 
-interface HoldingCall {
-  endPart(): void;
-}
-
 /** A lock from its grant to its release or loss. A process may hold many, so rare state is in objects of its own. */
 export class HeldLock extends Lock implements Watchable, StoredLock {
   readonly keys: readonly [string, ...string[]];
@@ -104,7 +100,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Whether a shutdown has asked the work to stop. The next check of the lock then reports its loss. */
   #isInterrupted = false;
   #reentry: Reentry | undefined = undefined;
-  #call: HoldingCall | undefined = undefined;
+  #onSettled: (() => void) | undefined = undefined;
   readonly #stopWatchingLoss: (() => void) | undefined;
 
   constructor(
@@ -227,8 +223,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   /** A lock is settled when it is released or lost. After an abort by a shutdown, only the release counts. */
-  endPartWhenSettled(call: HoldingCall): void {
-    this.#call = call;
+  whenSettled(listener: () => void): void {
+    this.#onSettled = listener;
     if (this.hasEnded) this.#settle();
   }
 
@@ -390,8 +386,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   #settle(): void {
-    this.#call?.endPart();
-    this.#call = undefined;
+    this.#onSettled?.();
+    this.#onSettled = undefined;
   }
 
   #answerRenewalCallers(error: unknown): void {

@@ -3,7 +3,7 @@ import { nextTick } from '../../common/runtime.js';
 import type { HeldLock } from './held-lock.js';
 import type { Lock } from '../lock.js';
 import { isReleased } from './reentrancy.js';
-import type { WorkGroup } from '../shutdown/work-group.js';
+import type { TaskGroup } from '../shutdown/task-group.js';
 
 /** Work under a lock, as the code that it calls or starts sees it. */
 export interface LockScope {
@@ -12,7 +12,7 @@ export interface LockScope {
   readonly lock: HeldLock;
   /** Identifies the lock manager. */
   readonly manager: object;
-  readonly group: WorkGroup;
+  readonly group: TaskGroup;
 }
 
 /** Timers and promises that the work has created keep its link. So the link drops the scope when the work ends. */
@@ -25,15 +25,15 @@ interface Link {
 
 const links = new AsyncLocalStorage<Link>();
 
-/** Runs `work` in the scope. This includes everything that `work` calls or starts, until it ends. */
-export async function runInLockScope<T>(scope: LockScope, work: () => Promise<T> | T): Promise<T> {
+/** Runs `callback` in the scope. This includes everything that `callback` calls or starts, until it ends. */
+export async function runInLockScope<T>(scope: LockScope, callback: () => Promise<T> | T): Promise<T> {
   const link: Link = { scope, outer: links.getStore() };
   // Otherwise work that plans its own next round would keep the links of all earlier rounds.
   for (let each: Link | undefined = link; each; each = each.outer) {
     while (each.outer && !each.outer.scope) each.outer = each.outer.outer;
   }
   try {
-    return await links.run(link, work);
+    return await links.run(link, callback);
   } finally {
     link.scope = undefined;
     link.hasLostLock = scope.handle.loss !== undefined;

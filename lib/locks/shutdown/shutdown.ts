@@ -5,7 +5,7 @@ import type { LockStore } from '../../stores/lock-store.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { IndexedSet } from './indexed-set.js';
 import { describeLocks, type LockLog } from '../lock-warnings.js';
-import { WorkGroup, workingMs, type AwaitedRequest, type TimeoutEffect, type Work } from './work-group.js';
+import { TaskGroup, workingMs, type AwaitedRequest, type TimeoutEffect, type Task } from './task-group.js';
 
 /** For `LockManager.shutdown()`. A shorter time cuts off long jobs, a longer one delays deployments. */
 export const DEFAULT_SHUTDOWN_TIMEOUT_MS = 10_000;
@@ -16,10 +16,10 @@ const AFTER_REQUEST_MS = 1000;
 /**
  * The shutdown of a manager, in three steps. An application runs its own hooks between them.
  *
- * 1. `begin` ends elections and scheduled jobs, and waits for running work.
- * 2. `drain` waits for the work that has started since. Consumers such as microservices still deliver work after the
- *    first step, and it would be lost without its lock. Each of these calls has the whole timeout.
- * 3. `close` grants locks only to running work, waits for it, and closes the store.
+ * 1. `begin` ends elections and scheduled jobs, and waits for the running tasks.
+ * 2. `drain` waits for the tasks that have started since. Consumers such as microservices still deliver messages after
+ *    the first step, which would be lost without their locks. Each of these calls has the whole timeout.
+ * 3. `close` grants locks only to running tasks, waits for them, and closes the store.
  *
  * Between the first two steps, the application waits for its open requests anyway. So their work keeps its locks beyond
  * the timeout, and their clients get the answer that they would get without a lock.
@@ -37,8 +37,8 @@ export class Shutdown {
   findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
   /** What the timeout does to the work of open requests, until the second step. */
   effectOnRequests: TimeoutEffect = 'spares';
-  readonly #running = new WorkGroup();
-  readonly #sinceStartup = new WorkGroup();
+  readonly #running = new TaskGroup();
+  readonly #sinceStartup = new TaskGroup();
   readonly #groups = new Set([this.#running, this.#sinceStartup]);
   #timeoutMs: number | undefined;
   #closed: Promise<void> | undefined;
@@ -53,32 +53,32 @@ export class Shutdown {
     return this.#timeoutMs !== undefined;
   }
 
-  get hasWork(): boolean {
+  get hasTasks(): boolean {
     return [...this.#groups].some(({ members }) => members.size > 0);
   }
 
-  /** Whether a call can still get a lock. `outer` is the group of the running work that makes the call. */
-  admits(outer: WorkGroup | undefined): boolean {
+  /** Whether a call can still get a lock. `outer` is the group of the task that makes the call. */
+  admits(outer: TaskGroup | undefined): boolean {
     if (!outer) return this.#closed === undefined;
     return !outer.isAborted || (this.effectOnRequests !== 'ends' && this.findRequest?.() !== undefined);
   }
 
-  /** Returns the group that the work must be removed from when it ends. */
-  add(work: Work, outer: WorkGroup | undefined, mayEndInHook: boolean): WorkGroup {
+  /** Returns the group that the task must be removed from when it ends. */
+  add(task: Task, outer: TaskGroup | undefined, mayEndInHook: boolean): TaskGroup {
     const existing = outer ?? (this.hasStarted ? undefined : mayEndInHook ? this.#sinceStartup : this.#running);
-    const group = existing ?? new WorkGroup();
-    work.request = this.findRequest?.();
-    group.members.add(work);
+    const group = existing ?? new TaskGroup();
+    task.request = this.findRequest?.();
+    group.members.add(task);
     if (!existing) this.#limit(group);
     return group;
   }
 
   /** Keeps the store open until the promise has settled. Calls `onTimeout` when its time is over. */
-  waitFor(task: Promise<unknown>, outer?: WorkGroup, onTimeout?: () => void): void {
-    const work: Work = onTimeout ? { indexInSet: 0, isNested: true, refuse: onTimeout } : { indexInSet: 0 };
-    const group = this.add(work, outer, false);
-    const remove = (): void => group.remove(work);
-    task.then(remove, remove);
+  waitFor(promise: Promise<unknown>, outer?: TaskGroup, onTimeout?: () => void): void {
+    const task: Task = onTimeout ? { indexInSet: 0, isNested: true, refuse: onTimeout } : { indexInSet: 0 };
+    const group = this.add(task, outer, false);
+    const remove = (): void => group.remove(task);
+    promise.then(remove, remove);
   }
 
   begin(timeoutMs: number): Promise<void> {
@@ -95,14 +95,14 @@ export class Shutdown {
     return this.#running.ended;
   }
 
-  /** Waits for the work that runs at this moment, except for that from the startup. */
-  waitForPresentWork(): Promise<unknown> {
+  /** Waits for the tasks that run at this moment, except for those from the startup. */
+  waitForPresentTasks(): Promise<unknown> {
     return Promise.all([...this.#groups].filter((group) => group !== this.#sinceStartup).map(({ ended }) => ended));
   }
 
   drain(): Promise<unknown> {
     this.#stopSparingRequests();
-    // A call that has waited since the startup is a standby, not work.
+    // A call that has waited since the startup is a standby, and has nothing to finish.
     refuseOutermostCalls(this.#sinceStartup);
     return Promise.all([...this.#groups].map(({ ended }) => ended));
   }
@@ -111,20 +111,20 @@ export class Shutdown {
     return (this.#closed ??= this.#close(timeoutMs));
   }
 
-  #limit(group: WorkGroup): void {
+  #limit(group: TaskGroup): void {
     this.#groups.add(group);
     group.limit(this.runtime, this.#timeoutMs!, this.#effectOn);
     void group.emptied.then(() => this.#groups.delete(group));
   }
 
-  readonly #effectOn = ({ request }: Work): TimeoutEffect => (request?.isOpen() ? this.effectOnRequests : 'ends');
+  readonly #effectOn = ({ request }: Task): TimeoutEffect => (request?.isOpen() ? this.effectOnRequests : 'ends');
 
   #stopSparingRequests(): void {
     if (this.effectOnRequests === 'ends') return;
     this.effectOnRequests = 'ends';
     for (const group of this.#groups) {
-      const hasSparedWork = group.isAborted && [...group.members].some(({ request, lock }) => request && !lock?.loss);
-      if (hasSparedWork) group.limit(this.runtime, Math.min(AFTER_REQUEST_MS, this.#timeoutMs!), this.#effectOn);
+      const hasSparedTasks = group.isAborted && [...group.members].some(({ request, lock }) => request && !lock?.loss);
+      if (hasSparedTasks) group.limit(this.runtime, Math.min(AFTER_REQUEST_MS, this.#timeoutMs!), this.#effectOn);
     }
   }
 
@@ -161,6 +161,6 @@ export class Shutdown {
   }
 }
 
-function refuseOutermostCalls({ members }: WorkGroup): void {
-  for (const work of [...members]) if (!work.isNested) work.refuse?.();
+function refuseOutermostCalls({ members }: TaskGroup): void {
+  for (const task of [...members]) if (!task.isNested) task.refuse?.();
 }

@@ -1,11 +1,11 @@
 import { lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isBullHandler } from '../internals/handler-metadata.js';
-import type { LockedCall } from './locked-call.js';
+import type { MethodCall } from './method-call.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 
 /** Bull passes a callback to a processor with two or more parameters, and then ignores its promise. */
-export function hasBullCallback(call: LockedCall, args: readonly unknown[]): boolean {
+export function hasBullCallback(call: MethodCall, args: readonly unknown[]): boolean {
   return typeof args[1] === 'function' && isBullHandler(call.handler);
 }
 
@@ -13,7 +13,7 @@ export function hasBullCallback(call: LockedCall, args: readonly unknown[]): boo
  * Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run.
  * @param args the arguments of `call`, in which this replaces the callback
  */
-export function callForBull(call: LockedCall, args: unknown[]): Promise<void> {
+export function callForBull(call: MethodCall, args: unknown[]): Promise<void> {
   const done = args[1] as Done;
   const parameters = lockParameters(call.method.prototype).get(call.method.name) ?? [];
   let report!: Done;

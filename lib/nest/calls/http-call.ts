@@ -7,17 +7,17 @@ import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';
 
-import { logger, type LockedCall } from './locked-call.js';
+import { logger, type MethodCall } from './method-call.js';
 
 /** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
-export function callForRequest(call: LockedCall, response: HttpResponse): Promise<unknown> {
+export function callForRequest(call: MethodCall, response: HttpResponse): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const handle = async (lock: Lock): Promise<unknown> => {
       // A handler that sends the response itself may wait until the client has received it.
       let removeLimits = response.isSentByHandler ? limitResponse(call, response, lock) : undefined;
       try {
         // Only work with `once` needs to know whether it has failed.
-        const result = await (call.method.workOf
+        const result = await (call.method.workNameOf
           ? response.watchHandler(() => invokeToEnd(call, lock))
           : call.invokeAsync(lock));
         if (response.hasHandlerFailed(result)) leaveUndone(lock);
@@ -41,7 +41,7 @@ export function callForRequest(call: LockedCall, response: HttpResponse): Promis
  * Nest responds with the last value of an Observable. A timeout interceptor would unsubscribe before it, which doesn't
  * stop a payment behind the Observable, but would leave it unmarked. So this subscribes in its place.
  */
-async function invokeToEnd(call: LockedCall, lock: Lock): Promise<unknown> {
+async function invokeToEnd(call: MethodCall, lock: Lock): Promise<unknown> {
   const result = await call.invokeAsync(lock);
   if (!isObservable(result) || isServerSentEvents(call.handler)) return result;
   const untilLost = new Observable((subscriber) => {
@@ -52,7 +52,7 @@ async function invokeToEnd(call: LockedCall, lock: Lock): Promise<unknown> {
 }
 
 /** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */
-export function limitResponse(call: LockedCall, response: HttpResponse, lock: Lock): () => void {
+export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lock): () => void {
   const { streamTimeout: streamTimeoutMs } = call.method;
   const removeLossListener = call.onLoss(lock, () => response.destroy());
   // `streamTimeout` doesn't apply to event streams, which may stay open.

@@ -3,21 +3,21 @@ import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 
 import { callForRequest, limitResponse, waitUntilSent } from './http-call.js';
-import { type LockedCall } from './locked-call.js';
+import { type MethodCall } from './method-call.js';
 
 /** For a method that returns an Observable. Each subscription acquires the lock and calls the method. */
-export function callAsObservable(call: LockedCall): Observable<unknown> | Promise<unknown> {
+export function callAsObservable(call: MethodCall): Observable<unknown> | Promise<unknown> {
   if (call.response && isServerSentEvents(call.handler)) {
     // With an Observable, Nest would send the status of the event stream before it is known whether the key is busy.
     return callForRequest(call, call.response).then((events) => events ?? EMPTY);
   }
   const { response } = call;
   // With `once`, the outcome of the handler counts, also if an interceptor has stopped waiting for it.
-  if (response && call.method.workOf) return defer(() => callForRequest(call, response));
+  if (response && call.method.workNameOf) return defer(() => callForRequest(call, response));
   return new Observable((subscriber) => subscribe(call, subscriber));
 }
 
-function subscribe(call: LockedCall, subscriber: Subscriber<unknown>): void {
+function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
   const response = call.response;
   const controller = new AbortController();
   subscriber.add(() => controller.abort());
@@ -45,7 +45,7 @@ function subscribe(call: LockedCall, subscriber: Subscriber<unknown>): void {
 }
 
 /** Forwards the values of the method's Observable. Resolves with the last one. Rejects when the lock is lost. */
-function forwardValues(call: LockedCall, lock: Lock, subscriber: Subscriber<unknown>): Promise<unknown> {
+function forwardValues(call: MethodCall, lock: Lock, subscriber: Subscriber<unknown>): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const source = new Subscription();
     let lastValue: unknown;
@@ -56,7 +56,7 @@ function forwardValues(call: LockedCall, lock: Lock, subscriber: Subscriber<unkn
     };
     subscriber.add(() => {
       // Work that was cancelled is not done. `firstValueFrom` also unsubscribes, but it has the result.
-      if (hasValue || !call.method.workOf) resolve(lastValue);
+      if (hasValue || !call.method.workNameOf) resolve(lastValue);
       else reject(new Error('The caller has unsubscribed before the first value.'));
     });
     subscriber.add(source);

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Server, ServerResponse } from 'node:http';
-import type { AwaitedRequest } from '../../locks/shutdown/work-group.js';
+import type { AwaitedRequest } from '../../locks/shutdown/task-group.js';
 
 const currentResponse = new AsyncLocalStorage<ServerResponse>();
 const endless = new WeakSet<ServerResponse>();

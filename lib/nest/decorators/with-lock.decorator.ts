@@ -5,7 +5,7 @@ import { refuseSeveralKeys } from '../../common/lock-key.js';
 import { LONGEST_LABEL } from '../../locks/lock.options.js';
 import { callForBull, hasBullCallback } from '../calls/bull-call.js';
 import { callForRequest } from '../calls/http-call.js';
-import { LockedCall } from '../calls/locked-call.js';
+import { MethodCall } from '../calls/method-call.js';
 import { callAsObservable } from '../calls/observable-call.js';
 import { callAsPromise } from '../calls/promise-call.js';
 import { requestField } from '../internals/handler-metadata.js';
@@ -73,7 +73,7 @@ export function WithLock<A extends any[], I extends object = object>(
   const [settings, lockOptions] = splitOptions(options);
   const { once } = options;
   if (Array.isArray(key)) refuseSeveralKeys(key, lockOptions);
-  const readWork = once === undefined ? undefined : reader(once);
+  const readWorkName = once === undefined ? undefined : reader(once);
 
   return (prototype, name, descriptor) => {
     const returnsObservable = checkMethod(prototype, name, descriptor);
@@ -98,7 +98,7 @@ export function WithLock<A extends any[], I extends object = object>(
       wrapper,
       returnsObservable,
       keysOf: valueOfCall(readKeys),
-      workOf: readWork && valueOfCall(readWork),
+      workNameOf: readWorkName && valueOfCall(readWorkName),
       key,
       managerProperty: managerProperty(settings.manager),
       options: { label: labelOf(key, describeMethod(prototype, name)), ...lockOptions },
@@ -128,7 +128,7 @@ function createWrapper(
 }
 
 function callLocked(method: LockedMethod, instance: unknown, args: unknown[]): unknown {
-  const call = new LockedCall(method, instance, args);
+  const call = new MethodCall(method, instance, args);
   if (method.returnsObservable) return callAsObservable(call);
   if (call.response) return callForRequest(call, call.response);
   return hasBullCallback(call, args) ? callForBull(call, args) : callAsPromise(call);

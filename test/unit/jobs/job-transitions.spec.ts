@@ -24,7 +24,6 @@ import {
   days,
   EAST,
   entry,
-  every,
   HOUR,
   JOB,
   MINUTE,

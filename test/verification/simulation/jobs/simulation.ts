@@ -1,8 +1,8 @@
 import { setImmediate } from 'node:timers/promises';
 import { formatTime } from '../../../../lib/common/errors.js';
 import { toCatchUp } from '../../../../lib/jobs/catch-up.options.js';
-import type { Job, JobCall, RegisteredJob, Tick } from '../../../../lib/jobs/job.js';
-import { leaveUndone, type HeldLock } from '../../../../lib/locks/holding/held-lock.js';
+import type { Job, RegisteredJob, Tick } from '../../../../lib/jobs/job.js';
+import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
@@ -271,17 +271,10 @@ class Simulation {
       schedule: schedule.text,
     });
     const job: Job = { ...identity, key, ...CATCH_UPS[key], kind: 'cron' };
-    const fire = (tick: Tick) => {
-      const withLock: JobCall['withLock'] = (changes, run) =>
-        locks.withSettings([key], { ...locks.context.defaults, ...changes }, async (lock) => {
-          const { result, settled } = await run(lock as HeldLock, () => this.#work(instance, key, tick, lock));
-          if (result !== 'done') leaveUndone(lock);
-          if (settled?.status === 'rejected') throw settled.reason;
-        });
-      return locks.scheduledJobs
-        .run({ job, keys: [key], settings: {} as JobCall['settings'], withLock }, tick)
+    const fire = (tick: Tick) =>
+      locks.scheduledJobs
+        .run(job, tick, [key], {}, (lock) => this.#work(instance, key, tick, lock as HeldLock))
         .catch(() => undefined);
-    };
     const plan = (time: number) =>
       process.timers.start(() => {
         plan(timeAfter(time));

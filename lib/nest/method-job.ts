@@ -1,13 +1,9 @@
-import { toKeys } from '../../common/lock-key.js';
-import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
-import type { Job, JobCall, Tick, TickScope } from '../../jobs/job.js';
-import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
-import { leaveUndone, type HeldLock } from '../../locks/holding/held-lock.js';
-import type { LockManager } from '../../locks/lock-manager.js';
-import type { Lock } from '../../locks/lock.js';
-import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
-import { describeMethod, type LockedMethod } from '../locked-method.js';
-import { roleOf } from '../method-role.js';
+import { toKeys } from '../common/lock-key.js';
+import { toVariant, type JobDescription } from '../jobs/job-identity.js';
+import type { Job, Tick, TickScope } from '../jobs/job.js';
+import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
+import { describeMethod, type LockedMethod } from './locked-method.js';
+import { roleOf } from './method-role.js';
 
 /** For each instance and method: what its key function has returned, or null if that has changed. */
 const functionKeys = new WeakMap<object, Map<LockedMethod, string | null>>();
@@ -48,12 +44,16 @@ export function toJob(
   keys = keysWithoutArguments(method, instance),
   tick?: Tick,
 ): Job {
-  const kind = roleOf(method).kind!;
+  const { kind, isWrapped } = roleOf(method);
   const job = {
     ...jobs.identities.identify(describeJob(method, instance)),
     key: keys?.[0],
     ...(method.catchUp ?? { catchUpMs: undefined }),
-    kind,
+    kind: kind!,
+    options: method,
+    hasOwnMinHold: method.options.minHold !== undefined,
+    hasOwnRememberFor: method.options.rememberFor !== undefined,
+    isWrapped,
   };
   if (kind === 'called') return { ...job, variant: tick?.caller && toVariant(tick.caller) };
   if (typeof method.key !== 'function') return job;
@@ -76,29 +76,4 @@ function keysWithoutArguments({ keysOf }: LockedMethod, instance: object): reado
   } catch {
     return undefined;
   }
-}
-
-export function toJobCall(
-  manager: LockManager,
-  method: LockedMethod,
-  instance: object,
-  { keys, tick, options }: { keys: JobCall['keys']; tick: Tick; options: WithLockOptions },
-  work: (lock: Lock) => Promise<unknown>,
-): JobCall {
-  const settings = toLockSettings(options, manager.context.defaults);
-  const { once, waitMs, minHoldMs, rememberForMs } = settings;
-  const rememberFor = options.rememberFor !== undefined && { rememberForMs };
-  return {
-    job: toJob(manager.scheduledJobs, method, instance, keys, tick),
-    keys,
-    settings: { ...method, once, waitMs, minHoldMs, hasOwnMinHold: options.minHold !== undefined, ...rememberFor },
-    isWrapped: roleOf(method).isWrapped,
-    withLock: (changes, run) =>
-      manager.withSettings(keys, { ...settings, ...changes }, async (lock) => {
-        const { result, settled } = await run(lock as HeldLock, () => work(lock));
-        if (result !== 'done') leaveUndone(lock);
-        if (settled?.status === 'rejected') throw settled.reason;
-        return settled?.value;
-      }),
-  };
 }

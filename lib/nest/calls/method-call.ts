@@ -4,26 +4,27 @@ import { toMs } from '../../common/duration.js';
 import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
 import { parallelOption, toKeys } from '../../common/lock-key.js';
 import { queueMicrotask } from '../../common/runtime.js';
-import type { Tick } from '../../jobs/job.js';
-import { currentTick } from '../../jobs/job.js';
+import { currentTick, type JobKeys, type Tick } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { LockManager } from '../../locks/lock-manager.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
+import type { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
+import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
 import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isRouteHandler } from '../internals/handler-metadata.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
+import { takeTick, toJob } from '../method-job.js';
 import { roleOf } from '../method-role.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
-import { takeTick, toJobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
 import { canPostpone, postpone } from './postponed-job.js';
 
 export const logger = new Logger('WithLock');
 
 /** One call of a `@WithLock` method: acquires the lock, calls the method, and releases the lock at its end. */
-export class LockedCall {
+export class MethodCall {
   /** The response to the HTTP request, if Nest calls the method to handle one. */
   readonly response: HttpResponse | undefined;
 
@@ -36,11 +37,11 @@ export class LockedCall {
   }
 
   /**
-   * Runs `work` while it holds the lock. If the call is skipped, calls `onSkip` and resolves with undefined.
+   * Runs `callback` while it holds the lock. If the call is skipped, calls `onSkip` and resolves with undefined.
    * @param controller aborts the wait for the lock
    */
   async withLock(
-    work: (lock: Lock) => Promise<unknown>,
+    callback: (lock: Lock) => Promise<unknown>,
     controller?: AbortController,
     onSkip?: () => void,
   ): Promise<unknown> {
@@ -55,24 +56,23 @@ export class LockedCall {
     const tick = jobs && scope && takeTick(scope, this.method);
     const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.takenBy && this.#mayBeMeantToRunOnce;
     if (runsOnEachInstance) jobs?.warnOfEveryInstance(this.#instanceName);
-    if (scope?.isRepeatable && this.method.oncePerTick && !this.method.workOf)
+    if (scope?.isRepeatable && this.method.oncePerTick && !this.method.workNameOf)
       jobs?.warnOfRepeatedCall(this.#instanceName);
     let isAcquired = false;
     const run = (lock: Lock): Promise<unknown> => {
       isAcquired = true;
       stopWatchingClient?.();
       jobs?.outages.responded();
-      return work(lock);
+      return callback(lock);
     };
     try {
-      const { keysOf, workOf } = this.method;
-      const options = workOf ? { ...this.method.options, once: workOf(this.instance, this.args) } : this.method.options;
+      const { keysOf, workNameOf } = this.method;
+      const options = workNameOf
+        ? { ...this.method.options, once: workNameOf(this.instance, this.args) }
+        : this.method.options;
       const keys = keysOf(this.instance, this.args);
       const result = await (tick
-        ? jobs.run(
-            toJobCall(manager, this.method, this.instance as object, { keys: toKeys(keys), tick, options }, run),
-            tick,
-          )
+        ? this.#runJob(tick, toKeys(keys), options, run)
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
       if (isAcquired) return result;
       if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
@@ -98,11 +98,23 @@ export class LockedCall {
     }
   }
 
+  #runJob(
+    tick: Tick,
+    keys: JobKeys,
+    options: WithLockOptions,
+    run: (lock: Lock) => Promise<unknown>,
+  ): Promise<unknown> {
+    const { scheduledJobs: jobs, context } = this.#manager;
+    const settings = toLockSettings(options, context.defaults);
+    const job = toJob(jobs, this.method, this.instance as object, keys, tick);
+    return jobs.run(job, tick, keys, settings, (lock) => run(lock as HeldLock));
+  }
+
   get #mayBeMeantToRunOnce(): boolean {
-    const { oncePerTick, workOf, options } = this.method;
+    const { oncePerTick, workNameOf, options } = this.method;
     return (
       oncePerTick === undefined &&
-      !workOf &&
+      !workNameOf &&
       !parallelOption(options) &&
       !roleOf(this.method).isBackground &&
       !findScope(() => true)

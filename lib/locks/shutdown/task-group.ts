@@ -8,10 +8,10 @@ export interface AwaitedRequest {
 }
 
 /** Something that a shutdown waits for: a call from its first attempt to its release, or a write in the background. */
-export interface Work extends Indexed {
+export interface Task extends Indexed {
   /** Undefined until the call has its lock. */
   readonly lock?: HeldLock | undefined;
-  /** Whether running work has started it. Only needed until it has its lock. */
+  /** Whether code under another lock has started it. Only needed until it has its lock. */
   readonly isNested?: boolean;
   /** The request that has made the call, if any. */
   request?: AwaitedRequest | undefined;
@@ -40,47 +40,47 @@ export function workingMs(timeoutMs: number): number {
   return timeoutMs - stoppingMs(timeoutMs);
 }
 
-/** Work with the same time limit in a shutdown. The calls that this work makes join its group. */
-export class WorkGroup {
-  readonly members = new IndexedSet<Work>();
+/** Tasks with the same time limit in a shutdown. The calls that a task makes join its group. */
+export class TaskGroup {
+  readonly members = new IndexedSet<Task>();
   #isAborted = false;
   #onEmpty: (() => void) | undefined;
   #emptied: Promise<void> = Promise.resolve();
   #ended: Promise<void> = Promise.resolve();
 
-  /** Whether the time is over, so that the work gets no further locks. */
+  /** Whether the time is over, so that the tasks get no further locks. */
   get isAborted(): boolean {
     return this.#isAborted;
   }
 
-  /** After `limit`: resolves when all work has stopped, however late. */
+  /** After `limit`: resolves when all tasks have ended, however late. */
   get emptied(): Promise<void> {
     return this.#emptied;
   }
 
-  /** After `limit`: resolves when all work has stopped, or has had its time to stop. */
+  /** After `limit`: resolves when all tasks have ended, or have had their time to stop. */
   get ended(): Promise<void> {
     return this.#ended;
   }
 
   /** The locks whose work has not stopped. */
   get locks(): HeldLock[] {
-    return [...this.members].flatMap((work) => heldLockOf(work) ?? []);
+    return [...this.members].flatMap((task) => heldLockOf(task) ?? []);
   }
 
-  remove(work: Work): void {
-    this.members.delete(work);
+  remove(task: Task): void {
+    this.members.delete(task);
     if (this.members.size === 0) this.#onEmpty?.();
   }
 
-  /** Starts the countdown, or another one for spared work. It releases no lock: only the work knows when it has stopped. */
-  limit(runtime: Runtime, timeoutMs: number, effectOn: (work: Work) => TimeoutEffect): void {
+  /** Starts the countdown, or another one for spared tasks. It releases no lock: only the work knows when it has stopped. */
+  limit(runtime: Runtime, timeoutMs: number, effectOn: (task: Task) => TimeoutEffect): void {
     if (this.members.size === 0) return;
     if (!this.#onEmpty) this.#emptied = new Promise((resolve) => (this.#onEmpty = resolve));
     this.#ended = new Promise((resolve) => {
       const cancelAbort = startPause(runtime, () => this.#abort(effectOn), workingMs(timeoutMs));
       const end = (): void => {
-        for (const work of [...this.members]) if (effectOn(work) === 'ends') heldLockOf(work)?.abort('shutdown');
+        for (const task of [...this.members]) if (effectOn(task) === 'ends') heldLockOf(task)?.abort('shutdown');
         resolve();
       };
       const cancelEnd = startPause(runtime, end, timeoutMs - stoppingMs(timeoutMs) * CLOSING_SHARE);
@@ -92,13 +92,13 @@ export class WorkGroup {
     });
   }
 
-  #abort(effectOn: (work: Work) => TimeoutEffect): void {
+  #abort(effectOn: (task: Task) => TimeoutEffect): void {
     this.#isAborted = true;
-    for (const work of [...this.members]) work.refuse?.();
-    for (const work of [...this.members]) if (effectOn(work) !== 'spares') heldLockOf(work)?.interrupt();
+    for (const task of [...this.members]) task.refuse?.();
+    for (const task of [...this.members]) if (effectOn(task) !== 'spares') heldLockOf(task)?.interrupt();
   }
 }
 
-function heldLockOf({ lock }: Work): HeldLock | undefined {
+function heldLockOf({ lock }: Task): HeldLock | undefined {
   return lock && !lock.isReleased ? lock : undefined;
 }
