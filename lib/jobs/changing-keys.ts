@@ -6,19 +6,19 @@ import type { JobRecord, TimeEntry } from './job-record.js';
  * each has its own entry.
  */
 
-/** Returns the entries of the runs for this time that are other work than a first attempt with `key`. */
+/** Returns the entries of the runs for this time that are other work than a first execution with `key`. */
 export function findRunsWithOtherKeys(record: JobRecord, time: number, key: string | undefined): TimeEntry[] {
   if (!record.label.hasChangingKey || key === undefined) return [];
   return findRuns(record, time).filter((entry) => entry.key !== key && entry.firstKey !== key);
 }
 
-/** Returns the record as a first attempt with this key sees it. */
+/** Returns the record as a first execution with this key sees it. */
 export function withoutOtherKeys(record: JobRecord, time: number, key: string | undefined): JobRecord {
   const others = findRunsWithOtherKeys(record, time, key);
   return { ...record, times: record.times.filter((entry) => !others.includes(entry)) };
 }
 
-/** Returns the record as a repeated attempt sees it. If the time has only one run, the key may have changed since. */
+/** Returns the record as a repeated execution sees it. If the time has only one run, the key may have changed since. */
 export function asRepeatSeesIt(record: JobRecord, time: number, key: string | undefined): JobRecord {
   return findRuns(record, time).length > 1 ? withoutOtherKeys(record, time, key) : record;
 }

@@ -42,7 +42,7 @@ export function owedEntries(record: JobRecord, now: number): TimeEntry[] {
   const schedule = current && scheduleIdOf(current);
   const isOwed = (entry: TimeEntry): boolean =>
     entry.schedule === schedule && entry.time + START_GRACE_MS <= now && !isInPause(record, entry.time);
-  return record.times.filter((entry) => entry.attempts > 0 || isOwed(entry));
+  return record.times.filter((entry) => entry.executions > 0 || isOwed(entry));
 }
 
 /** Returns the entry that says most about a time: one that still runs, otherwise the worst problem. */
@@ -72,18 +72,23 @@ export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun
 
 /** Returns undefined if the time is completed, resolved, or still running. */
 export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun | undefined {
-  const { time, state, attempts, cause, aliveUntil = 0 } = entry;
+  const { time, state, executions, cause, aliveUntil = 0 } = entry;
   if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
   // What a lost calling job leaves behind are missing calls.
   const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
-  const run = { scheduledAt: new Date(time), result, ...(cause && state === 'missed' && { cause }), attempts };
+  const run = {
+    scheduledAt: new Date(time),
+    result,
+    ...(cause && state === 'missed' && { cause }),
+    attempts: executions,
+  };
   const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
   const catchUp = isCaughtUp(record, entry, now) && { retry: 'catchUp' as const };
   if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, ...catchUp, resolveOnly: true };
   return isRequested(record, entry) ? { ...run, retry: 'requested' } : { ...run, ...catchUp };
 }
 
-/** Whether an operator has asked for another attempt after this one. */
+/** Whether an operator has asked for another execution after this one. */
 function isRequested({ decision }: JobRecord, { time, token }: TimeEntry): boolean {
   return decision?.time === time && decision.afterToken === token;
 }
@@ -94,9 +99,9 @@ function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
   if ((state === 'failed' || hasFailed) && retryAt === undefined) return false;
-  // The attempts of a call are those of the job that makes it.
-  const { attempts, handovers } = (entry.isCall && findTime(record, time)) || entry;
-  if (attempts - handovers >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
-  const outlastsWindow = attempts > 0 && current.catchUpAttempts !== undefined;
+  // The executions of a call are those of the job that makes it.
+  const { executions, handovers } = (entry.isCall && findTime(record, time)) || entry;
+  if (executions - handovers >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
+  const outlastsWindow = executions > 0 && current.catchUpAttempts !== undefined;
   return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);
 }

@@ -23,7 +23,7 @@ export function toAttention(
 ): Attention {
   const { time = now, retryAt = 0 } = latestEntry(record, now) ?? {};
   const frequent = runsAgainSoon(record, time);
-  // An instance without the job knows only that another one has just planned the next attempt.
+  // An instance without the job knows only that another one has just planned the next execution.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
   const healsItself = frequent || isRepeated;
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;

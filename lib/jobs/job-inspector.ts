@@ -11,7 +11,7 @@ import { keyOf, runsOf, type JobEvents, type JobNote, type RunEvent } from './st
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
-/** An attempt that holds a key, by the record or by the history. */
+/** An execution that holds a key, by the record or by the history. */
 type Holding = Pick<TimeEntry, 'token' | 'key' | 'holder' | 'at'>;
 
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
@@ -46,7 +46,7 @@ export class JobInspector {
     return this.ownJobs.find(job.id)?.switch?.isOn ? record : presumed(record, job.readAt);
   }
 
-  /** Whether the key of an attempt has another holder by now, or none. False if the store does not say. */
+  /** Whether the key of an execution has another holder by now, or none. False if the store does not say. */
   async hasLostKey({ record }: KnownJob, { token, key = record.label.key, holder, at }: Holding): Promise<boolean> {
     const state = key && (await this.context.store.inspect?.(key).catch(() => undefined));
     if (!state) return false;

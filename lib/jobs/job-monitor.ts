@@ -32,7 +32,7 @@ export interface MonitorContext {
 
 /** When to look at a job again, by the monotonic clock. Each step costs more than the one before. */
 interface Agenda {
-  /** The keys of the attempts on other instances. */
+  /** The keys of the executions on other instances. */
   watchAt: number;
   /** The record. */
   readAt: number;

@@ -150,7 +150,7 @@ export class JobOverview {
 /** Whether a calling job has another name now: another caller with its schedule has first appeared at its next time. */
 function hasSuccessor({ label, schedules: [current], times }: JobRecord, others: readonly JobRecord[]): boolean {
   const { text, nextAt = Infinity } = current!;
-  if (label.kind !== 'called' || times.some(({ time, attempts }) => attempts > 0 && time >= nextAt)) return false;
+  if (label.kind !== 'called' || times.some(({ time, executions }) => executions > 0 && time >= nextAt)) return false;
   return others.some(
     ({ label: { id, variant }, schedules: [other] }) =>
       id === label.id &&

@@ -25,21 +25,21 @@ const RECONSIDER_MS = 900_000;
 export interface ActiveJob {
   readonly schedule: JobSchedule;
   readonly lagMs: number;
-  /** The first key that an attempt would lock now. */
+  /** The first key that an execution would lock now. */
   readonly key?: string | undefined;
   /** This instance has seen that the times before this one are done. */
   readonly doneBefore: number;
 }
 
 export interface Plan {
-  /** The attempt that this instance can start. */
+  /** The execution that this instance can start. */
   readonly start: TimedTick | undefined;
   /** The problem of the latest scheduled time. */
   readonly incomplete: IncompleteRun | undefined;
   /** The problems of earlier times. After their report, the times before `settledBefore` are settled. */
   readonly earlier: readonly IncompleteRun[];
   readonly settledBefore: number;
-  /** The attempts that are lost if their lock ends. */
+  /** The executions that are lost if their lock ends. */
   readonly running: readonly TimeEntry[];
   /** When to read the record again. Infinity if the next read of all jobs is enough. */
   readonly checkAt: number;
@@ -58,7 +58,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
     // A tick has found no way to start, but another instance still can.
-    ...record.times.map(({ time, attempts }) => (attempts === 0 ? time + START_GRACE_MS : Infinity)),
+    ...record.times.map(({ time, executions }) => (executions === 0 ? time + START_GRACE_MS : Infinity)),
     active && !isPaused(record) && (next || (latest && awaitsOperator(record, latest, now)))
       ? now + URGENT_CHECK_MS
       : Infinity,
@@ -80,7 +80,7 @@ export function isHeldBack(record: JobRecord, time: number): boolean {
   return isPaused(record) || isInPause(record, time);
 }
 
-/** Whether `catchUp` has to run an earlier time first. The caller holds the key, so no attempt is still running. */
+/** Whether `catchUp` has to run an earlier time first. The caller holds the key, so no execution is still running. */
 export function hasEarlierWork(record: JobRecord, time: number, now: number): boolean {
   const times = record.times.map((entry): TimeEntry =>
     entry.state === 'running' ? { ...entry, state: 'lost' } : entry,
@@ -90,9 +90,9 @@ export function hasEarlierWork(record: JobRecord, time: number, now: number): bo
 }
 
 /**
- * Decides under the lock whether an attempt can start, because another instance or an operator may have acted since the
- * tick. An attempt that is still running in the record has lost its lock.
- * @param mayRerun whether the method asks for another attempt after a crash, with `onBusy: 'rerun'`
+ * Decides under the lock whether an execution can start, because another instance or an operator may have acted since the
+ * tick. An execution that is still running in the record has lost its lock.
+ * @param mayRerun whether the method asks for another execution after a crash, with `onBusy: 'rerun'`
  */
 export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, now: number): boolean {
   const found = findTime(record, tick.time);
@@ -106,7 +106,7 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   // A run for a later time may have covered the work, for example in another time zone.
   if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
   if (reason !== undefined) return incomplete.retry === reason && entry.token === tick.repeat!.afterToken;
-  if (entry.attempts === 0 || incomplete.retry === 'catchUp') return true;
+  if (entry.executions === 0 || incomplete.retry === 'catchUp') return true;
   return mayRerun && entry.state === 'lost' && entry.catchUpUntil === undefined;
 }
 
@@ -144,14 +144,14 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   if (!isInTurn || now < retryAt) return undefined;
   const previous = JOB_KINDS[record.label.kind].hasOneRun
     ? { afterToken: token, ...((state === 'failed' || entry.hasFailed) && { hasFailed: true }) }
-    : { afterToken: (findTime(record, time) ?? entry).attempts, recordId: recordIdOf(record.label) };
+    : { afterToken: (findTime(record, time) ?? entry).executions, recordId: recordIdOf(record.label) };
   return { time, nextTime, schedule, repeat: { reason, ...previous } };
 }
 
 /** Only a time with a run settles earlier ones, because a time without one can be that of a visitor. */
 function findSettledTime(entries: readonly TimeEntry[], now: number): number {
   const past = entries.filter(({ time }) => time <= now);
-  const lastStart = past.findLast(({ attempts }) => attempts > 0);
+  const lastStart = past.findLast(({ executions }) => executions > 0);
   if (!lastStart) return 0;
   const firstRunning = past.find(({ state }) => state === 'running');
   return Math.min(lastStart.time + 1, past.at(-1)!.time, firstRunning?.time ?? Infinity);
@@ -167,7 +167,7 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
   return isFrequent ? Infinity : current.nextAt + START_GRACE_MS;
 }
 
-/** Whether an operator is likely to ask for another attempt. */
+/** Whether an operator is likely to ask for another execution. */
 function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): boolean {
   if (!JOB_KINDS[record.label.kind].hasOneRun || latest.state === 'done' || latest.state === 'running') return false;
   if (!isSettled(record, latest)) return true;

@@ -21,7 +21,7 @@ const MOST_KEYS = 5;
 /** Stands for the calls for which the record has no room. */
 export const FURTHER_CALLS = '…';
 
-/** Of two states of one attempt, the later one in this list counts. */
+/** Of two states of one execution, the later one in this list counts. */
 export const RUN_STATES = ['missed', 'skipped', 'running', 'lost', 'done', 'failed'] as const;
 export type RunState = (typeof RUN_STATES)[number];
 
@@ -65,7 +65,7 @@ export interface RecordedSchedule {
   readonly isOff?: boolean | undefined;
 }
 
-/** The latest attempt for a scheduled time, or the fact that there is none. */
+/** The latest execution for a scheduled time, or the fact that there is none. */
 export interface TimeEntry {
   /** For an interval, the start of the run. */
   readonly time: number;
@@ -74,19 +74,19 @@ export interface TimeEntry {
   /** The id of the schedule that has this time. */
   readonly schedule: string;
   /** How often the job has started for this time. */
-  readonly attempts: number;
-  /** How many of these attempts a shutdown has handed over. */
+  readonly executions: number;
+  /** How many of these executions a shutdown has handed over. */
   readonly handovers: number;
-  /** The fencing token of the attempt, or 0. */
+  /** The fencing token of the execution, or 0. */
   readonly token: number;
   /** The end of the window that `catchUp` had at this time. */
   readonly catchUpUntil?: number | undefined;
-  /** An attempt has failed and left the marks of this time, so they say nothing about later attempts. */
+  /** An execution has failed and left the marks of this time, so they say nothing about later executions. */
   readonly hasFailed?: boolean | undefined;
   readonly key?: string | undefined;
-  /** The key of the first attempt, if the result of the key function has changed since. */
+  /** The key of the first execution, if the result of the key function has changed since. */
   readonly firstKey?: string | undefined;
-  /** Identifies the process of a running attempt. */
+  /** Identifies the process of a running execution. */
   readonly holder?: string | undefined;
   /**
    * Until this time, code that holds no lock can still complete the run: a calling job, or a decorator that repeats a
@@ -111,7 +111,7 @@ export interface TimeEntry {
 export interface Decision {
   readonly kind: 'retry' | 'resolved';
   readonly time: number;
-  /** The token of the last attempt at that moment, or 0. */
+  /** The token of the last execution at that moment, or 0. */
   readonly afterToken: number;
   readonly at: number;
 }
@@ -166,7 +166,7 @@ export function findTime({ times }: JobRecord, time: number): TimeEntry | undefi
   return times.find((entry) => entry.time === time && !entry.isCall);
 }
 
-/** Two first attempts with different keys for one time do different work, for example in two regions. */
+/** Two first executions with different keys for one time do different work, for example in two regions. */
 export function firstKeyOf({ firstKey, key }: TimeEntry): string | undefined {
   return firstKey ?? key;
 }
@@ -175,9 +175,9 @@ export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): 
   return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
 }
 
-/** Whether `catchUp` has yet to make the first attempt for this time. */
-export function isWaiting({ attempts, catchUpUntil }: TimeEntry): boolean {
-  return attempts === 0 && catchUpUntil !== undefined;
+/** Whether `catchUp` has yet to make the first execution for this time. */
+export function isWaiting({ executions, catchUpUntil }: TimeEntry): boolean {
+  return executions === 0 && catchUpUntil !== undefined;
 }
 
 export function isFinalFailure({ state, retryAt }: Pick<TimeEntry, 'state' | 'retryAt'>): boolean {
@@ -251,7 +251,9 @@ function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[]
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
   return groupBy(copies, ({ time, isCall, key }) => (isCall ? `${time} ${key}` : String(time)))
     .flatMap((same) => (hasChangingKey ? splitByFirstKey(same) : [same]))
-    .map((same) => highest(same, ({ token, state, attempts, at }) => [token, RUN_STATES.indexOf(state), attempts, at])!)
+    .map((same) =>
+      highest(same, ({ token, state, executions, at }) => [token, RUN_STATES.indexOf(state), executions, at])!,
+    )
     .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
 }
 
@@ -267,7 +269,7 @@ function compact(record: JobRecord, now: number): JobRecord {
   const entries = withFewCalls(withoutRepeatedCalls(record));
   const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
   const future = entries.filter(({ time }) => time > now);
-  const lastStart = past.findLast(({ attempts }) => attempts > 0);
+  const lastStart = past.findLast(({ executions }) => executions > 0);
   const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
   const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, MOST_PAST_TIMES));
   const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
@@ -288,7 +290,7 @@ function nthLastTime(entries: readonly TimeEntry[], count: number): number {
 function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
   return entries.filter((entry, index) => {
     const isMiss = (other: TimeEntry | undefined): boolean =>
-      other?.attempts === 0 &&
+      other?.executions === 0 &&
       other.schedule === entry.schedule &&
       other.backlog === entry.backlog &&
       (entry.backlog === undefined || isWaiting(other) === isWaiting(entry));
@@ -296,11 +298,11 @@ function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
   });
 }
 
-/** Another attempt of a calling job makes its calls again, except those that have failed for good. */
+/** Another execution of a calling job makes its calls again, except those that have failed for good. */
 function withoutRepeatedCalls(record: JobRecord): TimeEntry[] {
   return record.times.filter(
     (entry) =>
-      !entry.isCall || isFinalFailure(entry) || entry.attempts >= (findTime(record, entry.time)?.attempts ?? 0),
+      !entry.isCall || isFinalFailure(entry) || entry.executions >= (findTime(record, entry.time)?.executions ?? 0),
   );
 }
 

@@ -11,7 +11,7 @@ import {
   ended,
   handedOver,
   isFrequent,
-  nextAttempt,
+  nextExecution,
   reached,
   started,
   succeeded,
@@ -29,13 +29,13 @@ import {
   type Tick,
   type TickScope,
 } from './job.js';
-import { attemptOf, type CallingJobs } from './kinds/calling-jobs.js';
+import { executionOf, type CallingJobs } from './kinds/calling-jobs.js';
 import { CALLER_LEASE_MS } from './kinds/job-kind.js';
 import type { OverlappingRuns } from './overlapping-runs.js';
 import type { RecordedRun } from './storage/job-events.js';
 import { LONGEST_REQUEST_MS, toEvent } from './storage/job-history.js';
 
-/** The pauses before `catchUp` repeats an error. A few attempts outlast the restart of a database. */
+/** The pauses before `catchUp` repeats an error. A few executions outlast the restart of a database. */
 const FIRST_RETRY_MS = 5000;
 const RETRY_FACTOR = 4;
 const LONGEST_RETRY_MS = 3_600_000;
@@ -47,12 +47,12 @@ export interface RunnerContext extends MonitorContext {
   warnOfSharedState(name: string, key: string, otherKey: string): void;
 }
 
-/** Whether an attempt also starts if its time has marks, which a failed run leaves too. */
+/** Whether an execution also starts if its time has marks, which a failed run leaves too. */
 export function ignoresMarks(repeat: Repeat | undefined): boolean {
   return repeat?.reason === 'requested' || repeat?.reason === 'test' || repeat?.hasFailed === true;
 }
 
-/** One attempt of a job under its lock: asks the record, calls the method, and records the outcome. */
+/** One execution of a job under its lock: asks the record, calls the method, and records the outcome. */
 export class JobRunner {
   hasStarted = false;
   /** Whether a pause has kept the method from starting. */
@@ -120,7 +120,7 @@ export class JobRunner {
     const known = [records.of(this.job)];
     if (this.#isFromMonitor) return void (await inspector.inspect(known));
     if (history.isPaused) return;
-    // Before a late start, an earlier release can have had an attempt, which only the history shows.
+    // Before a late start, an earlier release can have had an execution, which only the history shows.
     const isLate = history.now > time + START_GRACE_MS;
     await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
   }
@@ -136,7 +136,7 @@ export class JobRunner {
     return true;
   }
 
-  /** Returns false if the record allows no attempt. */
+  /** Returns false if the record allows no execution. */
   async #claim({ fencingToken: token, key }: JobLock): Promise<boolean> {
     const { history, records } = this.jobs;
     const { job } = this;
@@ -153,7 +153,7 @@ export class JobRunner {
     const record = repeat ? asRepeatSeesIt(shared, time, key) : withoutOtherKeys(shared, time, key);
     if (!mayStart(record, { ...this.tick, time }, job.options?.onBusy === 'rerun', now)) return false;
     const holder = holderOf({ pod: podName(), pid: process.pid });
-    const entry = (this.#entry = nextAttempt(record, this.#own, { time, token, key, holder }, now));
+    const entry = (this.#entry = nextExecution(record, this.#own, { time, token, key, holder }, now));
     records.change(job, (current) => started(current, this.#own, entry, now));
     return true;
   }
@@ -171,12 +171,12 @@ export class JobRunner {
       pid: process.pid,
       startedAt: context.runtime.clock.wall(),
       scheduledAt: time,
-      attempt: isCounted ? entry.attempts : undefined,
+      attempt: isCounted ? entry.executions : undefined,
     };
     const write = async (): Promise<void> => {
       const [isHeld] = await Promise.all([
-        // The release f16ca6f counts attempts by these marks.
-        !isCounted || lock.addMark(`attempt ${entry.attempts - entry.handovers} of ${markName(job.id, entry.time)}`),
+        // The release f16ca6f counts executions by these marks.
+        !isCounted || lock.addMark(`attempt ${entry.executions - entry.handovers} of ${markName(job.id, entry.time)}`),
         entry && records.save(job),
         history.append(job.name, 'running', toEvent(this.#own, run.startedAt, run)),
       ]);
@@ -188,7 +188,7 @@ export class JobRunner {
       else void history.inBackground(write);
       if (lock.loss) throw lock.loss;
     } catch (error) {
-      // The method was not called, so the job has not used an attempt.
+      // The method was not called, so the job has not used an execution.
       if (entry) void this.#update((record, now) => ended(record, handedOver(entry), 'lost', now));
       throw error;
     }
@@ -264,7 +264,7 @@ export class JobRunner {
     if (ignoresMarks(repeat)) await Promise.allSettled(marks.map((each) => lock.addMark(each)));
     // Otherwise, each instance would repeat a failing job.
     if (type !== 'failed') return;
-    // The last mark of such a call counts only for this attempt of its job.
+    // The last mark of such a call counts only for this execution of its job.
     const isRepeatedCall = job.kind === 'called' && retryAt !== undefined;
     await (isRepeatedCall ? lock.addMark(marks.at(-1)!) : lock.complete()).catch(() => undefined);
   }
@@ -281,8 +281,8 @@ export class JobRunner {
       context.log.error(describeBrokenRetryRule(name, failure));
       return undefined;
     }
-    const attempts = this.#entry ? this.#entry.attempts - this.#entry.handovers : attemptOf(this.scope!.tick);
-    return history.now + Math.min(FIRST_RETRY_MS * RETRY_FACTOR ** (attempts - 1), LONGEST_RETRY_MS);
+    const executions = this.#entry ? this.#entry.executions - this.#entry.handovers : executionOf(this.scope!.tick);
+    return history.now + Math.min(FIRST_RETRY_MS * RETRY_FACTOR ** (executions - 1), LONGEST_RETRY_MS);
   }
 
   #endEntry(entry: TimeEntry, state: 'done' | 'failed' | 'lost', durationMs: number): Promise<void> {
@@ -292,7 +292,7 @@ export class JobRunner {
     if (state === 'done')
       return this.#update((record, now) => succeeded(end(record, now), this.tick.schedule, durationMs, now));
     if (!decoratorEnded) return this.#update(end);
-    // A failure is final only when the decorator has given up. Its next attempt has a higher token, and replaces both.
+    // A failure is final only when the decorator has given up. Its next execution has a higher token, and replaces both.
     const pending = { ...entry, aliveUntil: history.now + CALLER_LEASE_MS };
     const written = this.#update((record, now) => ended(record, pending, state, now));
     void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(this.job));

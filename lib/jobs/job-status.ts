@@ -90,7 +90,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
   // An interval has no later times that would end the effect of the decision.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
-  const lacksRun = latest?.attempts === 0 && latest.state !== 'running';
+  const lacksRun = latest?.executions === 0 && latest.state !== 'running';
   return {
     name,
     schedule: current.text,

@@ -88,27 +88,27 @@ export function presumed(record: JobRecord, now: number): JobRecord {
 }
 
 /** What an instance knows when it holds the key of a job. */
-export interface Attempt {
+export interface Execution {
   readonly time: number;
   readonly token: number;
   readonly key: string;
   readonly holder: string;
 }
 
-/** Returns the entry of the attempt that follows those in the record. */
-export function nextAttempt(record: JobRecord, own: ScheduledJob, attempt: Attempt, now: number): TimeEntry {
-  const last = findTime(record, attempt.time);
+/** Returns the entry of the execution that follows those in the record. */
+export function nextExecution(record: JobRecord, own: ScheduledJob, execution: Execution, now: number): TimeEntry {
+  const last = findTime(record, execution.time);
   const hasFailed = last?.state === 'failed' || last?.hasFailed;
   const firstKey = last && firstKeyOf(last);
   return {
-    ...newEntry(record, own, attempt.time, now),
-    ...attempt,
+    ...newEntry(record, own, execution.time, now),
+    ...execution,
     state: 'running',
-    attempts: (last?.attempts ?? 0) + 1,
+    executions: (last?.executions ?? 0) + 1,
     handovers: last?.handovers ?? 0,
     hasFailed,
     retryAt: last?.retryAt,
-    ...(firstKey !== attempt.key && { firstKey }),
+    ...(firstKey !== execution.key && { firstKey }),
     ...(last?.backlog !== undefined && { backlog: last.backlog }),
   };
 }
@@ -121,7 +121,7 @@ export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now
     state: 'missed',
     at: nextStamp(record, now),
     schedule: scheduleIdOf(schedule),
-    attempts: 0,
+    executions: 0,
     handovers: 0,
     token: 0,
     catchUpUntil: job.catchUpMs && time + job.catchUpMs,
@@ -135,7 +135,7 @@ export function reached(record: JobRecord, own: ScheduledJob, time: number, now:
   return withCurrentBacklog(withPassedTimes(record, own, time, now), own, now);
 }
 
-/** An attempt has started, or a calling job shows that it still runs. */
+/** An execution has started, or a calling job shows that it still runs. */
 export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, now: number): JobRecord {
   const { time, key } = entry;
   const interrupted = record.times.filter((each) => each.state === 'running' && key !== undefined && each.key === key);
@@ -155,7 +155,7 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   return withEntry(confirmed(before, own, now, schedule), entry, now);
 }
 
-/** A shutdown has begun during the attempt. If it does not end in time, that is not the fault of the job. */
+/** A shutdown has begun during the execution. If it does not end in time, that is not the fault of the job. */
 export function handedOver(entry: TimeEntry): TimeEntry {
   return { ...entry, handovers: entry.handovers + 1, at: entry.at + 1 };
 }
@@ -171,7 +171,7 @@ export function succeeded(record: JobRecord, schedule: JobSchedule, durationMs: 
   return merge(record, [{ success }], now);
 }
 
-/** The lock of a running attempt is gone, or a calling job is not heard of any more. */
+/** The lock of a running execution is gone, or a calling job is not heard of any more. */
 export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
   return merge(record, [{ times: [{ ...entry, state: 'lost' }] }], now);
 }
@@ -180,7 +180,7 @@ export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecor
 export function marked(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
   // After a failure, only a later holder can have completed the work.
   const token = entry.token + Number(entry.state === 'failed');
-  return merge(record, [{ times: [{ ...entry, token, state: 'done', attempts: entry.attempts || 1 }] }], now);
+  return merge(record, [{ times: [{ ...entry, token, state: 'done', executions: entry.executions || 1 }] }], now);
 }
 
 /** A tick has found the work that the job names with `once` done. */
@@ -345,18 +345,18 @@ function toMissedEntries(
 ): TimeEntry[] {
   const schedule = scheduleIdOf(stored);
   const known = record.times.filter(
-    (entry) => entry.time <= now && (entry.attempts > 0 || (entry.schedule === schedule && !stored.catchesUpAll)),
+    (entry) => entry.time <= now && (entry.executions > 0 || (entry.schedule === schedule && !stored.catchesUpAll)),
   );
   return times
     .filter((time) => known.every((entry) => entry.time < time))
     .map((time) => {
-      const overlaps = known.some(({ attempts, state, at }) => state === 'running' || (attempts > 0 && at > time));
+      const overlaps = known.some(({ executions, state, at }) => state === 'running' || (executions > 0 && at > time));
       return {
         time,
         state: overlaps ? 'skipped' : 'missed',
         at: nextStamp(record, now),
         schedule,
-        attempts: 0,
+        executions: 0,
         handovers: 0,
         token: 0,
         catchUpUntil: stored.catchUpMs && time + stored.catchUpMs,

@@ -40,15 +40,15 @@ export interface Tick {
   readonly repeat?: Repeat | undefined;
 }
 
-/** Another attempt of a run. */
+/** Another execution of a run. */
 export interface Repeat {
   /** `decorator`: a decorator above `@WithLock` calls the method again after an error. */
   readonly reason: 'catchUp' | 'requested' | 'decorator' | 'test';
-  /** The token of the previous attempt. A calling job holds no lock, so the number of its attempts stands for it. */
+  /** The token of the previous execution. A calling job holds no lock, so the number of its executions stands for it. */
   readonly afterToken: number;
-  /** The record that asks for the attempt. A calling job has one for each method that it calls. */
+  /** The record that asks for the execution. A calling job has one for each method that it calls. */
   readonly recordId?: string;
-  /** Whether that attempt has left the marks of the scheduled time. */
+  /** Whether that execution has left the marks of the scheduled time. */
   readonly hasFailed?: boolean;
 }
 
@@ -138,8 +138,8 @@ export interface JobContext {
   readonly completedWork: {
     isDone(keys: JobKeys, work: string, settings: { ttlMs: number; usesFirstKeyOnly: boolean }): Promise<boolean>;
   };
-  /** Acquires the lock for an attempt. Settles as the method has, and marks the work of `once` only if it is done. */
-  withLock(keys: JobKeys, settings: RunSettings, attempt: JobAttempt): Promise<unknown>;
+  /** Acquires the lock for an execution. Settles as the method has, and marks the work of `once` only if it is done. */
+  withLock(keys: JobKeys, settings: RunSettings, execution: JobExecution): Promise<unknown>;
   /** An application replaces it by a logger that has these levels. */
   log: Readonly<Record<'debug' | 'warn' | 'error', (message: string) => void>>;
 }
@@ -180,15 +180,15 @@ export interface RunSettings {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** How an attempt has ended. Only `done` marks the work of `once` as done. */
+/** How an execution has ended. Only `done` marks the work of `once` as done. */
 export interface RunOutcome {
-  /** `declined`: the method was not called, because the record allows no attempt. */
+  /** `declined`: the method was not called, because the record allows no execution. */
   readonly result: 'done' | 'failed' | 'lost' | 'handed over' | 'declined';
   /** What the method has returned or thrown. */
   readonly settled?: PromiseSettledResult<unknown>;
 }
 
-export type JobAttempt = (lock: JobLock) => Promise<RunOutcome>;
+export type JobExecution = (lock: JobLock) => Promise<RunOutcome>;
 
 /** Calls the method of a job, which holds this lock. */
 export type JobCallback = (lock: JobLock) => Promise<unknown>;

@@ -15,11 +15,11 @@ export interface OwnJob extends ScheduledJob {
 
 /** What this instance does with a job. */
 export interface Activity {
-  /** The tokens of its running attempts. */
+  /** The tokens of its running executions. */
   readonly tokens: Set<number>;
   /** A tick has found the times before this one done. */
   doneBefore: number;
-  /** No further attempt is started until this time of the monotonic clock, unless the last one reaches the method. */
+  /** No further execution is started until this time of the monotonic clock, unless the last one reaches the method. */
   pausedUntil: number;
   refusal?: ScheduledJob['refusal'];
   wasOn: boolean;

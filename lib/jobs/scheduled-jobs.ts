@@ -76,7 +76,7 @@ export class ScheduledJobs {
     const job = this.ownJobs.place(described);
     const isRepeatedCall = job.kind === 'called' && tick.repeat?.reason === 'catchUp';
     if (isRepeatedCall && !this.callers.takesPart(job, tick)) return Promise.resolve(undefined);
-    // The calling job is repeated, but each of its calls is made as in the first attempt.
+    // The calling job is repeated, but each of its calls is made as in the first execution.
     const ownTick = isRepeatedCall ? { ...tick, repeat: undefined } : tick;
     return new ScheduledRun(this, job, ownTick, keys, settings, callback).start();
   }
@@ -86,7 +86,7 @@ export class ScheduledJobs {
     this.#warnOnce(describeEveryInstance(method));
   }
 
-  /** Another attempt of a job can make other calls with the same key, so only the application can name their work. */
+  /** Another execution of a job can make other calls with the same key, so only the application can name their work. */
   warnOfRepeatedCall(method: string): void {
     this.#warnOnce(describeRepeatedCall(method));
   }

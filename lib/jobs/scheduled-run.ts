@@ -16,7 +16,7 @@ import {
   type RunSettings,
   type Tick,
 } from './job.js';
-import { attemptOf } from './kinds/calling-jobs.js';
+import { executionOf } from './kinds/calling-jobs.js';
 import type { SkippedCalls } from './skipped-calls.js';
 
 const HOUR_MS = 3_600_000;
@@ -162,7 +162,7 @@ export class ScheduledRun {
     const names = new Set([job.name, id, ...formerNames]);
     this.#marks = [...names].map((name) => markName(name, time) + (count > 1 ? `, call ${count}` : ''));
     if (job.kind === 'called' && job.catchUpRules?.retriesError)
-      this.#marks = [...this.#marks, `${this.#marks.at(-1)}, attempt ${attemptOf(this.#scope!.tick)}`];
+      this.#marks = [...this.#marks, `${this.#marks.at(-1)}, attempt ${executionOf(this.#scope!.tick)}`];
     const [once, ...aliases] = this.#marks;
     // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
     const lasting = (tryingMs: number): number =>

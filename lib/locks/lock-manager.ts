@@ -10,7 +10,7 @@ import type { LockStore } from '../stores/lock-store.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { listLocks, releaseByForce } from './administration.js';
 import type { HeldLock } from './holding/held-lock.js';
-import { runAttempt } from './job-attempt.js';
+import { runJobExecution } from './job-execution.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
 import { LeaderElector } from './leader-election.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
@@ -59,7 +59,7 @@ export interface LockManagerOptions {
 
 type LockCallback<T> = (lock: Lock) => Promise<T> | T;
 
-// docs/architecture.md shows the path of one `acquire`, from here to Redis and back.
+// docs/architecture.md shows the path of a request, from here to Redis and back.
 /** Acquires, renews and releases locks. Inject it into your services, or create one for a store outside of Nest. */
 export class LockManager {
   /** The name that was given to `forRoot({ name })`, or `default`. */
@@ -88,8 +88,8 @@ export class LockManager {
     this.scheduledJobs = new ScheduledJobs({
       ...this.context,
       log: { warn, error: warn, debug: () => undefined },
-      withLock: (keys, settings, attempt) =>
-        this.withSettings(keys, { ...defaults, ...settings }, (lock) => runAttempt(lock as HeldLock, attempt)),
+      withLock: (keys, settings, execution) =>
+        this.withSettings(keys, { ...defaults, ...settings }, (lock) => runJobExecution(lock as HeldLock, execution)),
     });
     this.context.shutdown.services.add(this.scheduledJobs);
     // The store may have lost the history while it was away.

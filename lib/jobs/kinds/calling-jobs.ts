@@ -45,8 +45,8 @@ type CallResult = Pick<TimeEntry, 'state' | 'token' | 'key' | 'mark' | 'retryAt'
 interface Loop {
   readonly own: ScheduledJob;
   readonly time: number;
-  /** From 1. All instances that make the same attempt share it. */
-  readonly attempt: number;
+  /** From 1. All instances that make the same execution share it. */
+  readonly execution: number;
   /** Whether `catchUp` has started the job for this method. */
   readonly isRepeated: boolean;
   /** Whether its calls run. Decided at the first one, so that a pause lets the loop finish. */
@@ -68,8 +68,8 @@ interface Loop {
   cancelHeartbeat?: () => void;
 }
 
-/** Returns which attempt of a calling job this tick is. */
-export function attemptOf({ repeat }: Tick): number {
+/** Returns which execution of a calling job this tick is. */
+export function executionOf({ repeat }: Tick): number {
   return repeat?.reason === 'catchUp' ? repeat.afterToken + 1 : 1;
 }
 
@@ -209,10 +209,10 @@ export class CallingJobs {
     const found = loops.get(recordIdOf(own.job));
     if (found) return found;
     const isRepeated = scope.tick.repeat?.recordId === recordIdOf(own.job);
-    const loop: Loop = { own, time, attempt: attemptOf(scope.tick), isRepeated, failedKeys: new Set(), skips: [] };
+    const loop: Loop = { own, time, execution: executionOf(scope.tick), isRepeated, failedKeys: new Set(), skips: [] };
     this.#loops.set(scope, loops.set(recordIdOf(own.job), loop));
     loop.cancelHeartbeat = this.jobs.context.runtime.timers.start(() => this.#beat(loop), PREPARATION_MS);
-    // The attempt also counts if the job fails before its first call.
+    // The execution also counts if the job fails before its first call.
     if (isRepeated) this.#beat(loop);
     // The scheduled code returns its promise only after a call that it makes at once.
     void Promise.resolve()
@@ -234,8 +234,8 @@ export class CallingJobs {
     if (loop.hasWorked) void history.note(loop.own, { kind: 'heartbeat', scheduledAt: loop.time });
     void this.#update(loop, (record, now) => {
       const entry = toRunningEntry(record, loop, now);
-      const { attempts = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
-      const isRecent = attempts >= entry.attempts && aliveUntil > entry.aliveUntil! - HEARTBEAT_MS / 2;
+      const { executions = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
+      const isRecent = executions >= entry.executions && aliveUntil > entry.aliveUntil! - HEARTBEAT_MS / 2;
       return isDone(record, loop) || isRecent || loop.time < record.settledBefore
         ? record
         : started(record, loop.own, entry, now);
@@ -275,7 +275,7 @@ export class CallingJobs {
         ? record
         : ended(
             started(record, own, entry, now),
-            { ...entry, attempts: loop.attempt, token: loop.attempt - 1, aliveUntil: undefined },
+            { ...entry, executions: loop.execution, token: loop.execution - 1, aliveUntil: undefined },
             'done',
             now,
           );
@@ -288,22 +288,22 @@ export class CallingJobs {
     const { own, time } = loop;
     const { times } = this.jobs.records.of(own.job).record;
     const further = times.find((entry) => entry.time === time && entry.key === FURTHER_CALLS);
-    // Thousands of calls can fail for the same reason. But a final failure must outlast the next attempt.
+    // Thousands of calls can fail for the same reason. But a final failure must outlast the next execution.
     if (further && (isFinalFailure(further) || !isFinalFailure(call))) return;
     const names = further ? { key: FURTHER_CALLS } : { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
-    const fields = { ...call, ...names, attempts: loop.attempt, isCall: true };
+    const fields = { ...call, ...names, executions: loop.execution, isCall: true };
     await this.#update(loop, (record, now) =>
       withEntry(record, { ...newEntry(record, own, time, now), ...fields }, now),
     );
   }
 
-  /** A shutdown has interrupted the job, so its attempt does not count. */
+  /** A shutdown has interrupted the job, so its execution does not count. */
   async #handOver(loop: Loop): Promise<void> {
     if (loop.isHandedOver || !loop.own.job.catchUpMs) return;
     loop.isHandedOver = true;
     await this.#update(loop, (record, now) => {
       const entry = findTime(record, loop.time);
-      return entry && entry.handovers < entry.attempts ? withEntry(record, handedOver(entry), now) : record;
+      return entry && entry.handovers < entry.executions ? withEntry(record, handedOver(entry), now) : record;
     });
   }
 
@@ -326,15 +326,15 @@ export class CallingJobs {
   }
 }
 
-function isDone(record: JobRecord, { time, attempt }: Loop): boolean {
+function isDone(record: JobRecord, { time, execution }: Loop): boolean {
   const entry = findTime(record, time);
-  return entry?.state === 'done' && entry.attempts >= attempt;
+  return entry?.state === 'done' && entry.executions >= execution;
 }
 
-/** The token makes the entry replace those of earlier attempts. */
+/** The token makes the entry replace those of earlier executions. */
 function toRunningEntry(
   record: JobRecord,
-  { own, time, attempt, hasWorked, isRepeated }: Loop,
+  { own, time, execution, hasWorked, isRepeated }: Loop,
   now: number,
 ): TimeEntry {
   const { handovers = 0, backlog } = findTime(record, time) ?? {};
@@ -342,9 +342,9 @@ function toRunningEntry(
     ...newEntry(record, own, time, now),
     ...(backlog !== undefined && { backlog }),
     state: 'running',
-    attempts: hasWorked || isRepeated ? attempt : 0,
+    executions: hasWorked || isRepeated ? execution : 0,
     handovers,
-    token: hasWorked || isRepeated ? attempt - 1 : 0,
+    token: hasWorked || isRepeated ? execution - 1 : 0,
     aliveUntil: now + CALLER_LEASE_MS,
   };
 }

@@ -114,11 +114,11 @@ function importRun(events: JobEvents, time: number): TimeEntry[] {
   if (!last) return importTimeWithoutRun(events, time);
   const entry = toEntry(last);
   const isExhausted = notesOf(events, time, 'exhausted').length > 0;
-  const attempts = Math.max(entry.attempts, isExhausted ? DEFAULT_ATTEMPTS : 0);
+  const executions = Math.max(entry.executions, isExhausted ? DEFAULT_ATTEMPTS : 0);
   const hasFailed = runs.some((run) => run !== last && run.type === 'failed') || undefined;
   // These releases repeat a run with the key that the function returns by then.
-  const firstKey = entry.attempts > 1 && runs[0]!.run.key !== last.run.key ? runs[0]!.run.key : undefined;
-  return [{ ...entry, attempts, hasFailed, firstKey }];
+  const firstKey = entry.executions > 1 && runs[0]!.run.key !== last.run.key ? runs[0]!.run.key : undefined;
+  return [{ ...entry, executions, hasFailed, firstKey }];
 }
 
 function toEntry(event: RunEvent): TimeEntry {
@@ -128,7 +128,7 @@ function toEntry(event: RunEvent): TimeEntry {
     state: type as TimeEntry['state'],
     at,
     schedule: scheduleOf(event),
-    attempts: run.attempt ?? 1,
+    executions: run.attempt ?? 1,
     handovers: 0,
     token: Number(run.token) || 0,
     catchUpUntil: catchUpMs && timeOf(run) + catchUpMs,
@@ -142,8 +142,8 @@ function importTimeWithoutRun(events: JobEvents, time: number): TimeEntry[] {
   const source = note ?? events.findLast((event) => event.nextAt === time && event.at < time);
   // The schedule still has this time as its next one, or an instance of this release has taken over since.
   if (!source || (!note && !events.some(({ at }) => at > time))) return [];
-  const entry = { time, at: source.at, schedule: scheduleOf(source), attempts: 0, handovers: 0, token: 0 };
-  if (notesOf(events, time, 'unneeded', 'marked').length > 0) return [{ ...entry, state: 'done', attempts: 1 }];
+  const entry = { time, at: source.at, schedule: scheduleOf(source), executions: 0, handovers: 0, token: 0 };
+  if (notesOf(events, time, 'unneeded', 'marked').length > 0) return [{ ...entry, state: 'done', executions: 1 }];
   const overlaps = runsOf(events).some(
     ({ type, at, run }) => run.startedAt < time && (type === 'running' || at > time),
   );
@@ -158,7 +158,7 @@ function importCalls(events: JobEvents, time: number, record: JobRecord): TimeEn
   const [gaps, closings] = [notesOf(events, time, 'omitted'), notesOf(events, time, 'marked')];
   const source = runs.at(-1) ?? gaps.at(-1);
   if (!source) return importTimeWithoutRun(events, time);
-  const base = { time, at: source.at, schedule: scheduleOf(source), attempts: 1, handovers: 0, token: 0 };
+  const base = { time, at: source.at, schedule: scheduleOf(source), executions: 1, handovers: 0, token: 0 };
   const omitted = gaps.map((gap): TimeEntry => {
     const { mark } = gap.note!;
     const isClosed = closings.some((each) => each.note!.mark === mark && keyOf(each) === keyOf(gap));

@@ -43,7 +43,7 @@ const ITEMS = {
     state: (value) => RUN_STATES.some((state) => state === value),
     at: isTime,
     schedule: isText,
-    attempts: Number.isInteger,
+    executions: Number.isInteger,
     handovers: Number.isInteger,
     token: Number.isFinite,
     catchUpUntil: optional(isTime),

@@ -2,14 +2,14 @@ import { describe, expect, it } from '@jest/globals';
 import { asRepeatSeesIt, withoutOtherKeys } from '../../../lib/jobs/changing-keys.js';
 import { planJob } from '../../../lib/jobs/job-planner.js';
 import { merge, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
-import { nextAttempt, withEntry } from '../../../lib/jobs/job-transitions.js';
+import { nextExecution, withEntry } from '../../../lib/jobs/job-transitions.js';
 import { after, DAILY, DAY, entry, HOUR, OWN, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
 const changing = (...times: TimeEntry[]) => after(times, {}, { hasChangingKey: true });
 const runs = ({ times }: JobRecord) => times.map(({ key, state }) => `${key} ${state}`).sort();
 const [EU, US] = [entry('done', { key: 'eu', token: 20 }), entry('lost', { key: 'us' })];
-const US_AGAIN = entry('running', { key: 'us 2', firstKey: 'us', attempts: 2, token: 30 });
+const US_AGAIN = entry('running', { key: 'us 2', firstKey: 'us', executions: 2, token: 30 });
 
 describe('The record of a job whose key changes', () => {
   it.each<[string, TimeEntry[], string[]]>([
@@ -17,7 +17,7 @@ describe('The record of a job whose key changes', () => {
     ['replaces a miss by a run', [entry('missed'), US], ['us lost']],
     ['replaces a miss by two runs', [entry('missed'), EU, US], ['eu done', 'us lost']],
     ['keeps a miss without a run', [entry('missed')], ['undefined missed']],
-    ['replaces an attempt by the next one, which has another key', [EU, US, US_AGAIN], ['eu done', 'us 2 running']],
+    ['replaces an execution by the next one, which has another key', [EU, US, US_AGAIN], ['eu done', 'us 2 running']],
     ['has room for five keys', [...'fedcba'].map((key) => ({ ...US, key })), [...'abcde'].map((key) => `${key} lost`)],
   ])('%s', (_, times, expected) => {
     for (const order of [times, times.toReversed()])
@@ -35,7 +35,7 @@ describe('The record of a job whose key changes', () => {
 
   it('remembers the first key only if it has changed', () => {
     const firstKey = (last: TimeEntry, key: string) =>
-      nextAttempt(changing(last), OWN, { time: T, token: 40, key, holder: 'a' }, NOW).firstKey;
+      nextExecution(changing(last), OWN, { time: T, token: 40, key, holder: 'a' }, NOW).firstKey;
     expect([firstKey(US, 'us'), firstKey(US, 'us 2'), firstKey(US_AGAIN, 'us 3')]).toEqual([undefined, 'us', 'us']);
   });
 });
@@ -48,7 +48,7 @@ it.each<[string, TimeEntry[], string | undefined, string[], string[]]>([
   ['all runs without a key', [EU, US], undefined, ['eu done', 'us lost'], ['eu done', 'us lost']],
   ['a miss', [entry('missed')], 'us', ['undefined missed'], ['undefined missed']],
   ['other times', [{ ...EU, time: T - DAY }], 'us', ['eu done'], ['eu done']],
-])('an attempt sees %s', (_, times, key, first, repeated) => {
+])('an execution sees %s', (_, times, key, first, repeated) => {
   expect(runs(withoutOtherKeys(changing(...times), T, key))).toEqual(first);
   expect(runs(asRepeatSeesIt(changing(...times), T, key))).toEqual(repeated);
 });

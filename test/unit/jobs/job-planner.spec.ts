@@ -26,22 +26,27 @@ describe('The plan for the latest time', () => {
     ['a running one', after([entry('running')]), undefined],
     ['a miss', after([entry('missed')]), 'missed', 'catchUp'],
     ['a skipped time', after([entry('skipped')]), 'skipped', 'catchUp'],
-    ['a lost run', after([entry('lost', { attempts: 2 })]), 'lost', 'catchUp'],
-    ['three lost runs', after([entry('lost', { attempts: 3 })]), 'lost'],
-    ['runs that shutdowns have handed over', after([entry('lost', { attempts: 5, handovers: 3 })]), 'lost', 'catchUp'],
+    ['a lost run', after([entry('lost', { executions: 2 })]), 'lost', 'catchUp'],
+    ['three lost runs', after([entry('lost', { executions: 3 })]), 'lost'],
+    [
+      'runs that shutdowns have handed over',
+      after([entry('lost', { executions: 5, handovers: 3 })]),
+      'lost',
+      'catchUp',
+    ],
     ['a failure', after([entry('failed')]), 'failed'],
     ['a failure that a decorator can still repeat', after([entry('failed', { aliveUntil: NOW + 1 })]), undefined],
     ['a failure whose decorator is silent', after([entry('failed', { aliveUntil: NOW })]), 'failed'],
     ['the lost retry of a failure', after([entry('lost', { hasFailed: true })]), 'lost'],
     ['an error that is repeated', after([entry('failed', { retryAt: NOW })]), 'failed', 'catchUp'],
-    ['the lost attempt after it', after([entry('lost', { hasFailed: true, retryAt: T })]), 'lost', 'catchUp'],
+    ['the lost execution after it', after([entry('lost', { hasFailed: true, retryAt: T })]), 'lost', 'catchUp'],
     [
-      'four of five attempts',
-      after([entry('lost', { attempts: 4 })], withSchedule({ catchUpAttempts: 5 })),
+      'four of five executions',
+      after([entry('lost', { executions: 4 })], withSchedule({ catchUpAttempts: 5 })),
       'lost',
       'catchUp',
     ],
-    ['all five attempts', after([entry('lost', { attempts: 5 })], withSchedule({ catchUpAttempts: 5 })), 'lost'],
+    ['all five executions', after([entry('lost', { executions: 5 })], withSchedule({ catchUpAttempts: 5 })), 'lost'],
     [
       'a run that outlasts its window',
       after([entry('lost', { catchUpUntil: NOW })], withSchedule({ catchUpAttempts: 3 })),
@@ -75,7 +80,7 @@ describe('The plan for the latest time', () => {
     ['such a call while its job runs', called(call('failed'), entry('running', { aliveUntil: NOW + 1 })), undefined],
     ['a lost calling job', called(entry('lost', { aliveUntil: T })), 'missed', 'catchUp'],
     ['a lost call of that job', called(entry('lost', { aliveUntil: T }), call('lost')), 'lost', 'catchUp'],
-    ['a failed call of that job', called(call('failed'), entry('lost', { aliveUntil: T, attempts: 3 })), 'failed'],
+    ['a failed call of that job', called(call('failed'), entry('lost', { aliveUntil: T, executions: 3 })), 'failed'],
   ])('with %s', (...[, job, result, reason]) => {
     const { incomplete, start } = planJob(job, ACTIVE, NOW);
     expect([incomplete?.result, incomplete?.retry, start?.repeat?.reason]).toEqual([result, reason, reason]);
@@ -83,7 +88,7 @@ describe('The plan for the latest time', () => {
     expect(planJob(job, undefined, NOW)).toMatchObject({ incomplete, start: undefined });
   });
 
-  it('starts the same time after the last attempt, from that time until the next one', () => {
+  it('starts the same time after the last execution, from that time until the next one', () => {
     const startAt = (now: number, job = after([entry('lost')])) => planJob(job, ACTIVE, now).start;
     expect(startAt(T)).toEqual({
       time: T,
@@ -112,7 +117,7 @@ describe('The plan for the latest time', () => {
   });
 
   it('says that no call has run if all were omitted', () => {
-    const job = called(entry('missed'), { ...call('missed'), attempts: 1 });
+    const job = called(entry('missed'), { ...call('missed'), executions: 1 });
     expect(planJob(job, ACTIVE, NOW).incomplete?.attempts).toBe(0);
   });
 
@@ -186,7 +191,7 @@ describe('The next check', () => {
     expect(planJob(record(), { ...ACTIVE, doneBefore: T + DAY }, T).checkAt).toBe(NEXT_CHECK);
   });
 
-  it('watches only attempts that hold a key', () => {
+  it('watches only executions that hold a key', () => {
     const times = [on(-2, 'lost'), on(-1, 'running'), entry('running', { aliveUntil: NOW + 5 })];
     expect(planJob(after(times), ACTIVE, NOW).running).toEqual([times[1]]);
   });
@@ -202,8 +207,8 @@ describe('Under the lock', () => {
     ['a failed run', after([entry('failed', noWindow)]), 'decorator'],
     ['a lost run without `catchUp`', after([entry('lost', noWindow)]), 'rerun decorator'],
     ['a run that was left running', after([entry('running')]), 'tick rerun catchUp decorator'],
-    ['the last attempt of `catchUp`', after([entry('lost', { attempts: 3 })]), 'decorator'],
-    ['an attempt that the monitor has not seen', after([entry('lost', { token: 11 })]), 'tick rerun decorator'],
+    ['the last execution of `catchUp`', after([entry('lost', { executions: 3 })]), 'decorator'],
+    ['an execution that the monitor has not seen', after([entry('lost', { token: 11 })]), 'tick rerun decorator'],
     ['a time before a later run', after([entry('lost'), entry('done', { time: T + 1 })]), 'tick rerun decorator'],
     ['a request', after([entry('failed')], decision('retry')), 'requested decorator'],
     [

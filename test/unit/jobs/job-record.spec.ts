@@ -26,8 +26,8 @@ describe('Of two copies of a time', () => {
     ['an end replaces the start', entry('running', { at: T + 9 }), entry('lost')],
     ['a success replaces a loss', entry('lost', { at: T + 9 }), entry('done')],
     ['a failure replaces the success that its mark suggests', entry('done', { at: T + 9 }), entry('failed')],
-    ['a later attempt replaces any end', entry('failed'), entry('running', { token: 11 })],
-    ['a calling job that has made a call counts', entry('running', { attempts: 0, at: T + 9 }), entry('running')],
+    ['a later execution replaces any end', entry('failed'), entry('running', { token: 11 })],
+    ['a calling job that has made a call counts', entry('running', { executions: 0, at: T + 9 }), entry('running')],
     ['the later heartbeat counts', entry('running', { aliveUntil: 9 }), entry('running', { at: T + 1, aliveUntil: 1 })],
     [
       'all instances agree about a tie',

@@ -9,7 +9,7 @@ import {
   handedOver,
   lost,
   marked,
-  nextAttempt,
+  nextExecution,
   observed,
   presumed,
   settled,
@@ -236,20 +236,20 @@ describe('An instance without the job presumes', () => {
   });
 });
 
-describe('An attempt', () => {
-  const attempt = { time: T, token: 20, key: 'billing', holder: 'me' };
-  const running = entry('running', attempt);
+describe('An execution', () => {
+  const execution = { time: T, token: 20, key: 'billing', holder: 'me' };
+  const running = entry('running', execution);
 
   it.each([
-    ['is the first one', [], { attempts: 1, handovers: 0, hasFailed: undefined }],
-    ['follows a miss', [entry('missed')], { attempts: 1, hasFailed: undefined }],
-    ['follows others', [entry('lost', { attempts: 2, handovers: 1 })], { attempts: 3, handovers: 1 }],
-    ['follows a failure', [entry('failed')], { attempts: 2, hasFailed: true }],
+    ['is the first one', [], { executions: 1, handovers: 0, hasFailed: undefined }],
+    ['follows a miss', [entry('missed')], { executions: 1, hasFailed: undefined }],
+    ['follows others', [entry('lost', { executions: 2, handovers: 1 })], { executions: 3, handovers: 1 }],
+    ['follows a failure', [entry('failed')], { executions: 2, hasFailed: true }],
     ['follows the retry of a failure', [entry('lost', { hasFailed: true })], { hasFailed: true }],
-    ['follows that of another time', [entry('failed', { time: T - DAY })], { attempts: 1, hasFailed: undefined }],
+    ['follows that of another time', [entry('failed', { time: T - DAY })], { executions: 1, hasFailed: undefined }],
   ])('%s', (_, times, expected) => {
-    expect(nextAttempt(record({ times }), OWN, attempt, T)).toMatchObject({
-      ...attempt,
+    expect(nextExecution(record({ times }), OWN, execution, T)).toMatchObject({
+      ...execution,
       state: 'running',
       catchUpUntil: T + 3 * DAY,
       ...expected,
@@ -350,8 +350,8 @@ describe('An attempt', () => {
     ],
     [
       'has its mark',
-      (before) => marked(before, { ...running, attempts: 2 }, NOW),
-      { state: 'done', token: 20, attempts: 2 },
+      (before) => marked(before, { ...running, executions: 2 }, NOW),
+      { state: 'done', token: 20, executions: 2 },
     ],
     [
       'fails, although a reader has seen its mark',
@@ -371,7 +371,7 @@ describe('Other facts', () => {
   ])('work that is found done completes a time with %s', (_, times) => {
     const result = foundDone(record({ times }), OWN, T, T);
     expect([result.times, nextDay(result), result.success?.overdueAt]).toMatchObject([
-      [{ state: 'done', attempts: 1 }],
+      [{ state: 'done', executions: 1 }],
       1,
       T + 2 * DAY + MINUTE,
     ]);

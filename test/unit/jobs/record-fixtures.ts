@@ -32,11 +32,19 @@ export function schedule(changes: Partial<RecordedSchedule> = {}): RecordedSched
   return { text: 'daily', zone: 'UTC', ...times, catchUpMs: 3 * DAY, ...changes };
 }
 
-/** The first attempt for `T`, or none if the state says so. */
+/** The first execution for `T`, or none if the state says so. */
 export function entry(state: TimeEntry['state'], changes: Partial<TimeEntry> = {}): TimeEntry {
   const { time = T } = changes;
-  const attempts = state === 'missed' || state === 'skipped' ? 0 : 1;
-  const base = { time, state, at: time, schedule: scheduleIdOf(DAILY), attempts, handovers: 0, token: 10 * attempts };
+  const executions = state === 'missed' || state === 'skipped' ? 0 : 1;
+  const base = {
+    time,
+    state,
+    at: time,
+    schedule: scheduleIdOf(DAILY),
+    executions,
+    handovers: 0,
+    token: 10 * executions,
+  };
   return { ...base, catchUpUntil: time + 3 * DAY, ...changes };
 }
 
