@@ -2,6 +2,7 @@ import { Inject, Module } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { moveToEnd } from './internals/container.js';
+import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
 import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
 
@@ -27,7 +28,10 @@ abstract class ShutdownHooks {
   }
 }
 
-@Module({ providers: [ApplicationShutdown, SchedulerObserver], exports: [ApplicationShutdown, SchedulerObserver] })
+@Module({
+  providers: [ApplicationShutdown, SchedulerObserver, ...HOOK_ORDER_CHECK],
+  exports: [ApplicationShutdown, SchedulerObserver],
+})
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
     checkInternals(this.modules);

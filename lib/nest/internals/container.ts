@@ -5,13 +5,7 @@ export type NestModule = ModulesContainer extends Map<string, infer M> ? M : nev
 export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
 type Factory = (...dependencies: unknown[]) => unknown;
 
-const FACTORY_MEMBERS = [
-  'isNotMetatype',
-  'isFactory',
-  'isTransient',
-  'isDependencyTreeStatic',
-  'getStaticTransientInstances',
-];
+const FACTORY_MEMBERS = ['isNotMetatype', 'isTransient', 'isDependencyTreeStatic', 'getStaticTransientInstances'];
 
 /** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
 export function instancesOf(modules: Iterable<NestModule>): object[] {
@@ -26,7 +20,10 @@ export function modulesOf(moduleRef: unknown): ModulesContainer | undefined {
   return (moduleRef as unknown as { container?: { getModules?(): ModulesContainer } }).container?.getModules?.();
 }
 
-/** Whether `Test.createTestingModule()` has created this module. */
+/**
+ * Whether `Test.createTestingModule()` has created this module. If Nest renames it, a test without the lock module fails
+ * at its start, with an error that names the import to add.
+ */
 export function isTestingModule({ metatype }: NestModule): boolean {
   return metatype.name === 'RootTestModule';
 }
@@ -56,9 +53,15 @@ export function canBindFactories(wrapper: object): boolean {
   return FACTORY_MEMBERS.every((member) => member in wrapper);
 }
 
+export function canRecognizeAliases(wrapper: object): boolean {
+  return 'isAlias' in wrapper;
+}
+
 /** Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later. */
 export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: unknown) => unknown): void {
-  if (!canBindFactories(wrapper) || !wrapper.isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
+  // Nest 10.0 has no `isFactory`. A value has no metatype.
+  const isFactory = wrapper.isNotMetatype && Boolean(wrapper.metatype);
+  if (!canBindFactories(wrapper) || !isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
     return void bind(wrapper.instance);
   // Nest calls the factory again for each request, or for each provider that injects the instance.
   const factory = wrapper.metatype as Factory;

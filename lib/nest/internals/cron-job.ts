@@ -28,6 +28,7 @@ export interface CronJob {
 }
 
 interface DateTime {
+  readonly zoneName?: string | null;
   toMillis(): number;
   plus(ms: number): DateTime;
 }
@@ -58,18 +59,28 @@ export interface CronListener {
 /**
  * Runs each tick of the job in its context. Returns undefined if its scheduled times can't be known.
  * @param name is the same on all instances
+ * @param warn gets what doesn't work, because the job lacks a member
  */
-export function observeCronJob(job: CronJob, name: string, listener: CronListener): JobTrigger | undefined {
-  if (typeof job.nextDate !== 'function') return undefined;
+export function observeCronJob(
+  job: CronJob,
+  name: string,
+  listener: CronListener,
+  warn: (effect: string) => void,
+): JobTrigger | undefined {
+  if (typeof job.nextDate !== 'function' || typeof job.fireOnTick !== 'function') return undefined;
   const fireOnTick = job.fireOnTick.bind(job);
-  if (typeof job.lastDate !== 'function' || typeof job.cronTime?.getNextDateFrom !== 'function') {
+  if (typeof job.lastDate !== 'function' || !isKnownCronTime(job.cronTime)) {
     // For a date in the past, `nextDate()` throws.
     const nextTime = (): number => (job.cronTime?.realDate ? Infinity : job.nextDate().toMillis());
     job.fireOnTick = () =>
       runWithTick({ time: undefined, nextTime: nextTime(), schedule: { text: 'unknown' } }, fireOnTick);
     return undefined;
   }
-  observeEnd(job);
+  if (Array.isArray(job._callbacks)) observeEnd(job._callbacks);
+  else
+    warn(
+      'The end of a job that calls methods with `oncePerTick` is unknown, so a shutdown does not wait for it, and `catchUp` can miss its remaining calls.',
+    );
   // The application can replace the times of a job.
   let cached: readonly [CronTime, CronSchedule] | undefined;
   const schedule = (): CronSchedule =>
@@ -96,6 +107,9 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
     // Corrects new times before the scheduler uses them.
     schedule();
     start();
+    // Version 2 has no such member before the first start.
+    if ((job.isActive ?? job.running) === undefined)
+      warn('Jobs count as stopped, so missed runs are neither reported nor caught up.');
     noteSwitch();
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
@@ -131,8 +145,14 @@ export function observeCronJob(job: CronJob, name: string, listener: CronListene
   };
 }
 
+function isKnownCronTime(cronTime: Partial<CronTime> | undefined): boolean {
+  const methods = ['getNextDateFrom', 'sendAt', 'toJSON'] as const;
+  const hasSource = cronTime?.realDate ? cronTime.source !== undefined : typeof cronTime?.source === 'string';
+  return hasSource && methods.every((name) => typeof cronTime![name] === 'function');
+}
+
 /** `fireOnTick()` does not wait for the code of the job. */
-function observeEnd({ _callbacks: callbacks = [] }: CronJob): void {
+function observeEnd(callbacks: NonNullable<CronJob['_callbacks']>): void {
   for (const [index, callback] of callbacks.entries()) {
     callbacks[index] = function (...args) {
       const result = callback.apply(this, args);
@@ -185,7 +205,7 @@ function toSchedule(cronTime: CronTime): CronSchedule {
     (time) =>
       cronTime.getNextDateFrom(new Date(time), zone as string).toMillis();
   // The method also takes an offset in minutes, but treats 0 like none.
-  const zone = (cronTime.timeZone ?? cronTime.utcOffset ?? Intl.DateTimeFormat().resolvedOptions().timeZone) || 'UTC';
+  const zone = (cronTime.timeZone ?? cronTime.utcOffset ?? zoneOfNextDate(cronTime)) || 'UTC';
   const fixed = { text, zone: String(zone), timeAfter: withMemory(inZone(zone)) };
   if (typeof zone === 'number' || zone === 'UTC') return fixed;
   const isPeriodic = cronTime.toJSON()[2] === '*' || text.trim().split(/\s+/).at(-5)?.startsWith('*') === true;
@@ -196,4 +216,15 @@ function toSchedule(cronTime: CronTime): CronSchedule {
     // The scheduler also accepts names for fixed offsets, such as `UTC+2`.
     return fixed;
   }
+}
+
+/** Usually the zone of the process. But version 2 has its `timeZone` under another name, as a later version could. */
+function zoneOfNextDate(cronTime: CronTime): string {
+  try {
+    const { zoneName } = cronTime.sendAt();
+    if (zoneName) return zoneName;
+  } catch {
+    // The expression has no next time.
+  }
+  return Intl.DateTimeFormat().resolvedOptions().timeZone;
 }

@@ -51,6 +51,13 @@ export function intervalOf(handler: object): number | undefined {
   return Reflect.getOwnMetadata(SCHEDULE_INTERVAL_OPTIONS, handler)?.timeout;
 }
 
+/** Whether the options of `@Cron` or `@Interval` lack the member that has the schedule. */
+export function hasUnknownScheduleMetadata(handler: object): boolean {
+  const lacks = (key: string, member: string): boolean =>
+    Reflect.hasOwnMetadata(key, handler) && !(member in Object(Reflect.getOwnMetadata(key, handler)));
+  return lacks(SCHEDULE_CRON_OPTIONS, 'cronTime') || lacks(SCHEDULE_INTERVAL_OPTIONS, 'timeout');
+}
+
 /** Whether the method has `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`. No caller uses its result. */
 export function isBackgroundHandler(handler: object): boolean {
   return isScheduled(handler) || Reflect.hasOwnMetadata(EVENT_LISTENER_METADATA, handler);

@@ -3,8 +3,10 @@ import { ModulesContainer } from '@nestjs/core';
 import { toVariant } from '../../jobs/job-identity.js';
 import { intervalSchedule, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
 import { describeMethod } from '../locked-method.js';
-import { instancesOf } from './container.js';
+import { instancesOf, type NestModule } from './container.js';
 import { observeCronJob, type CronJob, type CronListener } from './cron-job.js';
+import { hasUnknownScheduleMetadata } from './handler-metadata.js';
+import { warnOfVersion } from './unsupported-version.js';
 
 // The parts of `@nestjs/schedule` that are used here. The package is optional, so it isn't imported.
 interface Registry {
@@ -29,9 +31,8 @@ interface Orchestrator {
   readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
 }
 
-const UNKNOWN_SCHEDULER =
-  'This version of @nestjs/schedule is not supported. A locked `@Interval` method can run on each instance in turn, ' +
-  'and missed runs are neither reported nor caught up. Update nestjs-fenced-lock, or install an earlier version of the scheduler.';
+const UNOBSERVED_METHODS =
+  'A locked `@Interval` method can run on each instance in turn, and missed runs are neither reported nor caught up.';
 
 const MOST_CALLERS = 2000;
 
@@ -57,6 +58,9 @@ export class SchedulerObserver {
   private readonly callers = new Map<string, JobTrigger>();
   /** The names of the jobs that this class starts in place of the scheduler. */
   private readonly unstarted = new Set<string>();
+  /** The explorers that have not called the patched method yet. */
+  private readonly silentExplorers = new Set<Explorer>();
+  private readonly loggedEffects = new Set<string>();
   private hasWarned = false;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {}
@@ -64,17 +68,21 @@ export class SchedulerObserver {
   /** Must run before this hook of the scheduler. */
   onModuleInit(): void {
     for (const module of this.modules.values()) {
-      const instances = instancesOf([module]);
-      const having = (...methods: string[]): unknown => instances.find((each) => methods.every((name) => name in each));
-      const registry = having('getCronJobs', 'addCronJob', 'getIntervals') as Registry | undefined;
+      const registry = findRegistry(module);
       if (!registry) continue;
       this.methods ??= [];
       this.observeRegistry(registry);
-      const explorer = having('lookupSchedulers') as Explorer | undefined;
-      const orchestrator = having('cronJobs', 'intervals', 'addInterval') as Orchestrator | undefined;
-      if (explorer && orchestrator) this.observeDiscovery(explorer, orchestrator, registry);
-      else new Logger('WithLock').warn(UNKNOWN_SCHEDULER);
+      const explorer = findInstance<Explorer>(module, 'lookupSchedulers');
+      const orchestrator = findInstance<Orchestrator>(module, 'cronJobs', 'intervals', 'addInterval');
+      if (explorer && orchestrator && [orchestrator.cronJobs, orchestrator.intervals].every(isRecord))
+        this.observeDiscovery(explorer, orchestrator, registry);
+      else if (isSchedulerModule(module)) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
     }
+  }
+
+  /** An explorer looks up each method of each provider, so it has had a reason to call the patch. */
+  onApplicationBootstrap(): void {
+    if (this.silentExplorers.size > 0) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
   }
 
   /** Returns a job with an expression by its variant, also after the application has deleted it. */
@@ -82,14 +90,20 @@ export class SchedulerObserver {
     return this.callers.get(variant);
   }
 
+  private warnOnce(packageName: string, effect: string): void {
+    if (!this.loggedEffects.has(effect)) warnOfVersion(packageName, effect);
+    this.loggedEffects.add(effect);
+  }
+
   private observeRegistry(registry: Registry): void {
     const listener: CronListener = {
       onTick: (scope) => this.listeners.forEach((each) => each.onTick(scope)),
       onSwitch: () => this.listeners.forEach((each) => each.onSwitch()),
     };
+    const warn = (effect: string): void => this.warnOnce('`cron`', effect);
     const observe = (job: CronJob, name: string): void => {
       const caller = this.methodNames.get(name) ?? name;
-      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener));
+      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener, warn));
       const trigger = this.triggers.get(job);
       if (trigger && !job.cronTime.realDate) this.addCaller(toVariant(caller), trigger);
       if (trigger || this.hasWarned) return;
@@ -120,16 +134,26 @@ export class SchedulerObserver {
   private observeDiscovery(explorer: Explorer, { cronJobs, intervals }: Orchestrator, registry: Registry): void {
     const lookupSchedulers = explorer.lookupSchedulers.bind(explorer);
     const seen = new Set<object>();
-    const findNew = <T extends object>(entries: Record<string, T>): [string, T][] =>
-      Object.entries(entries).filter(([, entry]) => !seen.has(entry) && seen.add(entry));
+    const findNew = <T extends object>(entries: Record<string, T>, isKnown: (entry: T) => boolean): [string, T][] => {
+      const added = Object.entries(entries).filter(([, entry]) => !seen.has(entry) && seen.add(entry));
+      const known = added.filter(([, entry]) => isKnown(entry));
+      if (known.length < added.length) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
+      return known;
+    };
+    this.silentExplorers.add(explorer);
     explorer.lookupSchedulers = (instance, method) => {
       const result = lookupSchedulers(instance, method);
-      const newJobs = findNew(cronJobs);
+      this.silentExplorers.delete(explorer);
+      const newJobs = findNew(cronJobs, ({ options }) => options !== undefined);
+      const newIntervals = findNew(intervals, (entry) => typeof entry.target === 'function' && 'timeout' in entry);
+      if (newJobs.length + newIntervals.length === 0) return result;
+      if (hasUnknownScheduleMetadata((instance as Record<string, object>)[method]!))
+        this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
       for (const [name, { options }] of newJobs)
         if (!options.name) this.methodNames.set(name, describeMethod(instance, method));
       const triggers = [
         ...newJobs.map(([name, { options }]) => this.cronTrigger(registry, name, options)),
-        ...findNew(intervals).map(([, interval]) => observeInterval(interval)),
+        ...newIntervals.map(([, interval]) => observeInterval(interval)),
       ];
       for (const trigger of triggers) this.methods!.push({ instance, method, trigger });
       for (const [name, job] of newJobs) this.startWhenObserved(name, job);
@@ -163,6 +187,24 @@ export class SchedulerObserver {
       fire: (tick) => find()?.fire(tick),
     };
   }
+}
+
+/** An application can also list the registry in its own providers, as tests often do. */
+export function isSchedulerModule(module: NestModule): boolean {
+  return 'forRoot' in module.metatype && findRegistry(module) !== undefined;
+}
+
+function findRegistry(module: NestModule): Registry | undefined {
+  return findInstance<Registry>(module, 'getCronJobs', 'addCronJob', 'getIntervals');
+}
+
+function findInstance<T>(module: NestModule, ...members: string[]): T | undefined {
+  return instancesOf([module]).find((instance) => members.every((member) => member in instance)) as T | undefined;
+}
+
+/** False for a `Map`, whose entries `Object.entries` would not find. */
+function isRecord(value: unknown): boolean {
+  return Object.prototype.toString.call(value) === '[object Object]';
 }
 
 /** The async context carries the tick through other decorators that await something. */

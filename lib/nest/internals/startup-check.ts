@@ -1,6 +1,13 @@
-import { Body, Get, Logger, Next, Param, Res, Sse } from '@nestjs/common';
-import { ModuleRef, type ModulesContainer } from '@nestjs/core';
-import { canBindFactories, canOrderHooks, instancesOf, modulesOf } from './container.js';
+import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
+import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
+import {
+  canBindFactories,
+  canOrderHooks,
+  canRecognizeAliases,
+  instancesOf,
+  modulesOf,
+  type NestModule,
+} from './container.js';
 import { canPrependFilter } from './exception-filters.js';
 import {
   BULL_MODULE_QUEUE_PROCESS,
@@ -16,6 +23,8 @@ import {
 } from './handler-metadata.js';
 import { PROCESSOR_METADATA } from './queue-workers.js';
 import { knowsResponseParameters } from './response-argument.js';
+import { isSchedulerModule } from './scheduler.js';
+import { warnOfVersion } from './unsupported-version.js';
 
 /** Private members of another package that one feature needs. */
 interface Requirement {
@@ -38,6 +47,12 @@ const REQUIREMENTS: readonly Requirement[] = [
   },
   {
     packageName: '@nestjs/core',
+    effect: 'A class with `@LeaderElection` takes part again for each provider that names it in `useExisting`.',
+    isMet: (modules) =>
+      [...modules.values()].every(({ providers }) => [...providers.values()].every(canRecognizeAliases)),
+  },
+  {
+    packageName: '@nestjs/core',
     effect: 'A missing import of the lock module can go unnoticed until a locked method is called.',
     isMet: (modules) => modulesOf([...modules.values()][0]?.providers.get(ModuleRef)?.instance) !== undefined,
   },
@@ -54,7 +69,7 @@ const REQUIREMENTS: readonly Requirement[] = [
   {
     packageName: '@nestjs/schedule',
     effect: 'Locked `@Cron` and `@Interval` methods can run on each instance in turn.',
-    isMet: readsMetadata({
+    isMet: readsMetadata(isSchedulerModule, {
       getSchedulerType: SCHEDULER_TYPE,
       getSchedulerName: SCHEDULER_NAME,
       getCronMetadata: SCHEDULE_CRON_OPTIONS,
@@ -64,36 +79,30 @@ const REQUIREMENTS: readonly Requirement[] = [
   {
     packageName: '@nestjs/event-emitter',
     effect: 'A locked `@OnEvent` method fails on a busy key, instead of being skipped.',
-    isMet: readsMetadata({ getEventHandlerMetadata: EVENT_LISTENER_METADATA }),
+    isMet: readsMetadata(isEventEmitterModule, { getEventHandlerMetadata: EVENT_LISTENER_METADATA }),
   },
   {
     packageName: '@nestjs/bullmq',
-    effect: 'Workers keep fetching jobs while a shutdown waits.',
-    isMet: readsMetadata({ getProcessorMetadata: PROCESSOR_METADATA }),
+    effect: "Workers keep fetching jobs while a shutdown waits, and `onBusy: 'postpone'` is refused.",
+    isMet: readsMetadata(isBullMqModule, { getProcessorMetadata: PROCESSOR_METADATA }),
   },
   {
     packageName: '@nestjs/bull',
     effect: 'A job can stay active for ever if its locked processor has a second parameter.',
-    isMet: readsMetadata({ getProcessMetadata: BULL_MODULE_QUEUE_PROCESS }),
+    isMet: readsMetadata(isBullModule, { getProcessMetadata: BULL_MODULE_QUEUE_PROCESS }),
   },
 ];
 
 /** Warns of each feature that doesn't work, because a package has changed a private member. */
 export function checkInternals(modules: ModulesContainer): void {
-  for (const { packageName, effect, isMet } of REQUIREMENTS) if (!isMet(modules)) warn(packageName, effect);
+  for (const { packageName, effect, isMet } of REQUIREMENTS) if (!isMet(modules)) warnOfVersion(packageName, effect);
 }
 
 /** @param handler a locked method with all its decorators */
 export function checkMessageHandler(handler: object): void {
   if (!hasUnknownMessageMetadata(handler)) return;
   const effect = 'A message without a field of the lock key gets an internal error, instead of the name of the field.';
-  warn('@nestjs/microservices or @nestjs/websockets', effect);
-}
-
-function warn(packageName: string, effect: string): void {
-  new Logger('WithLock').warn(
-    `This version of ${packageName} is not supported. ${effect} Update nestjs-fenced-lock, or install an earlier version of that package.`,
-  );
+  warnOfVersion('@nestjs/microservices or @nestjs/websockets', effect);
 }
 
 /** Applies the decorators of Nest to a method, and reads their metadata back. */
@@ -106,33 +115,51 @@ function knowsRouteMetadata(): boolean {
   const { handle, stream } = Object.getOwnPropertyDescriptors(prototype);
   Get()(prototype, 'handle', handle);
   Sse()(prototype, 'stream', stream);
-  const parameters = [Res({ passthrough: true }), Next(), Body('name'), Param('id')];
+  const parameters = [Res({ passthrough: true }), Next(), Body('name'), Param('id'), Query('page'), Headers('tenant')];
   parameters.forEach((decorate, index) => decorate(prototype, 'handle', index));
   return (
     isRouteHandler(handle.value!) &&
     isServerSentEvents(stream.value!) &&
     knowsResponseParameters(Sample, 'handle') &&
-    [2, 3].every((index) => requestField(handle.value!, Sample, 'handle', index, []) !== undefined)
+    [2, 3, 4, 5].every((index) => requestField(handle.value!, Sample, 'handle', index, []) !== undefined)
   );
 }
 
 /**
  * An optional package can't be imported. So this stores a value under each key, and asks the provider with which that
- * package reads its metadata. An application without the package has no such provider.
+ * package reads its metadata. The module of the package is recognized by its public API, because that provider is private.
  * @param keys the metadata key for each method of that provider
  */
-function readsMetadata(keys: Readonly<Record<string, string>>): Requirement['isMet'] {
-  const entries = Object.entries(keys);
-  const isReader = (instance: object): boolean =>
-    Object.getPrototypeOf(instance)?.constructor?.name.endsWith('MetadataAccessor') === true &&
-    entries.some(([method]) => method in instance);
+function readsMetadata(
+  isOfPackage: (module: NestModule) => boolean,
+  keys: Readonly<Record<string, string>>,
+): Requirement['isMet'] {
   const reads = (reader: object, [method, key]: [string, string]): boolean => {
     const sample = (): void => {};
     Reflect.defineMetadata(key, [{}], sample);
     return Boolean((reader as Record<string, ((target: object) => unknown) | undefined>)[method]?.(sample));
   };
-  return (modules) =>
-    instancesOf(modules.values())
-      .filter(isReader)
-      .every((reader) => entries.every((entry) => reads(reader, entry)));
+  const isReader = (instance: object): boolean => Object.entries(keys).every((entry) => reads(instance, entry));
+  return (modules) => {
+    const found = [...modules.values()].filter((module) => usesDiscovery(module) && isOfPackage(module));
+    return found.length === 0 || instancesOf(found).some(isReader);
+  };
+}
+
+/** Of the modules of a package, only the one that looks for decorated methods reads their metadata. */
+function usesDiscovery({ imports }: NestModule): boolean {
+  return [...imports].some(({ metatype }) => metatype === DiscoveryModule);
+}
+
+function isEventEmitterModule({ metatype, exports }: NestModule): boolean {
+  const isEmitter = (token: unknown): boolean => typeof token === 'function' && 'emitAsync' in (token.prototype ?? {});
+  return metatype.name === 'EventEmitterModule' && [...exports].some(isEmitter);
+}
+
+function isBullMqModule({ metatype }: NestModule): boolean {
+  return 'registerQueue' in metatype && 'registerFlowProducer' in metatype;
+}
+
+function isBullModule(module: NestModule): boolean {
+  return module.metatype.name === 'BullModule' && 'registerQueue' in module.metatype && !isBullMqModule(module);
 }

@@ -1,0 +1,8 @@
+import { Logger } from '@nestjs/common';
+
+/** @param effect what doesn't work, because the package has changed a private member */
+export function warnOfVersion(packageName: string, effect: string): void {
+  new Logger('WithLock').warn(
+    `This version of ${packageName} is not supported. ${effect} Update nestjs-fenced-lock, or install an earlier version of that package.`,
+  );
+}
