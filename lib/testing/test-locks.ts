@@ -4,6 +4,7 @@ import type { Runtime } from '../common/runtime.js';
 import { runWithTick, type Tick } from '../jobs/job.js';
 import { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
+import { PostponedError, type QueueJob } from '../nest/calls/postponed-job.js';
 import { managerProperty } from '../nest/decorators/inject-lock-manager.decorator.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
@@ -41,6 +42,7 @@ export interface TestLocksSetup {
 /** Helpers for tests of an application with locks. Get them with `app.get(TestLocks)`. */
 export class TestLocks {
   private readonly elsewhere: LockManager;
+  private readonly queueJobs = new WeakMap<object, { attemptsStarted: number; attemptsMade: number }>();
   private repeats = 0;
 
   constructor(private readonly setup: TestLocksSetup) {
@@ -99,6 +101,34 @@ export class TestLocks {
       );
     }
     await catchUpAtOnce(scheduledJobs, own, downtimeMs);
+  }
+
+  /**
+   * Gives a job to a processor as a worker of BullMQ does, without a queue: `processJob(invoices, { data: { id: 7 } })`.
+   * Rejects if the job fails. To start a job again, pass the same object.
+   * @returns the `result` of the processor, or `postponedMs` if `onBusy: 'postpone'` has given the job back. In a queue,
+   * that delay is up to half shorter, at random.
+   */
+  async processJob<Job extends object, Result>(
+    processor: { process(job: Job, token?: string): Promise<Result> },
+    job: Partial<Job>,
+  ): Promise<{ readonly result?: Result; readonly postponedMs?: number }> {
+    if (typeof job !== 'object' || job === null)
+      throw failure('Give the job as an object, such as { data: { id: 7 } }.');
+    const { attemptsMade = 0 } = job as Partial<QueueJob>;
+    const counts = this.queueJobs.get(job) ?? { attemptsStarted: attemptsMade, attemptsMade };
+    this.queueJobs.set(job, counts);
+    counts.attemptsStarted++;
+    const members: QueueJob = { ...counts, token: 'test', moveToDelayed: () => Promise.resolve() };
+    // The copy keeps the methods of a class.
+    const started = Object.assign(Object.create(Object.getPrototypeOf(job) as object | null) as Job, job, members);
+    try {
+      return { result: await processor.process(started, started.token) };
+    } catch (error) {
+      if (error instanceof PostponedError) return { postponedMs: error.fullDelayMs };
+      counts.attemptsMade++;
+      throw error;
+    }
   }
 
   /** @throws AssertionError if the key is free at the moment */

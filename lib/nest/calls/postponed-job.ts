@@ -13,6 +13,16 @@ export interface QueueJob {
 
 const POSTPONE_BACKOFF = new Backoff(500, 30_000);
 
+/** A worker recognizes this error by its name, or in BullMQ 5.0 by its message, and then neither fails nor completes the job. */
+export class PostponedError extends Error {
+  override readonly name = 'DelayedError';
+
+  /** @param fullDelayMs the delay before it was shortened at random */
+  constructor(readonly fullDelayMs: number) {
+    super('DelayedError');
+  }
+}
+
 /** False if other code than a worker calls the processor, and before BullMQ 5, where a delay uses an attempt. */
 export function canPostpone(job: unknown): job is QueueJob {
   const { token, attemptsStarted, moveToDelayed } = (job ?? {}) as Partial<QueueJob>;
@@ -24,6 +34,5 @@ export async function postpone(job: QueueJob): Promise<Error> {
   const earlierDelays = Math.max(0, job.attemptsStarted - job.attemptsMade - 1);
   const delayMs = Math.round(POSTPONE_BACKOFF.pauseMs(earlierDelays, systemRuntime.random));
   await job.moveToDelayed(Date.now() + delayMs, job.token);
-  // The worker recognizes this error by its name, and then neither fails nor completes the job.
-  return Object.assign(new Error('bullmq:movedToDelayed'), { name: 'DelayedError' });
+  return new PostponedError(POSTPONE_BACKOFF.pauseMs(earlierDelays));
 }

@@ -6,7 +6,8 @@ const snippets = new Snippets('docs/testing.md');
 await snippets.write();
 
 // These examples define tests.
-await snippets.claim('holdElsewhere').load();
+await snippets.claim('loseLock').load();
+await snippets.claim('processJob').load();
 await snippets.claim('defineStoreContract').load();
 
 describe('The page on testing', () => {
@@ -14,6 +15,6 @@ describe('The page on testing', () => {
 
   it('runs all examples', () => {
     // The first one is the service under test.
-    expect(snippets.claims).toEqual([0, 1, 1]);
+    expect(snippets.claims).toEqual([0, 1, 1, 1]);
   });
 });
