@@ -8,7 +8,8 @@ import type { Job } from './job.js';
 
 /* What operators read about jobs, in the log, on the command line and on the dashboard. */
 
-const COMMAND = 'npx nestjs-fenced-lock jobs';
+const CLI = 'npx nestjs-fenced-lock';
+const COMMAND = `${CLI} jobs`;
 
 /** The command line and the dashboard don't know which instances have a job. */
 type ReportedJob = JobStatus & Partial<Attention>;
@@ -101,7 +102,7 @@ function commandFor(job: string, flags: string): string {
 
 function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: string): string {
   const advice = hasJob
-    ? 'This instance has the job, and starts it at its next time if its key is free.'
+    ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
     : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
   if (!run) return `It has never started. ${advice}`;
   const start = `The last run started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
@@ -141,8 +142,10 @@ export function describeRecovery(name: string): string {
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a retry starts it. */
 export function describeEarlierRun({ name, runs }: JobStatus, incomplete: IncompleteRun): string {
-  const { scheduledAt, retry, result } = incomplete;
-  const advice = 'If later runs do not cover its work, call the method yourself with that time.';
+  const { scheduledAt, retry, result, attempts } = incomplete;
+  // A run that has started may have done a part of its work.
+  const check = attempts > 0 ? 'Check what was done. ' : '';
+  const advice = `${check}If later runs do not cover its work, call the method yourself with that time.`;
   if (retry === 'requested')
     return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
   const run = findRun(runs, incomplete);
@@ -158,11 +161,11 @@ export function describeCompletion(name: string, time: number): string {
 }
 
 export function describeBrokenRetryRule(name: string, error: unknown): string {
-  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated: ${messageOf(error)}`;
+  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated. Correct it, so that it returns true or false for each error. Its own error: ${messageOf(error)}`;
 }
 
 export function describePause({ name, paused }: JobStatus): string {
-  return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}.`;
+  return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}. To let it run again, use \`--resume\`.`;
 }
 
 export function describeIgnoredPause(name: string): string {
@@ -233,7 +236,10 @@ export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time:
 }
 
 export function describeUnrecorded({ message }: Error): string {
-  return `The runs of scheduled jobs are not recorded. ${message}`;
+  return (
+    `The runs of scheduled jobs are not recorded. ${message} Jobs still run, but missed runs are neither reported nor caught up. ` +
+    'Fix that cause, and then restart the application, or wait for an hour.'
+  );
 }
 
 export const RETRY_REMEDY =

@@ -268,7 +268,7 @@ describe('The history of scheduled jobs', () => {
     await record('job', 'done', event({}));
     expect(store.calls.appendToLog).toBe(2);
     expect(warnings).toEqual([
-      'The runs of scheduled jobs are not recorded. The history of scheduled jobs is unavailable: postgres: no table.',
+      expect.stringContaining('are not recorded. The history of scheduled jobs is unavailable: postgres: no table.'),
     ]);
   });
 

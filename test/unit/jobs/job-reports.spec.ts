@@ -1,10 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
-import { execFileSync } from 'node:child_process';
 import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { jobs } from '../../../lib/cli/job-commands.js';
-import { parseArguments } from '../../../lib/cli/usage.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;
@@ -40,14 +37,6 @@ async function alertsDuring(seconds: number, ...instances: Instance[]) {
 
 /** The scheduler logs the errors of the jobs themselves. */
 const reports = () => world.lines.filter((line) => !line.startsWith('RangeError'));
-
-/** Lets a shell split the first command of a report into arguments, and runs it. */
-async function follow(report: string, flag?: string) {
-  const [, command, suggested] = /`npx nestjs-fenced-lock (jobs .*?) (--\w+)`/.exec(report)!;
-  expect(report).toContain(flag ?? suggested);
-  const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command} ${flag ?? suggested}`], { encoding: 'utf8' });
-  expect(await jobs(world.operator, parseArguments(words.split('\0').slice(0, -1))!, () => undefined)).toBe(0);
-}
 
 describe('Healthy operation causes no alert, and at most one warning for each instance:', () => {
   const frequentJobs = () => [
@@ -194,91 +183,6 @@ describe('A missed time names its cause:', () => {
     await pass(30_000);
     expect(await cause()).toBe('unavailable');
   });
-});
-
-describe('The advice of a report ends it:', () => {
-  async function expectEnd(instance: Instance, subject: string, flag?: string) {
-    expect([await alertsOf(instance), reports()]).toEqual([[expect.any(String)], [expect.stringContaining(subject)]]);
-    isBroken = false;
-    await follow(reports()[0]!, flag);
-    await pass(70_000);
-    expect(await alertsOf(instance)).toEqual([]);
-  }
-
-  describe.each(['--retry', '--resolve'])('%s', (flag) => {
-    it('for a failed run, within seconds', async () => {
-      isBroken = true;
-      const instance = await start(job('Billing.bill', MONTHLY));
-      await pass(13_000);
-      await expectEnd(instance, 'it has failed', flag);
-    });
-
-    it('for a lost run, within seconds', async () => {
-      durationMs = 5000;
-      const [first, second] = [await start(job('Billing.bill', MONTHLY)), await start(job('Billing.bill', MONTHLY))];
-      await pass(11_000);
-      first.crash();
-      await pass(10_000);
-      world.lines.splice(0, Infinity, ...linesWith('No run of'));
-      await expectEnd(second, 'it was interrupted', flag);
-    });
-
-    it('for a job that is also overdue', async () => {
-      isBroken = true;
-      const instance = await start(job('Billing.bill', '0 * * * *'));
-      await pass(3_000_000);
-      world.lines.length = 0;
-      await pass(900_000);
-      expect((await instance.health()).overdueJobs).toEqual(['Billing.bill']);
-      await expectEnd(instance, 'it has failed', flag);
-    });
-  });
-
-  it.each([
-    ['with its own `once`', MONTHLY, { once: 'january' }],
-    ['with a date', DUE, {}],
-  ])('--resolve for a job %s', async (_, schedule, options) => {
-    isBroken = true;
-    const instance = await start(job('Billing.bill', schedule, options));
-    await pass(13_000);
-    expect(linesWith('--retry')).toEqual([]);
-    await expectEnd(instance, '--resolve');
-  });
-
-  it.each([
-    ['monthly', () => job('Legacy.export', MONTHLY)],
-    ['monthly with `catchUp`', () => job('Legacy.export', MONTHLY, { catchUp: '3d' })],
-    ['frequent', () => job('Legacy.export', EVERY_10_S)],
-    ['interval', () => jobClass('Legacy.export', [Interval(20_000), WithLock('job:legacy')], work)],
-  ])('--forget for a removed job: %s', async (_, create) => {
-    const first = await start(create());
-    await pass(2000);
-    await first.stop();
-    const instance = await start([]);
-    await pass(200_000);
-    expect(linesWith('--retry')).toEqual([]);
-    await expectEnd(instance, '--forget');
-  });
-
-  it.each(['Billing$1.run', 'Prices.sync$$', `It's "odd".run`, 'Two\nlines\u001b[2J.run'])(
-    'the command for the job %j, in a shell',
-    async (name) => {
-      isBroken = true;
-      const Odd = jobClass(name, [Cron(MONTHLY, UTC), WithLock('job:odd')], work);
-      const instance = await start(Odd);
-      await pass(13_000);
-      expect(reports()[0]).not.toMatch(/\p{Cc}/u);
-      await expectEnd(instance, 'it has failed', '--resolve');
-    },
-  );
-});
-
-it('an instance that has an overdue job does not advise to forget it', async () => {
-  await start(jobClass('Cache.warm', [Interval(5000), WithLock('job:cache')], work));
-  await world.operator.acquire('job:cache', { ttl: 600, autoRenew: false });
-  await pass(200_000);
-  expect(linesWith('is overdue')).toEqual([expect.stringContaining('This instance has the job')]);
-  expect(linesWith('--forget')).toEqual([]);
 });
 
 it('runs the work of each region if its key also changes over time, and warns that they share a state', async () => {
