@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { withAbandonedRun } from './abandoned-run.js';
 import type { JobInspector } from './job-inspector.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
 import { IDLE_CHECK_MS, planJob, URGENT_CHECK_MS, type Plan } from './job-planner.js';
@@ -225,8 +226,11 @@ export class JobMonitor {
     const { history, records, ownJobs } = this.jobs;
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
     // Nobody may read the log of a script.
-    if (plan.earlier.length > 0 && ownJobs.host!.isReady())
+    if (plan.earlier.length > 0 && ownJobs.host!.isReady()) {
+      records.change(own.job, (current, now) => withAbandonedRun(current, plan.earlier, own.schedule, now));
       records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
+      if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);
+    }
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),

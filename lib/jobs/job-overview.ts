@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
+import { withResolvedRun } from './abandoned-run.js';
 import { latestEntry, toIncompleteRun } from './incomplete-run.js';
 import { toAttention, type Attention, type WatchedJob } from './job-attention.js';
 import { toNoteEvent, type JobInspector } from './job-inspector.js';
@@ -82,6 +83,16 @@ export class JobOverview {
     }
     const job = await this.#find(name);
     if (!job) return undefined;
+    const shownTime = Number(job.status.incomplete?.scheduledAt);
+    if (
+      kind === 'resolved' &&
+      shownTime === job.record.abandoned?.time &&
+      shownTime === Number(expected ?? shownTime)
+    ) {
+      const record = this.records.change(job.record.label, withResolvedRun);
+      await this.#save(job);
+      return record;
+    }
     // A run that was resolved by mistake can still be repeated.
     const undecided = { ...job.record, decision: undefined };
     const entry = latestEntry(undecided, job.now);

@@ -124,6 +124,16 @@ export interface Pause {
   readonly until?: number | undefined;
 }
 
+/** With `times: 'all'`: a run that was given up before a later one, which does not cover its work. */
+export interface AbandonedRun {
+  /** Orders the copies: the scheduled time, and 1 ms more once the run is resolved. */
+  readonly at: number;
+  readonly time: number;
+  readonly state: 'failed' | 'lost';
+  readonly attempts: number;
+  readonly isResolved?: boolean | undefined;
+}
+
 export interface JobRecord {
   readonly label: JobLabel & { readonly at: number };
   /** The one that was confirmed last comes first. Empty if the job is not registered. */
@@ -139,6 +149,8 @@ export interface JobRecord {
   readonly decision?: Decision | undefined;
   /** The last one, also after its end. */
   readonly pause?: Pause | undefined;
+  /** The last one. */
+  readonly abandoned?: AbandonedRun | undefined;
 }
 
 export type RecordPart = Partial<JobRecord>;
@@ -204,7 +216,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
   const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
-  const latestFact = <Name extends 'success' | 'decision' | 'pause'>(name: Name): JobRecord[Name] => {
+  const latestFact = <Name extends 'success' | 'decision' | 'pause' | 'abandoned'>(name: Name): JobRecord[Name] => {
     const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
     return highest(facts, ({ at }) => [at]) as JobRecord[Name];
   };
@@ -233,6 +245,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     success: latestFact('success'),
     decision: latestFact('decision'),
     pause: latestFact('pause'),
+    abandoned: latestFact('abandoned'),
   };
   return compact(merged, now);
 }

@@ -1,3 +1,4 @@
+import { findAbandonedRun } from './abandoned-run.js';
 import { findIncompleteRun, latestEntry, type IncompleteRun } from './incomplete-run.js';
 import { isPaused, isSettled, isSuspended, recordIdOf, START_GRACE_MS, type JobRecord } from './job-record.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from './storage/job-events.js';
@@ -47,7 +48,7 @@ export interface JobStatus {
   readonly nextAt?: Date;
   /** No run has succeeded for two periods and a minute, and no operator has resolved the latest one. */
   readonly overdue: boolean;
-  /** Set if the latest scheduled time has no completed run, and none is running. */
+  /** Set if the latest scheduled time has no completed run, and none is running. Otherwise, with `times: 'all'`, the last earlier run that was given up. */
   readonly incomplete?: IncompleteRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
   readonly resolved?: true;
@@ -85,7 +86,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const nextAt = isSuspended(record, current) ? undefined : current.nextAt;
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
-  const incomplete = withLostCall(findIncompleteRun(record, now), runs);
+  const incomplete = withLostCall(findIncompleteRun(record, now), runs) ?? findAbandonedRun(record);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
   // An interval has no later times that would end the effect of the decision.

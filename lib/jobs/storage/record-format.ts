@@ -1,6 +1,7 @@
 import {
   MISS_CAUSES,
   RUN_STATES,
+  type AbandonedRun,
   type Decision,
   type JobLabel,
   type JobRecord,
@@ -65,6 +66,13 @@ const ITEMS = {
     at: isTime,
   } satisfies Fields<Decision>,
   pause: { at: isTime, by: isText, since: isTime, until: optional(isTime) } satisfies Fields<Pause>,
+  abandoned: {
+    at: isTime,
+    time: isTime,
+    state: (value) => value === 'failed' || value === 'lost',
+    attempts: Number.isInteger,
+    isResolved: isFlag,
+  } satisfies Fields<AbandonedRun>,
   success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,
   schedule: {
     text: isText,
@@ -106,7 +114,7 @@ export function ifShort(text: string | undefined): string | undefined {
 
 /** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
-  const { label, times, decision, pause, success, schedules } = record;
+  const { label, times, decision, pause, abandoned, success, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times.map(({ key, mark, firstKey, ...entry }) =>
@@ -114,6 +122,7 @@ export function encodeRecord(record: JobRecord): string[] {
     ),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
+    ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
     ...(success ? [encodeItem('success', success)] : []),
     ...schedules.map((schedule) => encodeItem('schedule', schedule)),
     encodeItem('limits', record),
@@ -153,6 +162,7 @@ function toPart(type: ItemType, fields: object): RecordPart {
       return { schedules: [fields as RecordedSchedule] };
     case 'decision':
     case 'pause':
+    case 'abandoned':
     case 'success':
       return { [type]: fields };
     case 'limits':

@@ -256,6 +256,26 @@ export function incompleteRuns(): void {
     expect(work.done).toEqual(['0']);
   });
 
+  it("--resolve for a run of `times: 'all'` that has failed before later ones, also after a restart", async () => {
+    const create = () => cronJob(RARE, { catchUp: { within: '1d', times: 'all' } });
+    const first = await start(create());
+    await passUntil(5000);
+    await stopAll(first);
+    await passUntil(3 * PERIOD_MS + 10_000);
+    work.isBroken = true;
+    const second = await start(create());
+    while (!world.lines.includes('RangeError')) await pass(50);
+    work.isBroken = false;
+    await pass(10_000);
+    expect([work.done, await alertsOf(second)]).toEqual([['0', '40', '60'], [NAME]]);
+    await stopAll(second);
+    const third = await start(create());
+    await pass(5000);
+    expect(await alertsOf(third)).toEqual([NAME]);
+    await follow(readLog('03:20:00 UTC'), '--resolve');
+    await expectEnd(third);
+  });
+
   describe('calling the method for an earlier time', () => {
     /** The next scheduled time comes before the new instance has looked at the job. */
     async function callAfterNextRun(subject: string): Promise<void> {
