@@ -19,7 +19,7 @@ export function withAbandonedRun(
   const time = Number(run.scheduledAt);
   if (!timeAfter || isFrequent(time, timeAfter(time))) return record;
   const state = run.result === 'failed' ? 'failed' : 'lost';
-  return merge(record, [{ abandoned: { at: time, time, state, attempts: run.attempts } }], now);
+  return merge(record, [{ abandoned: { at: time, time, state, executions: run.attempts } }], now);
 }
 
 export function withResolvedRun(record: JobRecord, now: number): JobRecord {
@@ -31,6 +31,6 @@ export function withResolvedRun(record: JobRecord, now: number): JobRecord {
 
 export function findAbandonedRun({ abandoned }: JobRecord): IncompleteRun | undefined {
   if (!abandoned || abandoned.isResolved) return undefined;
-  const { time, state, attempts } = abandoned;
-  return { scheduledAt: new Date(time), result: state, attempts, resolveOnly: true };
+  const { time, state, executions } = abandoned;
+  return { scheduledAt: new Date(time), result: state, attempts: executions, resolveOnly: true };
 }

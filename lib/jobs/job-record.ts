@@ -130,7 +130,7 @@ export interface AbandonedRun {
   readonly at: number;
   readonly time: number;
   readonly state: 'failed' | 'lost';
-  readonly attempts: number;
+  readonly executions: number;
   readonly isResolved?: boolean | undefined;
 }
 

@@ -48,7 +48,10 @@ export interface JobStatus {
   readonly nextAt?: Date;
   /** No run has succeeded for two periods and a minute, and no operator has resolved the latest one. */
   readonly overdue: boolean;
-  /** Set if the latest scheduled time has no completed run, and none is running. Otherwise, with `times: 'all'`, the last earlier run that was given up. */
+  /**
+   * Set if the latest scheduled time has no completed run, and none is running. With `times: 'all'`, it can also be the
+   * last earlier run that was given up.
+   */
   readonly incomplete?: IncompleteRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
   readonly resolved?: true;

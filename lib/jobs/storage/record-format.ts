@@ -70,7 +70,7 @@ const ITEMS = {
     at: isTime,
     time: isTime,
     state: (value) => value === 'failed' || value === 'lost',
-    attempts: Number.isInteger,
+    executions: Number.isInteger,
     isResolved: isFlag,
   } satisfies Fields<AbandonedRun>,
   success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,

@@ -17,7 +17,7 @@ const EXEMPT = [
   'because this application is shutting down',
   // Their advice is to install another version. See startup-check.spec.ts.
   'is not supported',
-  // See job-reports.spec.ts.
+  // See contract.spec.ts.
   'function describeSharedState',
 ];
 

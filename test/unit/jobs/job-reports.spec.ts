@@ -184,14 +184,3 @@ describe('A missed time names its cause:', () => {
     expect(await cause()).toBe('unavailable');
   });
 });
-
-it('runs the work of each region if its key also changes over time, and warns that they share a state', async () => {
-  const keys: string[] = [];
-  for (const region of ['eu', 'us']) {
-    const keyOf = () => `${region}:${new Date().getUTCHours()}`;
-    await start(jobClass('Billing.bill', [Cron('5 * * * *', UTC), WithLock(keyOf)], () => keys.push(keyOf())));
-  }
-  await pass(3 * 3_600_000);
-  expect(keys.sort()).toEqual(['eu:3', 'eu:4', 'eu:5', 'us:3', 'us:4', 'us:5']);
-  expect(linesWith('give each its own `name`')).not.toEqual([]);
-});

@@ -1,0 +1,138 @@
+import { describe, expect, it } from '@jest/globals';
+import { findAbandonedRun, withAbandonedRun, withResolvedRun } from '../../../lib/jobs/abandoned-run.js';
+import type { IncompleteRun } from '../../../lib/jobs/incomplete-run.js';
+import { advanceBacklog, findBacklogStart } from '../../../lib/jobs/job-backlog.js';
+import { hasEarlierWork, planJob } from '../../../lib/jobs/job-planner.js';
+import { merge, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
+import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/job-transitions.js';
+import type { JobSchedule } from '../../../lib/jobs/job.js';
+import { DAILY, DAY, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
+
+const SINCE = schedule().since;
+const NOW = T + HOUR;
+const WINDOW_MS = 1000 * DAY;
+const ALL = { catchUpMs: WINDOW_MS, catchUpAttempts: 3, catchesUpAll: true };
+const RULES = { attempts: 3, isForAllTimes: true, retriesError: undefined };
+const OWN = { job: { ...JOB, catchUpMs: WINDOW_MS, catchUpRules: RULES }, schedule: DAILY };
+
+const on = (day: number, state: TimeEntry['state'], changes: Partial<TimeEntry> = {}) =>
+  entry(state, { time: T + day * DAY, backlog: SINCE, catchUpUntil: T + day * DAY + WINDOW_MS, ...changes });
+const withTimes = (times: TimeEntry[], changes = {}) =>
+  record({ schedules: [schedule({ nextAt: T + DAY, ...ALL, ...changes })], times });
+const LEFT_OUT = { catchUpUntil: undefined };
+const dayOf = (time: number) => (time - T) / DAY;
+/** A time that is left out is in brackets. */
+const list = (job: JobRecord | undefined) =>
+  job?.times.map(({ time, catchUpUntil }) => (catchUpUntil ? `${dayOf(time)}` : `(${dayOf(time)})`)).join(' ');
+
+describe('The start of a backlog', () => {
+  /** Three days in each week, with gaps of 1, 2 and 4 days. */
+  const irregular = (time: number): number => {
+    const next = DAILY.timeAfter(time);
+    return [0, 1, 3].includes(((dayOf(next) % 7) + 7) % 7) ? next : irregular(next);
+  };
+
+  it.each([
+    ['one time', DAILY.timeAfter, 0, [0, 0]],
+    ['100 times', DAILY.timeAfter, -99, [-99, -99]],
+    ['101 times', DAILY.timeAfter, -100, [-99, -100]],
+    ['many times of an irregular schedule', irregular, -700, [-231, -235]],
+  ])('with %s', (_, timeAfter, firstDay, expected) => {
+    const { start, before } = findBacklogStart(timeAfter, T + firstDay * DAY, T);
+    expect([start, before].map(dayOf)).toEqual(expected);
+  });
+});
+
+describe('A backlog', () => {
+  it.each<[string, TimeEntry[], string | undefined]>([
+    ['gets its next time when the first one has started', [on(-3, 'running'), on(0, 'missed')], '-3 -2 0'],
+    ['or is left out', [on(-3, 'missed', LEFT_OUT), on(0, 'missed')], '(-3) -2 0'],
+    ['not while the first one waits', [on(-3, 'missed'), on(0, 'missed')], undefined],
+    ['nor before a time that has run', [on(-3, 'running'), on(0, 'running')], undefined],
+    ['nor between successive times', [on(-1, 'running'), on(0, 'missed')], undefined],
+    ['nor across a pause', [on(-3, 'running', { backlog: 1 }), on(0, 'missed')], undefined],
+    ['nor after a call', [on(-3, 'lost', { isCall: true }), on(0, 'missed')], undefined],
+    ['leaves out a time at the end of its window', [on(0, 'missed', { catchUpUntil: NOW })], '(0)'],
+    ['but not before', [on(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
+    ['and no time of another job', [on(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
+  ])('%s', (_, times, expected) => {
+    expect(list(advanceBacklog(withTimes(times), DAILY.timeAfter, NOW))).toBe(expected);
+  });
+
+  it.each([
+    ['one time', 0, WINDOW_MS, '0'],
+    ['a few times', -5, WINDOW_MS, '-5 0'],
+    ['too many times', -200, WINDOW_MS, '(-200) (-100) -99 0'],
+    ['times outside of the window', -90, 3 * DAY, '(-90) (-3) -2 0'],
+  ])('after a downtime with %s', (_, firstDay, catchUpMs, expected) => {
+    const stored = withTimes([], { nextAt: T + firstDay * DAY, catchUpMs });
+    expect(list(reached(stored, OWN, NOW, NOW))).toBe(expected);
+  });
+
+  it.each<[string, TimeEntry[], string]>([
+    ['waiting times', [on(-2, 'missed'), on(-1, 'missed'), on(0, 'missed')], '-2 0'],
+    ['its limit', [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')], '(-2) -1 0'],
+    ['a pause', [on(-2, 'missed', { backlog: 1 }), on(-1, 'missed'), on(0, 'missed')], '-2 -1 0'],
+    [
+      "times without `times: 'all'`",
+      [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')].map((each) => ({ ...each, backlog: undefined })),
+      '(-2) 0',
+    ],
+  ])('keeps only the entries at the ends of %s', (_, times, expected) => {
+    expect(list(merge(withTimes(times), [], NOW))).toBe(expected);
+  });
+
+  it('has the time at which its schedule was registered, also in each execution', () => {
+    const execution = { time: T, token: 20, key: 'billing', holder: 'a' };
+    const unregistered = record({ schedules: [] });
+    expect([withTimes([]), unregistered].map((job) => newEntry(job, OWN, T, NOW).backlog)).toEqual([SINCE, NOW]);
+    const lasts = [on(0, 'lost', { backlog: 1 }), on(0, 'lost', { backlog: undefined })];
+    expect(lasts.map((last) => nextExecution(withTimes([last]), OWN, execution, NOW).backlog)).toEqual([1, SINCE]);
+    expect(started(unregistered, OWN, on(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
+  });
+});
+
+describe('The turn in a backlog', () => {
+  const NO_BACKLOG = { backlog: undefined };
+
+  it.each<[string, JobRecord, number | undefined, boolean]>([
+    ['the oldest time', withTimes([on(-1, 'missed'), on(0, 'missed')]), -1, true],
+    ['the only time', withTimes([on(0, 'missed')]), 0, false],
+    ['the time after a completed one', withTimes([on(-1, 'done'), on(0, 'missed')]), 0, false],
+    ['none while an earlier one runs', withTimes([on(-1, 'running'), on(0, 'missed')]), undefined, true],
+    ['also while a later one runs', withTimes([on(-1, 'lost'), on(0, 'running')]), -1, true],
+    ['none if all are done', withTimes([on(0, 'done')]), undefined, false],
+    ['the latest time, if the option is new', withTimes([on(-1, 'lost', NO_BACKLOG), on(0, 'missed')]), 0, false],
+    ['or removed', withTimes([on(-1, 'lost'), on(0, 'missed')], { catchesUpAll: undefined }), 0, false],
+    ['none after the next time, without the option', withTimes([on(-1, 'lost', NO_BACKLOG)]), undefined, false],
+  ])('%s', (_, job, day, isEarlier) => {
+    const { start } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
+    expect([start && dayOf(start.time), hasEarlierWork(job, T, NOW)]).toEqual([day, isEarlier]);
+  });
+});
+
+describe('A run that a backlog has given up', () => {
+  const run = (day: number, result: IncompleteRun['result'], attempts = 1) => ({
+    scheduledAt: new Date(T + day * DAY),
+    result,
+    attempts,
+  });
+
+  it.each<[string, JobRecord, IncompleteRun[], JobSchedule, IncompleteRun | undefined]>([
+    [
+      'is the last one that has started',
+      withTimes([]),
+      [run(-3, 'lost'), run(-2, 'failed'), run(-1, 'missed', 0)],
+      DAILY,
+      run(-2, 'failed'),
+    ],
+    ['can be lost', withTimes([]), [run(-1, 'lost', 3)], DAILY, run(-1, 'lost', 3)],
+    ['is no missed time', withTimes([]), [run(-1, 'missed', 0)], DAILY, undefined],
+    ["needs `times: 'all'`", record(), [run(-1, 'lost')], DAILY, undefined],
+    ['is not kept for a frequent job', withTimes([]), [run(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
+  ])('%s', (_, job, earlier, own, expected) => {
+    const next = withAbandonedRun(job, earlier, own, NOW);
+    expect(findAbandonedRun(next)).toEqual(expected && { ...expected, resolveOnly: true });
+    expect(findAbandonedRun(merge(withResolvedRun(next, NOW), [next], NOW))).toBeUndefined();
+  });
+});

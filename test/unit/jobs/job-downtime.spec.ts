@@ -1,0 +1,58 @@
+import { describe, expect, it } from '@jest/globals';
+import { findIncompleteRun } from '../../../lib/jobs/incomplete-run.js';
+import type { JobRecord } from '../../../lib/jobs/job-record.js';
+import { observed, started, type ScheduledJob } from '../../../lib/jobs/job-transitions.js';
+import { DATE_SCHEDULE } from '../../../lib/jobs/job.js';
+import { after, DAILY, DAY, entry, every, HOUR, MINUTE, OWN, record, schedule, T } from './record-fixtures.js';
+
+const NOW = T + HOUR;
+
+describe('The cause of a missed time', () => {
+  it.each<[string, number, ScheduledJob['refusal'], string | undefined]>([
+    ['is the absence of the instance', T + 1, undefined, 'absent'],
+    ['is unknown if it had the job', T, undefined, undefined],
+    ['is the refusal that it got', T + 1, { time: T, cause: 'busy' }, 'busy'],
+    ['but not that for another time', T, { time: T - DAY, cause: 'busy' }, undefined],
+  ])('%s', (_, since, refusal, cause) => {
+    const run = findIncompleteRun(observed(record(), { ...OWN, refusal }, { isOn: true, since }, NOW), NOW);
+    expect([run?.result, run?.cause]).toEqual(['missed', cause]);
+  });
+
+  it('is not reported for a skipped time', () => {
+    expect(findIncompleteRun(after([entry('skipped', { cause: 'busy' })]), NOW)).not.toHaveProperty('cause');
+  });
+});
+
+describe('A downtime postpones the time at which a job is overdue', () => {
+  const OVERDUE_AT = T + 20 * MINUTE;
+  const success = (overdueAt: number) => ({ success: { at: T - MINUTE, overdueAt } });
+  const PAUSE = { pause: { at: T - MINUTE, by: 'ops', since: T - MINUTE } };
+
+  it.each<[string, number, number, Partial<JobRecord>, boolean]>([
+    ['if it is frequent', 15 * MINUTE, T + 1, success(OVERDUE_AT), true],
+    ['not if it is rare', 20 * MINUTE, T + 1, success(OVERDUE_AT), false],
+    ['nor if the instance had the job at its next time', 15 * MINUTE, T, success(OVERDUE_AT), false],
+    ['nor twice after one success', 15 * MINUTE, T + 1, success(OVERDUE_AT - 1), false],
+    ['nor without a success', 15 * MINUTE, T + 1, {}, false],
+    ['nor in a pause', 15 * MINUTE, T + 1, { ...success(OVERDUE_AT), ...PAUSE }, false],
+  ])('%s', (_, periodMs, since, changes, isPostponed) => {
+    const stored = record({ schedules: [schedule({ overdueAt: OVERDUE_AT })], ...changes });
+    const next = observed(stored, { ...OWN, schedule: every(periodMs, 'daily') }, { isOn: true, since }, NOW);
+    expect(next.schedules[0]!.overdueAt! > OVERDUE_AT).toBe(isPostponed);
+  });
+});
+
+it('records that a schedule is an interval, which misses no times', () => {
+  const next = started(
+    record({ schedules: [] }),
+    { ...OWN, schedule: { ...DAILY, intervalMs: DAY } },
+    entry('running'),
+    T,
+  );
+  expect(next.schedules[0]!.isInterval).toBe(true);
+});
+
+it('can only resolve the run of a job with a date', () => {
+  const job = record({ schedules: [schedule({ text: DATE_SCHEDULE })], times: [entry('lost')] });
+  expect(findIncompleteRun(job, NOW)?.resolveOnly).toBe(true);
+});

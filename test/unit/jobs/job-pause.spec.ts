@@ -1,0 +1,52 @@
+import { describe, expect, it } from '@jest/globals';
+import { isHeldBack, planJob } from '../../../lib/jobs/job-planner.js';
+import { isInPause, isSuspended, type Pause } from '../../../lib/jobs/job-record.js';
+import { paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
+import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from './record-fixtures.js';
+
+const NOW = T + 5 * DAY + HOUR;
+const OPEN: Pause = { at: T + HOUR, by: 'ops', since: T + HOUR };
+const ENDED: Pause = { ...OPEN, until: T + 3 * DAY + HOUR };
+
+describe('A pause', () => {
+  it.each<[string, Pause | undefined, number, boolean, boolean]>([
+    ['that does not exist', undefined, T, false, false],
+    ['before its start', OPEN, OPEN.since - 1, false, true],
+    ['at its start', OPEN, OPEN.since, true, true],
+    ['that has ended, before its start', ENDED, OPEN.since - 1, false, false],
+    ['that has ended, before its end', ENDED, ENDED.until! - 1, true, true],
+    ['that has ended, at its end', ENDED, ENDED.until!, false, false],
+  ])('%s', (_, pause, time, isInside, isHeld) => {
+    expect([isInPause(record({ pause }), time), isHeldBack(record({ pause }), time)]).toEqual([isInside, isHeld]);
+  });
+
+  it.each<[string, Pause, number, boolean]>([
+    ['while it lasts', OPEN, NOW, true],
+    ['that was registered before its end', ENDED, ENDED.until! - 1, true],
+    ['but not a later one', ENDED, ENDED.until!, false],
+  ])('suspends a schedule %s', (_, pause, since, expected) => {
+    expect(isSuspended(record({ pause }), schedule({ since }))).toBe(expected);
+  });
+
+  it.each<[string, Pause, string[], number, number]>([
+    ['leaves only the times before it', OPEN, ['0 missed'], T + DAY, schedule().since],
+    ['and after it, where the schedule is registered again', ENDED, ['0 missed', '5 missed'], T + 6 * DAY, NOW],
+  ])('%s', (_, pause, expected, nextAt, since) => {
+    const next = reached(record({ pause }), OWN, NOW, NOW);
+    expect([days(next), next.schedules[0]]).toMatchObject([expected, { nextAt, since }]);
+  });
+
+  it('begins and ends once', () => {
+    const first = paused(record(), 'ops', T);
+    expect(paused(first, 'other', NOW).pause).toMatchObject({ by: 'ops', since: T });
+    expect(resumed(resumed(first, T + DAY), NOW).pause).toMatchObject({ since: T, until: T + DAY });
+    expect(resumed(record(), NOW).pause).toBeUndefined();
+  });
+
+  it('keeps an earlier run from being repeated until its end', () => {
+    const start = (pause: Pause) =>
+      planJob(after([entry('lost')], { pause }), { schedule: DAILY, doneBefore: 0, lagMs: 0 }, T + 3 * HOUR).start
+        ?.time;
+    expect([start(OPEN), start({ ...OPEN, until: T + 2 * HOUR })]).toEqual([undefined, T]);
+  });
+});
