@@ -45,7 +45,7 @@ it.each<[string, TimeEntry[], string | undefined, string[], string[]]>([
   ['a run by its first key', [EU, US_AGAIN], 'us', ['us 2 running'], ['us 2 running']],
   ['the only run, if it is repeated', [US], 'us 2', [], ['us lost']],
   ['none of several runs with other keys', [EU, US], 'us 2', [], []],
-  ['all runs without a key', [EU, US], undefined, ['eu done', 'us lost'], ['eu done', 'us lost']],
+  ['all runs without a key', [US_AGAIN], undefined, ['us 2 running'], ['us 2 running']],
   ['a miss', [entry('missed')], 'us', ['undefined missed'], ['undefined missed']],
   ['other times', [{ ...EU, time: T - DAY }], 'us', ['eu done'], ['eu done']],
 ])('an execution sees %s', (_, times, key, first, repeated) => {

@@ -26,17 +26,17 @@ const list = (job: JobRecord | undefined) =>
   job?.times.map(({ time, catchUpUntil }) => (catchUpUntil ? `${dayOf(time)}` : `(${dayOf(time)})`)).join(' ');
 
 describe('The start of a backlog', () => {
-  /** Three days in each week, with gaps of 1, 2 and 4 days. */
+  /** Four days in each week, with gaps of 1, 1, 2 and 3 days. */
   const irregular = (time: number): number => {
     const next = DAILY.timeAfter(time);
-    return [0, 1, 3].includes(((dayOf(next) % 7) + 7) % 7) ? next : irregular(next);
+    return [0, 1, 2, 4].includes(((dayOf(next) % 7) + 7) % 7) ? next : irregular(next);
   };
 
   it.each([
     ['one time', DAILY.timeAfter, 0, [0, 0]],
     ['100 times', DAILY.timeAfter, -99, [-99, -99]],
     ['101 times', DAILY.timeAfter, -100, [-99, -100]],
-    ['many times of an irregular schedule', irregular, -700, [-231, -235]],
+    ['many times of an irregular schedule', irregular, -700, [-174, -175]],
   ])('with %s', (_, timeAfter, firstDay, expected) => {
     const { start, before } = findBacklogStart(timeAfter, T + firstDay * DAY, T);
     expect([start, before].map(dayOf)).toEqual(expected);

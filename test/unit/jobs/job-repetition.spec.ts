@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../lib/jobs/job-planner.js';
 import { merge, type TimeEntry } from '../../../lib/jobs/job-record.js';
 import { withEntry } from '../../../lib/jobs/job-transitions.js';
-import { after, DAILY, days, entry, HOUR, SECOND, T } from './record-fixtures.js';
+import { after, DAILY, DAY, days, entry, HOUR, SECOND, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
 const ACTIVE = { schedule: DAILY, doneBefore: 0, lagMs: 0 };
@@ -54,4 +54,10 @@ describe('The calls of a calling job', () => {
     const calls = states.map((state, index) => call(`k${index}`, state, { at: T + index }));
     expect(days(merge(called(...calls), [], NOW)).at(-1)).toBe(expected);
   });
+});
+
+it('does not settle a lost run because of one that a wrong clock has started in the future', () => {
+  const plan = planJob(after([entry('lost'), entry('failed', { time: T + DAY })]), ACTIVE, NOW);
+  expect([plan.earlier, plan.settledBefore]).toEqual([[], T]);
+  expect(planJob(after([entry('failed'), entry('done', { time: T + DAY })]), ACTIVE, NOW).earlier).toEqual([]);
 });
