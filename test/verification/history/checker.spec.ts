@@ -80,22 +80,22 @@ const INVALID: readonly (readonly [string, string, readonly Operation[]])[] = [
   ],
   [
     'a repeated token',
-    'token repeated',
+    'equal tokens',
     [granted('a', 0, 1, 5), released('a', 2, 3), granted('b', 4, 5, 5), released('b', 6, 7)],
   ],
   [
     'a repeated token of overlapping calls',
-    'token repeated',
+    'equal tokens',
     [granted('a', 0, 9, 5), released('a', 10, 11), granted('b', 8, 20, 5)],
   ],
   [
     'a lower token than the previous one',
-    'token did not rise',
+    'did not rise',
     [granted('a', 0, 1, 5), released('a', 2, 3), granted('b', 4, 5, 4), released('b', 6, 7)],
   ],
   [
     'a lower token than one before the previous one',
-    'token did not rise',
+    'did not rise',
     [granted('a', 0, 1, 5), released('a', 2, 3), granted('b', 4, 5, 9), released('b', 6, 7), granted('c', 900, 901, 7)],
   ],
   [

@@ -1,3 +1,5 @@
+import { checkRecords } from '../invariants/invariant-checker.js';
+
 /**
  * One call of a process. Times come from the monotonic clock of the machine, which all processes share, in ms. The outcome of a call without a reply is `unknown`: it may have had an effect or not.
  */
@@ -161,23 +163,38 @@ function checkKey(operations: readonly Operation[], settings: CheckerSettings): 
   return [
     ...found,
     ...byToken.flatMap((hold) => hold.check()),
-    ...findOverlaps(byToken),
+    ...checkHolds(byToken),
     ...findWrongRefusals(inOrder, holds, settings),
   ];
 }
 
+/** Checks the shared invariants, and then the order of the holds. Each violation of the former also breaks that order. */
+function checkHolds(byToken: readonly Hold[]): string[] {
+  const grants = byToken.map(({ acquire: { key }, token, grantedAfter, grantedBefore }) => ({
+    key,
+    token,
+    startedAt: grantedAfter,
+    grantedAt: grantedBefore,
+  }));
+  const reliances = byToken.map(({ acquire: { key, process }, token, grantedBefore, heldUntil }) => ({
+    key,
+    holder: `${process} with ${token}`,
+    from: grantedBefore,
+    until: heldUntil,
+  }));
+  const found = checkRecords(grants, reliances).violations;
+  return found.length > 0 ? found : findImpossibleOrders(byToken);
+}
+
 /** Starts each hold as soon as it was requested and the previous one has ended, in the order of the tokens. */
-function findOverlaps(byToken: readonly Hold[]): string[] {
+function findImpossibleOrders(byToken: readonly Hold[]): string[] {
   const found: string[] = [];
   let freeFrom = Number.NEGATIVE_INFINITY;
   let before: Hold | undefined;
   for (const hold of byToken) {
     const began = Math.max(hold.grantedAfter, freeFrom);
-    if (before && hold.token === before.token) found.push(`token repeated: ${String(before)}; ${String(hold)}`);
-    else if (began > hold.grantedBefore) {
-      const isLower = before && hold.grantedBefore < before.grantedAfter;
-      found.push(`${isLower ? 'token did not rise' : 'two holders'}: ${String(before)}; ${String(hold)}`);
-    }
+    if (began > hold.grantedBefore)
+      found.push(`two holders in the order of the tokens: ${String(before)}; ${String(hold)}`);
     const ended = Math.max(began, hold.heldUntil);
     // Ignore a hold with a violation, so that it does not cause further ones.
     if (ended >= freeFrom) before = hold;

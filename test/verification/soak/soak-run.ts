@@ -4,7 +4,7 @@ import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { Prng } from '../simulation/prng.js';
-import { HoldChecker, type HoldRecord } from './audit.js';
+import { audit, type HoldRecord } from './audit.js';
 import type { ContenderSettings } from './contender.js';
 import { type Sample, findGrowth } from './resource-usage.js';
 import { RandomFaults, type Fault, startStore, type TestedStore, type StoreName } from './stores.js';
@@ -54,14 +54,13 @@ export async function soak(name: StoreName, forMs: number, seed: number): Promis
     for (const contender of contenders) contender.send('stop');
     await finished;
     const counted = await counters.mget(...KEYS);
-    const audit = new HoldChecker();
-    for (const hold of records.flatMap(({ holds }) => holds)) audit.add(hold);
+    const holds = records.flatMap((record) => record.holds);
     return {
-      holds: records.reduce((sum, { holds }) => sum + holds.length, 0),
-      holdsEach: records.map(({ holds }) => holds.length),
+      holds: holds.length,
+      holdsEach: records.map((record) => record.holds.length),
       faults: faults.count,
       violations: [
-        ...audit.violations(new Map(KEYS.map((key, index) => [key, Number(counted[index] ?? 0)]))),
+        ...audit(holds, new Map(KEYS.map((key, index) => [key, Number(counted[index] ?? 0)]))),
         ...records.flatMap(({ samples, warnings }) => [...findGrowth(samples), ...warnings]),
         ...(await leftovers(store)),
       ],

@@ -1,4 +1,5 @@
-import { HoldChecker } from '../../soak/audit.js';
+import { checkRecords } from '../../invariants/invariant-checker.js';
+import { audit } from '../../soak/audit.js';
 import type { LabServers } from '../lab-servers.js';
 import { Experiment } from './experiment.js';
 import type { InstanceProcess } from './instance-process.js';
@@ -45,11 +46,9 @@ export async function runScenario(
 async function evaluate(name: string, experiment: Experiment, problems: readonly string[]): Promise<ScenarioResult> {
   const { instances, ledger, faultStartedAt, faultEndedAt, recoveredAt } = experiment;
   const holds = instances.flatMap((instance) => instance.holds);
-  const audit = new HoldChecker();
-  for (const hold of holds) audit.add(hold);
   const counters = new Map<string, number>();
   for (const key of experiment.keys) counters.set(key, await ledger.read(key));
-  const audited = [...audit.violations(counters), ...findFallingTokens(holds), ...findRefusedHolders(holds)];
+  const audited = [...audit(holds, counters), ...findFallingTokens(holds), ...findRefusedHolders(holds)];
   const count = (pattern: RegExp): number => audited.filter((text) => pattern.test(text)).length;
   const gap = (of: readonly InstanceHold[]): number => longestGap(of, faultStartedAt, recoveredAt);
   return {
@@ -61,22 +60,19 @@ async function evaluate(name: string, experiment: Experiment, problems: readonly
     },
     ...{ recoveryMs: recoveredAt - faultEndedAt, lostLocks: holds.filter(({ lost }) => lost).length },
     states: allChanges(instances).map(({ to }) => to),
-    ...{ overlaps: count(/two holders|still held/), lostUpdates: count(/lost updates/), fallingTokens: count(/token/) },
+    ...{
+      overlaps: count(/^two holders|still held/),
+      lostUpdates: count(/lost updates/),
+      fallingTokens: count(/^equal tokens|did not rise/),
+    },
     violations: [...audited, ...findMissedStateChanges(instances), ...problems],
   };
 }
 
-/** Finds tokens that are not higher than those of all earlier grants. */
+/** Finds tokens that are not higher than those of all earlier grants, even if their attempts started before those. */
 function findFallingTokens(holds: readonly InstanceHold[]): string[] {
-  const highest = new Map<string, InstanceHold>();
-  const found: string[] = [];
-  for (const hold of [...holds].sort((a, b) => a.grantedAt - b.grantedAt)) {
-    const before = highest.get(hold.key);
-    if (before && before.token >= hold.token)
-      found.push(`the token of ${hold.key} did not rise: ${before.token}, then ${hold.token}`);
-    else highest.set(hold.key, hold);
-  }
-  return found;
+  const grants = holds.map((hold) => ({ ...hold, startedAt: hold.grantedAt }));
+  return checkRecords(grants, []).violations;
 }
 
 /** Finds refused writes of holders that had not lost their lock. They prove that there was a second holder. */

@@ -1,4 +1,5 @@
-import { GUARDS, type Guard, type HoldRecord, type Span } from './messages.js';
+import { checkRecords, type Grant, type Reliance } from '../../invariants/invariant-checker.js';
+import { GUARDS, type Guard, type HoldRecord } from './messages.js';
 import type { LoggedWrite } from './ledger.js';
 
 /** The keys that are left after the release of all locks. */
@@ -84,7 +85,9 @@ export function findingsOf(evidence: Evidence): Findings {
   const since = (start: number, end: number | null): number | null => (end === null ? null : end - start);
   const held = holds.findLast(({ long, worker }) => long && worker === holder);
   const next = held ? after(held.grantedAt, holder) : null;
-  const hasTokens = holds.some(({ token }) => token !== null);
+  const tokenGrants = grantsWithTokens(holds);
+  const hasTokens = tokenGrants.length > 0;
+  const { overlapMs, fallingTokens, repeatedTokens } = checkRecords(tokenGrants, reliancesOf(evidence, holds));
   const lastWrite = held?.writes.find(({ guard, at }) => guard === 'none' && at > (resumedAt ?? faultStartedAt));
   return {
     grants: grants.length,
@@ -95,9 +98,9 @@ export function findingsOf(evidence: Evidence): Findings {
         : null,
     lostUpdates: forEachGuard(evidence, lostUpdates),
     staleWrites: forEachGuard(evidence, staleWrites),
-    overlapMs: overlapMs(relianceTimes(evidence, holds)),
-    fallingTokens: hasTokens ? countFallingTokens(holds) : null,
-    repeatedTokens: hasTokens ? holds.length - new Set(holds.map(({ token }) => token)).size : null,
+    overlapMs,
+    fallingTokens: hasTokens ? fallingTokens : null,
+    repeatedTokens: hasTokens ? repeatedTokens : null,
     notifiedMs: held ? since(resumedAt ?? faultStartedAt, held.notifiedAt) : null,
     notifiedBeforeNextGrant:
       held && next !== null && next < held.endedAt ? held.notifiedAt !== null && held.notifiedAt < next : null,
@@ -148,41 +151,25 @@ function staleWrites(evidence: Evidence, guard: Guard): number {
   }).length;
 }
 
-interface RelianceTime {
-  readonly grantedAt: number;
-  readonly spans: readonly Span[];
+/** Some of the compared packages have no tokens. */
+function grantsWithTokens(holds: readonly HoldRecord[]): Grant[] {
+  return holds.flatMap(({ key, token, startedAt, grantedAt }) =>
+    token === null ? [] : { key, token, startedAt, grantedAt },
+  );
 }
 
-function relianceTimes({ killed, grants }: Evidence, holds: readonly HoldRecord[]): RelianceTime[] {
-  const reported = holds.map(({ grantedAt, reliedOnLock: spans }) => ({ grantedAt, spans }));
+/** Returns the times in which running workers relied on the lock. */
+function reliancesOf({ key, killed, grants }: Evidence, holds: readonly HoldRecord[]): Reliance[] {
+  const reported = holds.flatMap(({ worker, reliedOnLock }) =>
+    reliedOnLock.map(([from, until]) => ({ key, holder: worker, from, until })),
+  );
   // A killed worker does not report its hold. It is only known for holds that the experiment requested.
-  const killedHolds = killed.flatMap(({ worker, at }) =>
+  const ofKilled = killed.flatMap(({ worker, at }) =>
     grants
       .filter((one) => one.worker === worker && one.long && !holds.some(({ grantedAt }) => grantedAt === one.at))
-      .map((one) => ({ grantedAt: one.at, spans: [[one.at, at] as const] })),
+      .map((one) => ({ key, holder: worker, from: one.at, until: at })),
   );
-  return [...reported, ...killedHolds];
-}
-
-/** Returns how long two running workers relied on the lock at the same time. */
-export function overlapMs(times: readonly RelianceTime[]): number {
-  let sum = 0;
-  const inOrder = [...times].sort((a, b) => a.grantedAt - b.grantedAt);
-  inOrder.forEach((first, index) => {
-    const end = first.spans.at(-1)?.[1] ?? first.grantedAt;
-    for (const second of inOrder.slice(index + 1)) {
-      if (second.grantedAt > end) break;
-      for (const a of first.spans)
-        for (const b of second.spans) sum += Math.max(0, Math.min(a[1], b[1]) - Math.max(a[0], b[0]));
-    }
-  });
-  return sum;
-}
-
-/** Counts tokens that are not higher than a token granted before the attempt started. */
-export function countFallingTokens(holds: readonly HoldRecord[]): number {
-  return holds.filter((hold) => holds.some((other) => other.grantedAt < hold.startedAt && other.token! >= hold.token!))
-    .length;
+  return [...reported, ...ofKilled];
 }
 
 function hasWrongCheck({ worker, grantedAt, writes }: HoldRecord, grants: Evidence['grants']): boolean {

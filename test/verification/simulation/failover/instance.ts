@@ -9,7 +9,7 @@ import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import type { LockNode } from '../../../../lib/stores/redis/node/lock-node.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { promisedNode } from '../../../unit/stores/redis/promised.js';
-import type { GrantChecker, Lease } from '../grant-checker.js';
+import type { InvariantChecker, Lease } from '../../invariants/invariant-checker.js';
 import type { NetworkLink } from '../network-link.js';
 import type { Prng } from '../prng.js';
 import type { SimulatedProcess } from '../simulated-process.js';
@@ -30,7 +30,7 @@ export interface Environment {
   readonly prng: Prng;
   readonly nodes: readonly { readonly node: ModelNode; readonly link: NetworkLink }[];
   readonly postgres: { readonly server: SimulatedPostgres; readonly link: NetworkLink };
-  readonly grants: GrantChecker;
+  readonly grants: InvariantChecker;
   /** When the completion of each piece of work was first confirmed. */
   readonly confirmedWork: Map<string, number>;
   onLease(lease: Lease): void;
@@ -162,6 +162,10 @@ class RecordedLease implements Lease {
   /** A paused process still relies on its lock. A killed one does not. */
   get isValid(): boolean {
     return !this.hasEnded && this.process.alive && this.deadline.remaining > 0;
+  }
+
+  toString(): string {
+    return this.owner;
   }
 }
 

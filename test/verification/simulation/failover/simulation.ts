@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers';
 import { FENCE_RETENTION_MS } from '../../../../lib/stores/redis/node/lua.js';
 import type { RunResult, Trace } from '../campaign.js';
-import { GrantChecker, type Lease } from '../grant-checker.js';
+import { InvariantChecker, type Lease } from '../../invariants/invariant-checker.js';
 import { NetworkLink, type Server } from '../network-link.js';
 import { Prng } from '../prng.js';
 import { SimulatedProcess } from '../simulated-process.js';
@@ -37,7 +37,7 @@ interface StartedInstance {
 /** One run: instances, Redis nodes, a Postgres, and the network between them. */
 class Simulation {
   readonly violations: string[] = [];
-  readonly grants: GrantChecker;
+  readonly grants: InvariantChecker;
   readonly postgres: SimulatedPostgres;
   returns = 0;
   readonly #timeline = new Timeline();
@@ -46,7 +46,6 @@ class Simulation {
   readonly #dataLoss: boolean;
   readonly #networkDelays;
   readonly #settings: InstanceSettings;
-  readonly #leases = new Map<string, Set<Lease>>();
   readonly #confirmedWork = new Map<string, number>();
   readonly #instances: StartedInstance[];
   #started = 0;
@@ -61,7 +60,7 @@ class Simulation {
     // After data loss, tokens depend on wall clocks. So these runs set no wall clocks, and compare tokens only if the attempts are further apart than the clocks differ.
     this.#dataLoss = prng.chance(0.5);
     const tokensRiseAfterMs = this.#dataLoss ? 2 * CLOCK_RATE_ERROR * END_MS + 2 : 0;
-    this.grants = new GrantChecker({ uniqueTokens: !this.#dataLoss, tokensRiseAfterMs, mutualExclusion: false });
+    this.grants = new InvariantChecker({ uniqueTokens: !this.#dataLoss, tokensRiseAfterMs });
     const ttls = prng.pick([[300], [900], [300, 1200]]);
     this.#networkDelays = { rate: prng.fraction() ** 3 * 0.2, maxMs: prng.pick([100, 1000, 4000]) };
     this.#settings = {
@@ -94,7 +93,7 @@ class Simulation {
       if (!this.#timeline.hasActivity) continue;
       this.#timeline.hasActivity = false;
       await new Promise((resolve) => setImmediate(resolve)); // all promises that depend on this event settle
-      this.#checkHolders();
+      this.#collectViolations();
       if (this.violations.length > 0) return;
     }
   }
@@ -184,20 +183,11 @@ class Simulation {
   }
 
   #onLease(lease: Lease): void {
-    this.trace?.(`${lease.owner} holds ${lease.keys.join()}`);
-    for (const key of lease.keys) {
-      const leases = this.#leases.get(key) ?? new Set();
-      this.#leases.set(key, leases.add(lease));
-    }
+    this.trace?.(`${String(lease)} holds ${lease.keys.join()}`);
+    this.grants.addLease(lease);
   }
 
-  #checkHolders(): void {
-    for (const [key, leases] of this.#leases) {
-      for (const lease of leases) if (!lease.isValid) leases.delete(lease);
-      if (leases.size < 2) continue;
-      const owners = [...leases].map(({ owner }) => owner).join(' and ');
-      this.#report(`two holders of ${key} at ${this.#timeline.nowMs.toFixed(1)} ms: ${owners}`);
-    }
+  #collectViolations(): void {
     for (const violation of this.grants.violations.splice(0)) this.#report(violation);
   }
 
@@ -211,5 +201,5 @@ export async function simulate(seed: number, scenario: Scenario, trace?: Trace):
   const simulation = new Simulation(seed, scenario, trace);
   await simulation.run();
   const { grants, violations, returns, postgres } = simulation;
-  return { seed, grants: grants.count, violations, movedLocks: postgres.movedLocks, returns };
+  return { seed, grants: grants.grantCount, violations, movedLocks: postgres.movedLocks, returns };
 }

@@ -5,7 +5,7 @@ import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Election, LeaderCallbacks } from '../../../../lib/locks/leader-election.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { LockOptions } from '../../../../lib/locks/lock.options.js';
-import type { GrantChecker } from '../grant-checker.js';
+import type { InvariantChecker } from '../../invariants/invariant-checker.js';
 import type { Prng } from '../prng.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { Timeline } from '../timeline.js';
@@ -40,7 +40,7 @@ interface Ticket {
 export interface Environment {
   readonly timeline: Timeline;
   readonly prng: Prng;
-  readonly grants: GrantChecker;
+  readonly grants: InvariantChecker;
   readonly holds: HoldChecker;
   readonly leaders: LeaderChecker;
   readonly calls: CallChecker;
@@ -232,7 +232,7 @@ export class Instance {
   }
 
   async #resume({ text, key, token, transferredAt }: Ticket, request: LockRequest): Promise<void> {
-    const { timeline, grants, trace } = this.environment;
+    const { timeline, holds, trace } = this.environment;
     const { ttlMs, options } = request;
     const startedAt = timeline.nowMs;
     const { ttl, autoRenew, maxHold } = options as Required<LockOptions>;
@@ -240,7 +240,7 @@ export class Instance {
     const lock = await this.#within(2 * ttlMs, `resume ${key}`, resumed);
     if (!lock) return;
     trace(`${this.process.name} resumes ${key} with ${token}`);
-    grants.addResumption({ key, token, startedAt, grantedAt: timeline.nowMs, transferredAt });
+    holds.resumed({ key, token, startedAt, grantedAt: timeline.nowMs }, transferredAt);
     await this.#hold(lock, request);
   }
 

@@ -2,13 +2,14 @@ import { parallelOption, semaphoreOf } from '../../../../lib/common/lock-key.js'
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { RenewalRequest, SharedLocks } from '../../../../lib/stores/lock-store.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
+import { showGrant, type Grant, type InvariantChecker, type Lease } from '../../invariants/invariant-checker.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 
 /** Reports a violation, in words. */
 export type Report = (violation: string) => void;
 
 /** A lock that a process acquired, and the time until which it relies on the lock. */
-export class Hold {
+export class Hold implements Lease {
   /** In the time of the simulation. */
   validUntil = Number.POSITIVE_INFINITY;
   isReleased = false;
@@ -24,7 +25,21 @@ export class Hold {
     readonly process: SimulatedProcess,
     /** Later grants have higher numbers. */
     readonly number: number,
+    private readonly nowMs: () => number,
   ) {}
+
+  get keys(): readonly string[] {
+    return this.lock.keys;
+  }
+
+  get isShared(): boolean {
+    return this.lock.mode === 'shared';
+  }
+
+  /** A running process may have noticed a loss since `validUntil` was read, for example if its wall clock was set forward. */
+  get isValid(): boolean {
+    return this.isValidAt(this.nowMs()) && (this.process.isPaused || this.lock.held);
+  }
 
   /** A paused process still relies on its lock. A killed one does not. */
   isValidAt(nowMs: number): boolean {
@@ -47,7 +62,10 @@ export class Hold {
 
 const TIMER_DELAY_MS = 15;
 
-/** Checks that a key has one holder at a time, only readers, or as many holders as it has slots, that no lease is renewed after a later grant, and that holders learn of a loss in time. */
+/**
+ * Passes each lease to the shared checker. Also checks that a semaphore has at most as many holders as slots, that no lock
+ * is renewed or resumed after a later grant, and that holders learn of a loss in time.
+ */
 export class HoldChecker {
   /** Holds that were granted or renewed since the last check. */
   readonly #changed = new Set<Hold>();
@@ -55,6 +73,7 @@ export class HoldChecker {
   readonly #all: Hold[] = [];
 
   constructor(
+    private readonly invariants: InvariantChecker,
     private readonly nowMs: () => number,
     private readonly report: Report,
     /** How long after the end of a lease the signal may abort. After a suspension, a process notices the loss only when it next reads its clocks. */
@@ -64,7 +83,7 @@ export class HoldChecker {
   ) {}
 
   add(lock: Lock, process: SimulatedProcess, hasListener: boolean): Hold {
-    const hold = new Hold(`${process.name} of ${lock.keys.join('+')}`, lock, process, this.#all.length);
+    const hold = new Hold(`${process.name} of ${lock.keys.join('+')}`, lock, process, this.#all.length, this.nowMs);
     this.#all.push(hold);
     hold.update(this.nowMs());
     for (const key of lock.keys) this.#byKey.set(key, [...this.#relevant(key), hold]);
@@ -78,6 +97,15 @@ export class HoldChecker {
   /** Call this after a successful renewal of the key by the process. */
   renewed(key: string, process: SimulatedProcess): void {
     for (const hold of this.#relevant(key)) if (hold.process === process) this.#changed.add(hold);
+  }
+
+  /** Call this when a process resumes a lock that was transferred before `transferredAt`. */
+  resumed(grant: Grant, transferredAt: number): void {
+    for (const other of this.invariants.grantsOf(grant.key)) {
+      if (other.startedAt > transferredAt && other.grantedAt < grant.startedAt) {
+        this.report(`${grant.key} was resumed after a later grant: ${showGrant(other)}, then ${showGrant(grant)}`);
+      }
+    }
   }
 
   release(hold: Hold): void {
@@ -94,9 +122,10 @@ export class HoldChecker {
       if (hold.isReleased || !hold.process.alive) continue;
       hold.update(this.nowMs());
       if (hold.validUntil <= this.nowMs()) continue;
+      this.invariants.addLease(hold);
       for (const key of hold.lock.keys) {
         if (hold.lock.slots !== undefined) this.#countHolders(semaphoreOf(key));
-        this.#compare(key, hold);
+        this.#findLaterGrants(key, hold);
       }
     }
   }
@@ -108,25 +137,15 @@ export class HoldChecker {
 
   #countHolders(semaphore: string): void {
     const holds = [...this.#byKey].flatMap(([key, all]) => (semaphoreOf(key) === semaphore ? all : []));
-    const valid = holds.filter((hold) => hold.isValidAt(this.nowMs()) && this.#isStillHeld(hold));
+    const valid = holds.filter((hold) => hold.isValid);
     if (valid.length > this.maxSlots) this.report(`more holders of ${semaphore} than slots: ${valid.join(', ')}`);
   }
 
-  #compare(key: string, hold: Hold): void {
+  #findLaterGrants(key: string, hold: Hold): void {
     for (const other of this.#byKey.get(key) ?? []) {
-      if (other === hold || !other.process.alive) continue;
-      if (hold.lock.mode === 'shared' && other.lock.mode === 'shared') continue;
-      if (other.number > hold.number) {
-        this.report(`renewed although ${key} was granted to another attempt: ${String(hold)}, then ${String(other)}`);
-      } else if (other.isValidAt(this.nowMs()) && this.#isStillHeld(other)) {
-        this.report(`two holders of ${key}: ${String(other)}, then ${String(hold)}`);
-      }
+      if (other.number <= hold.number || !other.process.alive || (hold.isShared && other.isShared)) continue;
+      this.report(`renewed although ${key} was granted to another attempt: ${String(hold)}, then ${String(other)}`);
     }
-  }
-
-  /** A running process may have noticed a loss since `validUntil` was read, for example if its wall clock was set forward. */
-  #isStillHeld(hold: Hold): boolean {
-    return hold.process.isPaused || hold.lock.held;
   }
 
   #onAbort(hold: Hold): void {

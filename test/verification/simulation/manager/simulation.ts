@@ -5,7 +5,7 @@ import { LockManager } from '../../../../lib/locks/lock-manager.js';
 import { MemoryStore } from '../../../../lib/stores/memory.store.js';
 import { FENCE_RETENTION_MS } from '../../../../lib/stores/redis/node/lua.js';
 import type { RunResult, Trace } from '../campaign.js';
-import { GrantChecker } from '../grant-checker.js';
+import { InvariantChecker } from '../../invariants/invariant-checker.js';
 import { NetworkLink } from '../network-link.js';
 import { Prng } from '../prng.js';
 import { SimulatedProcess } from '../simulated-process.js';
@@ -30,7 +30,7 @@ const MAX_WATCHDOG_INTERVAL_MS = 1000;
 /** One run: instances with the real lock manager, Redis nodes, and the network between them. */
 class Simulation {
   readonly violations: string[] = [];
-  readonly grants: GrantChecker;
+  readonly grants: InvariantChecker;
   readonly #timeline = new Timeline();
   readonly #prng: Prng;
   readonly #nodes: readonly SimulatedNode[];
@@ -54,10 +54,10 @@ class Simulation {
     const traceEvent = (event: string): void => this.#trace(event);
     const dataLoss = scenario.dataLoss !== false && prng.chance(0.5);
     const tokensRiseAfterMs = dataLoss ? 2 * CLOCK_RATE_ERROR * END_MS + 2 : 0;
-    this.grants = new GrantChecker({ uniqueTokens: !dataLoss, tokensRiseAfterMs, mutualExclusion: false });
+    this.grants = new InvariantChecker({ uniqueTokens: !dataLoss, tokensRiseAfterMs });
     this.#environment = {
       ...{ timeline, prng, grants: this.grants, report, trace: traceEvent, tickets: [] },
-      holds: new HoldChecker(nowMs, report, MAX_WATCHDOG_INTERVAL_MS, MAX_SLOTS),
+      holds: new HoldChecker(this.grants, nowMs, report, MAX_WATCHDOG_INTERVAL_MS, MAX_SLOTS),
       leaders: new LeaderChecker(report),
       calls: new CallChecker(nowMs, report),
       completions: new CompletionChecker(nowMs, report, (key, work) => !dataLoss || this.#majorityHasMark(key, work)),
@@ -176,5 +176,5 @@ export async function simulate(seed: number, scenario: Scenario, trace?: Trace):
   if (scenario.slots) await new LockManager(new MemoryStore()).withLock('loaded', { slots: 1 }, () => undefined);
   const simulation = new Simulation(seed, scenario, trace);
   await simulation.run();
-  return { seed, grants: simulation.grants.count, violations: simulation.violations };
+  return { seed, grants: simulation.grants.grantCount, violations: simulation.violations };
 }

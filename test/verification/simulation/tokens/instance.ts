@@ -2,7 +2,7 @@ import { Deadline, now, validityMs } from '../../../../lib/common/deadline.js';
 import type { Clock } from '../../../../lib/common/runtime.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import type { Trace } from '../campaign.js';
-import type { GrantChecker, Lease } from '../grant-checker.js';
+import type { InvariantChecker, Lease } from '../../invariants/invariant-checker.js';
 import type { Prng } from '../prng.js';
 import { EPOCH_MS } from '../timeline.js';
 import type { Network, Sender } from './network.js';
@@ -32,6 +32,10 @@ class HeldLocks implements Lease {
   get isValid(): boolean {
     return !this.isReleased && this.deadline.remaining > 0;
   }
+
+  toString(): string {
+    return this.owner;
+  }
 }
 
 /** One process with the real store. It replaces the lock manager: it acquires one or several keys, renews and releases them, or dies. */
@@ -51,7 +55,7 @@ export class Instance implements Sender {
     network: Network,
     random: Prng,
     private readonly nowMs: () => number,
-    private readonly checker: GrantChecker,
+    private readonly checker: InvariantChecker,
     private readonly trace: Trace | undefined,
   ) {
     this.name = settings.name;

@@ -1,4 +1,4 @@
-import type { Guarantees } from '../grant-checker.js';
+import type { Guarantees } from '../../invariants/invariant-checker.js';
 import type { ModelNode } from './model-node.js';
 import {
   ClientClockNode,

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers';
 import type { RunResult, Trace } from '../campaign.js';
-import { GrantChecker } from '../grant-checker.js';
+import { InvariantChecker } from '../../invariants/invariant-checker.js';
 import { Prng } from '../prng.js';
 import { EPOCH_MS } from '../timeline.js';
 import { Instance } from './instance.js';
@@ -22,7 +22,7 @@ const START_MS = 1000;
 
 /** One run: nodes, instances and the network between them. */
 class Simulation {
-  readonly checker: GrantChecker;
+  readonly checker: InvariantChecker;
   readonly #random: Prng;
   readonly #nodes: ModelNode[];
   readonly #network: Network;
@@ -41,7 +41,7 @@ class Simulation {
   ) {
     const random = (this.#random = new Prng(seed));
     const { dataLoss, expiry, repeatedRequests = false, Node = ModelNode } = conditions;
-    this.checker = new GrantChecker(guaranteesUnder(conditions));
+    this.checker = new InvariantChecker(guaranteesUnder(conditions));
     // Runs differ in their number of faults, because some bugs only show with few faults and others only with many.
     const upTo = (max: number): number => max * random.fraction() ** 2;
     this.#keys = KEYS.slice(0, repeatedRequests ? 1 : random.pick([1, 1, 2, 3]));
@@ -182,5 +182,5 @@ class Simulation {
 export async function simulate(seed: number, conditions: Conditions, trace?: Trace): Promise<RunResult> {
   const simulation = new Simulation(seed, conditions, trace);
   await simulation.run();
-  return { seed, grants: simulation.checker.count, violations: simulation.checker.violations };
+  return { seed, grants: simulation.checker.grantCount, violations: simulation.checker.violations };
 }
