@@ -19,8 +19,6 @@ export interface CampaignResult<R extends RunResult = RunResult> {
 
 /** Runs take turns, because each mostly waits for promises. They share nothing, so this doesn't change their results. */
 const PARALLEL_RUNS = 64;
-/** If a few failed runs are enough, less work is wasted with fewer parallel runs. */
-const PARALLEL_RUNS_UNTIL_FAILURE = 8;
 
 /** Runs a scenario with consecutive seeds, and stops early after `maxFailures` failed runs. */
 export async function campaign<R extends RunResult>(
@@ -39,7 +37,8 @@ export async function campaign<R extends RunResult>(
       if (run.violations.length > 0) failed.push(run);
     }
   };
-  const parallel = maxFailures < Infinity ? PARALLEL_RUNS_UNTIL_FAILURE : PARALLEL_RUNS;
+  // Most mutations fail with one of the first seeds, so parallel runs would be wasted.
+  const parallel = maxFailures < Infinity ? 1 : PARALLEL_RUNS;
   await Promise.all(Array.from({ length: parallel }, worker));
   failed.sort((a, b) => a.seed - b.seed);
   return { runs, grants: runs.reduce((sum, { grants }) => sum + grants, 0), failed };
