@@ -3,6 +3,7 @@ import { cp, mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { removeFolder } from '../../support/managed-process.js';
 import { RedisServer } from '../../support/redis-server.js';
+import { TOOL_FLAGS } from '../../support/v8-flags.mjs';
 import { root, runCommand } from './run-command.js';
 
 const templates = join(root, 'test/integration/packed-package/applications');
@@ -51,9 +52,14 @@ export class Application {
     return this.run(process.execPath, ...args);
   }
 
+  /** Runs a compiler or a test runner of the application. */
+  tool(...args: string[]): Promise<string> {
+    return this.node(...TOOL_FLAGS, ...args);
+  }
+
   /** Runs the TypeScript version of the application. */
   tsc(...args: string[]): Promise<string> {
-    return this.node('node_modules/typescript/bin/tsc', ...args);
+    return this.tool('node_modules/typescript/bin/tsc', ...args);
   }
 
   /** Runs the command line of the package. */

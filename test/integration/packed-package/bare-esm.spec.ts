@@ -8,7 +8,7 @@ describe('an ES module application without optional packages', () => {
   const app = installApplication('bare-esm');
   /** The application has no compiler. */
   const tsc = (project: string): Promise<string> =>
-    app.node(join(root, 'node_modules/typescript/bin/tsc'), '-p', project);
+    app.tool(join(root, 'node_modules/typescript/bin/tsc'), '-p', project);
 
   it('loads the package and locks in memory', () => app.node('without-peers.cjs'));
 

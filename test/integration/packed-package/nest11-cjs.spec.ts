@@ -11,7 +11,7 @@ describe('a CommonJS application with Nest 11', () => {
   testRedisClientTypes(app);
 
   it('runs as a single file built by webpack', async () => {
-    await app.node('node_modules/@nestjs/cli/bin/nest.js', 'build', '--builder', 'webpack');
+    await app.tool('node_modules/@nestjs/cli/bin/nest.js', 'build', '--builder', 'webpack');
     await app.node('dist-webpack/main.js');
   });
 
@@ -21,7 +21,7 @@ describe('a CommonJS application with Nest 11', () => {
   });
 
   it('locks when Jest installs fake timers before it loads the package', () =>
-    app.node('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
+    app.tool('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
 
   if (IS_THOROUGH) testOtherNodeVersions(app);
 });

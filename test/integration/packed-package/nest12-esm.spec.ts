@@ -14,7 +14,7 @@ describe('an ES module application with Nest 12', () => {
   testRedisClientTypes(app);
 
   it('runs when built by swc', async () => {
-    await app.node('node_modules/@nestjs/cli/bin/nest.js', 'build');
+    await app.tool('node_modules/@nestjs/cli/bin/nest.js', 'build');
     await app.node('dist-swc/main.js');
   });
 

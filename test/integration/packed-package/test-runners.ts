@@ -58,7 +58,7 @@ async function runTests(app: Application, ...command: string[]): Promise<TestRun
   const path = join(app.folder, 'report.json');
   // A runner that crashes writes no report.
   await writeFile(path, '{ "testResults": [] }');
-  const failure = await app.node(...command, `--outputFile=${path}`).then(
+  const failure = await app.tool(...command, `--outputFile=${path}`).then(
     () => undefined,
     (error: Error) => error,
   );

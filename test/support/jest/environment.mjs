@@ -3,6 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRequire } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 import { runInContext } from 'node:vm';
+import { LATE_OPTIMIZATION } from '../v8-flags.mjs';
 
 const EVENT_METHODS = [
   ...['on', 'once', 'prependListener', 'off', 'removeListener', 'removeAllListeners'],
@@ -17,8 +18,7 @@ const BUILT_INS = [
 
 const requireInWorker = createRequire(import.meta.url);
 
-// Each file loads all modules anew, and mostly ends before their optimization pays off. Later versions lack this flag.
-if (process.version.startsWith('v20.')) setFlagsFromString('--interrupt-budget=1000000');
+for (const flag of LATE_OPTIMIZATION) setFlagsFromString(flag);
 
 // When a test ends, Jest refuses imports until the next one starts, also those of concurrent tests that still run.
 requireInWorker('jest-runtime').default.prototype.leaveTestCode = () => undefined;
