@@ -45,6 +45,7 @@ const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
 const NEST = 'integration/nest/*';
 const DOCS = 'integration/docs/*';
 const PACKED = 'integration/packed-package/*';
+const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
 /** @type {import('jest').Config} */
@@ -57,18 +58,22 @@ export default {
   workerGracefulExitTimeout: 10_000,
   // Long enough for a busy machine. Tests wait for events, so they usually end much earlier.
   testTimeout: 180_000,
+  globalSetup: './test/support/jest/run-folder.mjs',
   testSequencer: './test/support/jest/sequencer.cjs',
   projects: [
     // `npm test` runs these. They need only Redis and PostgreSQL.
     project('unit', ['unit/**/*']),
-    project('stores', ['stores/**/*', `!${CONSENSUS}`], { globalSetup: './test/support/jest/postgres-template.mjs' }),
+    project('stores', ['stores/**/*', `!${CONSENSUS}`], withPostgres),
     project('nest', [NEST]),
     project('docs', [DOCS]),
 
     // `npm run test:long` runs the others.
     project('consensus', [CONSENSUS], long),
-    project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], long),
-    project('verification', ['verification/**/*'], long),
+    project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], {
+      ...long,
+      ...withPostgres,
+    }),
+    project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
     project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
     // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
     ...['binding', 'transparent', 'marking'].map((INSTRUMENT) =>

@@ -44,7 +44,7 @@ describe('the demo of the sample', () => {
 
   async function start(args: string[], env: Record<string, string> = {}): Promise<ManagedProcess> {
     const settings = { DATABASE_URL: undefined, REDIS_NODES: undefined, TMPDIR: temporary, ...env };
-    demo = await startTypeScript('sample/demo/main.ts', args, { env: settings });
+    demo = await startTypeScript('sample/demo/main.ts', args, { env: settings, needsLoader: true });
     return demo;
   }
 

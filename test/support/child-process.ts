@@ -1,24 +1,46 @@
-import type { Serializable } from 'node:child_process';
+import { execFile, type Serializable } from 'node:child_process';
+import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { ManagedProcess, type ManagedProcessOptions, type Exit } from './managed-process.js';
+import { oncePerRun, RUN_FOLDER } from './once-per-run.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const loader = new URL('./ts-loader.mjs', import.meta.url).href;
+const bundler = fileURLToPath(new URL('./bundle-program.mjs', import.meta.url));
+
+export interface ProgramOptions {
+  /** Set this if the program imports or starts source files whose paths it computes, because a bundle lacks them. */
+  needsLoader?: boolean;
+}
+
+/**
+ * Returns the arguments with which Node runs a TypeScript program. The path is relative to the repository. Tests start
+ * the same programs hundreds of times, so each Jest run bundles them once.
+ */
+export async function nodeArguments(program: string, { needsLoader = false }: ProgramOptions = {}): Promise<string[]> {
+  const path = resolve(root, program);
+  if (needsLoader || RUN_FOLDER === undefined) return ['--import', loader, '--enable-source-maps', path];
+  const folder = await oncePerRun(relative(root, path), (empty) =>
+    promisify(execFile)(process.execPath, [bundler, path, empty]),
+  );
+  return ['--enable-source-maps', join(folder, 'main.mjs')];
+}
 
 /** Runs a TypeScript program of this repository in a new Node process. The path is relative to the repository. */
-export function startTypeScript(
+export async function startTypeScript(
   program: string,
   args: readonly string[] = [],
-  { env = {}, ...options }: ManagedProcessOptions = {},
+  { env = {}, needsLoader = false, ...options }: ManagedProcessOptions & ProgramOptions = {},
 ): Promise<ManagedProcess> {
-  return ManagedProcess.start(process.execPath, ['--import', loader, '--enable-source-maps', program, ...args], {
+  return ManagedProcess.start(process.execPath, [...(await nodeArguments(program, { needsLoader })), ...args], {
     cwd: root,
     env: { ...process.env, ...env },
     ...options,
   });
 }
 
-export interface ChildProcessOptions {
+export interface ChildProcessOptions extends ProgramOptions {
   env?: Record<string, string>;
   args?: string[];
 }
@@ -35,9 +57,9 @@ export class ChildProcess {
   }
 
   /** @param file a URL, or a path relative to the repository */
-  static async start(file: string | URL, { env = {}, args = [] }: ChildProcessOptions = {}): Promise<ChildProcess> {
+  static async start(file: string | URL, { args = [], ...options }: ChildProcessOptions = {}): Promise<ChildProcess> {
     const program = file instanceof URL ? fileURLToPath(file) : file;
-    const process = await startTypeScript(program, args, { env, stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
+    const process = await startTypeScript(program, args, { ...options, stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
     return new ChildProcess(process);
   }
 

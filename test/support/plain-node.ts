@@ -17,7 +17,10 @@ export function inPlainNode<M extends Functions>(module: URL): Call<M> {
   let child: ChildProcess;
   let calls = 0;
   beforeAll(async () => {
-    child = await ChildProcess.start('test/support/fixtures/call-exports.ts', { args: [module.href] });
+    child = await ChildProcess.start('test/support/fixtures/call-exports.ts', {
+      args: [module.href],
+      needsLoader: true,
+    });
     await child.next(undefined, LONGEST_CALL_MS);
   });
   afterAll(() => child.kill());

@@ -10,7 +10,8 @@ const cache = fileURLToPath(
 );
 mkdirSync(cache, { recursive: true });
 
-const packageEntries = {
+/** @type {Record<string, string>} */
+export const packageEntries = {
   'nestjs-fenced-lock': new URL('../../lib/index.ts', import.meta.url).href,
   'nestjs-fenced-lock/postgres': new URL('../../lib/stores/postgres/index.ts', import.meta.url).href,
   'nestjs-fenced-lock/dashboard': new URL('../../lib/dashboard/index.ts', import.meta.url).href,
@@ -30,9 +31,14 @@ export async function resolve(specifier, context, next) {
 
 export async function load(url, context, next) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return next(url, context);
+  return { format: 'module', source: await compileFile(url), shortCircuit: true };
+}
+
+/** Returns the JavaScript of a source file, with its source map. */
+export async function compileFile(url) {
   if (url.endsWith('/lib/dashboard/page-bundle.ts')) {
     const { bundlePage } = await import('../../scripts/bundle-page.mjs');
-    return { format: 'module', source: await bundlePage(), shortCircuit: true };
+    return bundlePage();
   }
   const filename = fileURLToPath(url);
   const text = readFileSync(filename, 'utf8');
@@ -42,7 +48,7 @@ export async function load(url, context, next) {
     writeFileSync(draft, await compile(filename, text));
     renameSync(draft, compiled);
   }
-  return { format: 'module', source: readFileSync(compiled, 'utf8'), shortCircuit: true };
+  return readFileSync(compiled, 'utf8');
 }
 
 async function compile(filename, text) {

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, readFile, rename, writeFile } from 'node:fs/promises';
+import { readFile, rename, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { removeFolder } from '../../support/managed-process.js';
+import { oncePerRun } from '../../support/once-per-run.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
 /** Loads a library of the test application. */
@@ -15,21 +15,20 @@ export type Load = NodeJS.Require;
  */
 export async function installLibraries(): Promise<Load> {
   const manifest = await readFile(new URL('application/package.json', import.meta.url));
-  const cache = join(root, 'node_modules/.cache');
-  const folder = join(cache, `libraries-${createHash('sha256').update(manifest).digest('hex').slice(0, 12)}`);
-  if (!existsSync(folder)) {
-    await mkdir(cache, { recursive: true });
-    const draft = await mkdtemp(`${folder}-`);
-    try {
-      await writeFile(join(draft, 'package.json'), manifest);
-      const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps', '--prefer-offline'];
-      await runCommand('npm', ['install', '--prefix', draft, ...flags], draft);
-      await rename(draft, folder);
-    } catch (error) {
-      await removeFolder(draft);
-      // Another test file may have been faster.
-      if (!existsSync(folder)) throw error;
-    }
-  }
+  const folder = join(
+    root,
+    `node_modules/.cache/libraries-${createHash('sha256').update(manifest).digest('hex').slice(0, 12)}`,
+  );
+  if (!existsSync(folder)) await oncePerRun('libraries', (draft) => install(manifest, draft, folder));
   return createRequire(join(folder, 'package.json'));
+}
+
+async function install(manifest: Buffer, draft: string, folder: string): Promise<void> {
+  await writeFile(join(draft, 'package.json'), manifest);
+  const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps', '--prefer-offline'];
+  await runCommand('npm', ['install', '--prefix', draft, ...flags], draft);
+  await rename(draft, folder).catch((error: unknown) => {
+    // Another run of Jest may have been faster.
+    if (!existsSync(folder)) throw error;
+  });
 }

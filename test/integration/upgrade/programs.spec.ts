@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import pg from 'pg';
+import { nodeArguments } from '../../support/child-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
@@ -80,7 +81,7 @@ describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
     for (const [code, command, ...rest] of commands) {
       const args = [command, '--node', redis.url, ...rest];
       const before = await node(join(releaseFolder(release), 'dist/esm/cli/main.js'), ...args);
-      const after = await node('--import', './test/support/ts-loader.mjs', 'lib/cli/main.ts', ...args);
+      const after = await node(...(await nodeArguments('lib/cli/main.ts')), ...args);
       expect([before.code, after.code]).toEqual([code, code]);
       if (!args.includes('--json')) continue;
       const fields = JSON.parse(before.output, (name, value) => (name === 'remainingMs' ? expect.any(Number) : value));

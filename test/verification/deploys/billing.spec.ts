@@ -58,7 +58,10 @@ it.each(IS_THOROUGH ? STORES : STORES.slice(0, 1))(
         args: [path, ...(nodeCount > 0 ? nodes : [postgres.url])],
         env: { DATABASE_URL: postgres.url },
       };
-      instances[index] = await ChildProcess.start(new URL('./biller.ts', import.meta.url), options);
+      instances[index] = await ChildProcess.start(new URL('./biller.ts', import.meta.url), {
+        ...options,
+        needsLoader: true,
+      });
       await instances[index].next(undefined, PATIENT.timeoutMs);
     };
     await Promise.all([0, 1, 2].map(load));
