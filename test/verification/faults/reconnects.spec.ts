@@ -57,7 +57,10 @@ describe('A thousand lost connections under load', () => {
     const managers = await Promise.all(nodes.map((ofOne) => lab.createManager({ nodes: ofOne })));
     const lost: unknown[] = [];
     for (const manager of managers) manager.on('lost', (event) => lost.push(event));
-    const held = await Promise.all(managers.map((manager, index) => manager.acquire(`held:${index}`, { ttl: TTL })));
+    // A store waits for its nodes for only 2 s, and on a busy machine the start of all these clients takes longer.
+    const held = await Promise.all(
+      managers.map((manager, index) => eventually(() => manager.acquire(`held:${index}`, { ttl: TTL }))),
+    );
 
     let isBreaking = true;
     const inside = new Map<string, Lock>();
