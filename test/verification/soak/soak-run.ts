@@ -23,6 +23,7 @@ const KEYS = ['a', 'b', 'c'];
 const TTL_MS = 1000;
 const LONGEST_SAMPLE_MS = 5000;
 const SAMPLES = 12;
+const MIN_FAULTS = 2;
 /** A process reports nothing while its store is down. */
 const SILENCE_MS = 120_000;
 
@@ -44,11 +45,14 @@ export async function soak(name: StoreName, forMs: number, seed: number): Promis
       const env = { SETTINGS: JSON.stringify(settings) };
       contenders.push(await ChildProcess.start(new URL('./contender.ts', import.meta.url), { env }));
     }
+    // The time counts from here, because a busy machine needs seconds to start the processes.
+    await Promise.all(contenders.map((contender) => contender.next<Message>((each) => 'ready' in each, SILENCE_MS)));
     const records = contenders.map((contender) => new ContenderLog(contender));
     const finished = Promise.all(records.map((record) => record.listen()));
     faults = new RandomFaults([...store.faults, ...contenders.map(freezeContender)], new Prng(seed), TTL_MS);
     const running = faults.run();
     await Promise.race([sleep(forMs), finished]);
+    await Promise.race([waitForMinimum(records, faults), finished]);
     faults.end();
     await running;
     for (const contender of contenders) contender.send('stop');
@@ -72,6 +76,15 @@ export async function soak(name: StoreName, forMs: number, seed: number): Promis
     counters.disconnect();
     await Promise.all([stopAll(ledger), store.stop()]);
   }
+}
+
+/** A run proves little before each process has held a lock. A busy machine needs more time for that. */
+async function waitForMinimum(records: readonly ContenderLog[], faults: RandomFaults): Promise<void> {
+  const check = (): void => {
+    const faultCount = [...faults.count.values()].reduce((sum, times) => sum + times, 0);
+    if (faultCount < MIN_FAULTS || records.some(({ holds }) => holds.length === 0)) throw new Error('not yet');
+  };
+  await eventually(check, { timeoutMs: 60_000, everyMs: 200 }).catch(() => undefined); // the result has both numbers
 }
 
 /** Records the reports of one process. */
