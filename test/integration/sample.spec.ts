@@ -8,8 +8,10 @@ import type { Exit, ManagedProcess } from '../support/managed-process.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
 import { startTypeScript } from '../support/child-process.js';
+import { HAS_TIME_LIMIT } from '../support/thorough.mjs';
 
-const LIMIT_MS = 180_000;
+/** How long a test waits for a line of the demo. */
+const LIMIT_MS = 600_000;
 
 const CHECKS = [
   '12 buyers at once',
@@ -90,58 +92,45 @@ describe('the demo of the sample', () => {
     });
   }
 
-  it(
-    'runs in one process with the memory store, and finds no work done twice',
-    async () => {
-      const once = await run(['--once']);
+  it('starts servers and one process for each instance, moves locks to PostgreSQL and back, and leaves nothing behind', async () => {
+    const once = await run(['--redis', '--once']);
 
-      expectSuccess(once);
-      expect(once.output).toContain('one process, memory store · PGlite');
-    },
-    LIMIT_MS,
-  );
+    expectSuccess(once, [...CHECKS, ...OUTAGE_CHECKS]);
+    expect(once.output).toMatch(/SIGSTOP to process \d+/);
+    expect(once.output).toMatch(/^Every lock, live: http:\/\/127\.0\.0\.1:\d+\/locks$/m);
+    expect(once.output).toMatch(
+      /kill -9[^]*locks +POSTGRES: [^]*started again[^]*locks +BOTH: \d of 3 [^]*locks +REDIS: /,
+    );
+    await expectNothingLeft(once.output);
+  });
 
-  it(
-    'starts servers and one process for each instance, moves locks to PostgreSQL and back, and leaves nothing behind',
-    async () => {
-      const once = await run(['--redis', '--once']);
+  // Each further test starts the whole demo again. `.ci/run` starts it with the memory store in a step of its own.
+  if (HAS_TIME_LIMIT) return;
 
-      expectSuccess(once, [...CHECKS, ...OUTAGE_CHECKS]);
-      expect(once.output).toMatch(/SIGSTOP to process \d+/);
-      expect(once.output).toMatch(/^Every lock, live: http:\/\/127\.0\.0\.1:\d+\/locks$/m);
-      expect(once.output).toMatch(
-        /kill -9[^]*locks +POSTGRES: [^]*started again[^]*locks +BOTH: \d of 3 [^]*locks +REDIS: /,
-      );
-      await expectNothingLeft(once.output);
-    },
-    LIMIT_MS,
-  );
+  it('runs in one process with the memory store, and finds no work done twice', async () => {
+    const once = await run(['--once']);
 
-  it(
-    'ends on Ctrl-C while Redis is unreachable, and leaves nothing behind',
-    async () => {
-      const child = await start(['--redis']);
-      await child.waitForOutput('DRAINING: ', LIMIT_MS);
-      child.signal('SIGINT');
-      const { code, results, output } = await end(child);
+    expectSuccess(once);
+    expect(once.output).toContain('one process, memory store · PGlite');
+  });
 
-      expect({ code, results }).toEqual({ code: 130, results: '' });
-      await expectNothingLeft(output);
-    },
-    LIMIT_MS,
-  );
+  it('ends on Ctrl-C while Redis is unreachable, and leaves nothing behind', async () => {
+    const child = await start(['--redis']);
+    await child.waitForOutput('DRAINING: ', LIMIT_MS);
+    child.signal('SIGINT');
+    const { code, results, output } = await end(child);
 
-  it(
-    'leaves nothing behind when it is killed',
-    async () => {
-      const child = await start(['--redis']);
-      await child.waitForOutput('Scenario 1', LIMIT_MS);
-      await child.kill();
+    expect({ code, results }).toEqual({ code: 130, results: '' });
+    await expectNothingLeft(output);
+  });
 
-      await expectNothingLeft(child.output);
-    },
-    LIMIT_MS,
-  );
+  it('leaves nothing behind when it is killed', async () => {
+    const child = await start(['--redis']);
+    await child.waitForOutput('Scenario 1', LIMIT_MS);
+    await child.kill();
+
+    await expectNothingLeft(child.output);
+  });
 
   describe('with a real PostgreSQL', () => {
     let postgres: PostgresServer;
@@ -152,57 +141,45 @@ describe('the demo of the sample', () => {
 
     afterAll(() => postgres?.stop());
 
-    it(
-      'uses it and running Redis nodes with three processes until Ctrl-C, and then prints the results',
-      async () => {
-        const servers = await Promise.all([RedisServer.start(), RedisServer.start(), RedisServer.start()]);
-        try {
-          const nodes = servers.map(({ url }) => url).join(',');
-          const child = await start([], { DATABASE_URL: postgres.url, REDIS_NODES: nodes });
-          await child.waitForOutput(/(Billed 3 accounts[^]*?){5}/, LIMIT_MS);
-          child.signal('SIGINT');
-          const endless = await end(child);
+    it('uses it and running Redis nodes with three processes until Ctrl-C, and then prints the results', async () => {
+      const servers = await Promise.all([RedisServer.start(), RedisServer.start(), RedisServer.start()]);
+      try {
+        const nodes = servers.map(({ url }) => url).join(',');
+        const child = await start([], { DATABASE_URL: postgres.url, REDIS_NODES: nodes });
+        await child.waitForOutput(/(Billed 3 accounts[^]*?){5}/, LIMIT_MS);
+        child.signal('SIGINT');
+        const endless = await end(child);
 
-          expectSuccess(endless);
-          expect(endless.output).toMatch(/three processes, Redlock over .* · PostgreSQL/);
-          expect(endless.output).toContain('Skipped: All Redis servers fail and come back');
-          expect(servers.map(({ running }) => running)).toEqual([true, true, true]);
-        } finally {
-          await Promise.all(servers.map((server) => server.stop()));
-        }
-      },
-      LIMIT_MS,
-    );
+        expectSuccess(endless);
+        expect(endless.output).toMatch(/three processes, Redlock over .* · PostgreSQL/);
+        expect(endless.output).toContain('Skipped: All Redis servers fail and come back');
+        expect(servers.map(({ running }) => running)).toEqual([true, true, true]);
+      } finally {
+        await Promise.all(servers.map((server) => server.stop()));
+      }
+    });
   });
 
-  it(
-    'exits with an error code when every lock is granted to everyone',
-    async () => {
-      const { code, results, output } = await run(['--redis', '--once'], { DEMO_BREAK_LOCK: '1' });
+  it('exits with an error code when every lock is granted to everyone', async () => {
+    const { code, results, output } = await run(['--redis', '--once'], { DEMO_BREAK_LOCK: '1' });
 
-      expect(code).toBe(1);
-      const inTheShop = ['12 buyers', 'buyers charged', 'balances, none', 'late write', 'billing at'];
-      const inTheOutage = ['failover states', 'most holders at once', 'fencing tokens'];
-      for (const check of [...inTheShop, ...inTheOutage]) {
-        expect(results).toMatch(new RegExp(`^${check}.* FAILED$`, 'm'));
-      }
-      await expectNothingLeft(output);
-    },
-    LIMIT_MS,
-  );
+    expect(code).toBe(1);
+    const inTheShop = ['12 buyers', 'buyers charged', 'balances, none', 'late write', 'billing at'];
+    const inTheOutage = ['failover states', 'most holders at once', 'fencing tokens'];
+    for (const check of [...inTheShop, ...inTheOutage]) {
+      expect(results).toMatch(new RegExp(`^${check}.* FAILED$`, 'm'));
+    }
+    await expectNothingLeft(output);
+  });
 
-  it(
-    'ends on an early Ctrl-C without results',
-    async () => {
-      const child = await start([]);
-      await child.waitForOutput('Scenario 1', LIMIT_MS);
-      child.signal('SIGINT');
-      const { code, results } = await end(child);
+  it('ends on an early Ctrl-C without results', async () => {
+    const child = await start([]);
+    await child.waitForOutput('Scenario 1', LIMIT_MS);
+    child.signal('SIGINT');
+    const { code, results } = await end(child);
 
-      expect({ code, results }).toEqual({ code: 130, results: '' });
-    },
-    LIMIT_MS,
-  );
+    expect({ code, results }).toEqual({ code: 130, results: '' });
+  });
 
   it('refuses an unknown option', async () => {
     const { code, output } = await run(['--twice']);

@@ -22,16 +22,18 @@ export const INSTRUMENT_TESTS = ['providers', 'http', 'schedule'];
 /** Whether the run has to fit into the time limit of `.ci/run`. */
 export const HAS_TIME_LIMIT = process.env.CI === 'true' && !IS_THOROUGH;
 
-/** The files that such a run leaves out. `npm run test:long` runs them outside of CI. */
+/**
+ * The files that such a run leaves out. It also runs only a part of the tests of the sample and of the fault lab.
+ * `npm run test:long` runs everything outside of CI.
+ */
 export const BEYOND_TIME_LIMIT = [
-  'integration/sample',
   'integration/site/site',
   'integration/packed-package/(nest11-cjs|bare-esm)',
   'integration/dashboard/(looks|keyboard|holders|outage|many-locks)',
   'integration/topologies/(contract|cluster)',
   'integration/libraries/types',
   'integration/hosted/current-versions',
-  'verification/faults/(lab|server-states|reconnects)',
+  'verification/faults/server-states',
   'verification/schedule/(schedule|time-zones)',
-  'verification/(history/history|soak/soak|fuzz/keys)',
+  'verification/fuzz/keys',
 ];

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { machineTime } from '../../support/machine-time.js';
 import { on } from '../../support/on-redis.js';
+import { HAS_TIME_LIMIT } from '../../support/thorough.mjs';
 import { adapterOf, TTL_MS } from './lab/adapters.js';
 import { runFault, type Fault } from './lab/fault.js';
 import { faultOf } from './lab/faults.js';
@@ -25,6 +26,22 @@ const SAFE_AND_RECOVERED = {
 const EXCLUSIVE = { wrongChecks: 0 };
 const NOTIFIED = { ...EXCLUSIVE, notifiedMs: expect.any(Number) };
 
+type Case = [fault: string, adapter: string, outcome: object];
+const ON_REDIS: Case[] = [
+  ['pause', 'ours-3', NOTIFIED],
+  ['holder-cut', 'ours-3', NOTIFIED],
+  ['majority-hung', 'ours-3', NOTIFIED],
+];
+/** Each of these starts a cluster, which takes too long for a run with a time limit. */
+const ON_OTHER_STORES: Case[] = [
+  ['etcd-leader-killed', 'ours-etcd', EXCLUSIVE],
+  // The backup lacks the lock, so only the tokens protect the data.
+  ['etcd-restored', 'ours-etcd', {}],
+  ['zookeeper-holder-cut', 'ours-zookeeper', NOTIFIED],
+  ['kubernetes-holder-cut', 'ours-kubernetes', NOTIFIED],
+];
+const CASES = HAS_TIME_LIMIT ? ON_REDIS : [...ON_REDIS, ...ON_OTHER_STORES];
+
 /** The nodes lose their data, and the holder writes only after another worker has completed its work. */
 const FLUSH_UNTIL_OVERTAKEN: Fault = {
   ...faultOf('flushall'),
@@ -45,16 +62,7 @@ describe('The fault lab, with four workers on three nodes,', () => {
   const run = async (fault: Fault, adapter: string, ttlMs = TTL_MS): Promise<Findings> =>
     (await runExperiment(servers!, fault, adapterOf(adapter), { isPatient: true, ttlMs })).findings;
 
-  it.each<[string, string, object]>([
-    ['pause', 'ours-3', NOTIFIED],
-    ['holder-cut', 'ours-3', NOTIFIED],
-    ['majority-hung', 'ours-3', NOTIFIED],
-    ['etcd-leader-killed', 'ours-etcd', EXCLUSIVE],
-    // The backup lacks the lock, so only the tokens protect the data.
-    ['etcd-restored', 'ours-etcd', {}],
-    ['zookeeper-holder-cut', 'ours-zookeeper', NOTIFIED],
-    ['kubernetes-holder-cut', 'ours-kubernetes', NOTIFIED],
-  ])('finds no violation in the fault: %s, with %s', async (fault, adapter, outcome) => {
+  it.each(CASES)('finds no violation in the fault: %s, with %s', async (fault, adapter, outcome) => {
     expect(await run(faultOf(fault), adapter)).toMatchObject({ ...SAFE_AND_RECOVERED, ...outcome });
   });
 
