@@ -42,6 +42,7 @@ export interface RedisStoreOptions {
 }
 
 const CONNECT_TIMEOUT_MS = 2000;
+const CONNECT_STEPS = 10;
 
 /** Does the work of `connectRedis`, after it has checked the nodes. */
 export async function openRedlock(options: RedisStoreOptions, runtime: Runtime): Promise<RedlockStore> {
@@ -79,7 +80,7 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
       replicas > 0 ? new ReplicaAcknowledgments(client, { replicas, own, root, warn }, timers) : undefined;
     return new RedisNode(client, { ...settings, preflight, quarantineLog, roundTrip, acknowledgments }, timers);
   });
-  await Promise.all(nodes.map((node) => node.whenReady(CONNECT_TIMEOUT_MS)));
+  await Promise.all(nodes.map(waitForConnection));
   try {
     await Promise.all([preflightChecks.check(), ...nodes.map((node) => node.whenMeasured())]);
   } catch (error) {
@@ -88,6 +89,13 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
   }
   quarantineLog.endStartup();
   return new RedlockStore(nodes, { nodeTimeoutMs, quarantineMs, log, root, waitsForReplicas: replicas > 0 }, runtime);
+}
+
+/** Other code can block a starting process for seconds. That uses up only one step, so the node still has time to connect. */
+async function waitForConnection(node: RedisNode): Promise<void> {
+  for (let step = 0; step < CONNECT_STEPS; step++) {
+    if (await node.whenReady(CONNECT_TIMEOUT_MS / CONNECT_STEPS)) return;
+  }
 }
 
 /** ioredis-mock can't run the lock scripts. It keeps its data in `context`, which no real client has. */
