@@ -37,8 +37,8 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
     throw new LockOptionsError(option, value, `it must be from ${leastMs} ms to ${LONGEST_MS / DAY_MS} days; ${HOW}.`);
   }
   if (typeof value === 'string') warnOfCapitalM(option, value.trim());
-  // 1.1 s is 1100.0000000000002 ms in floating point.
-  return Math.ceil(Number(exact.toFixed(6)));
+  // 1.1 s is 1100.0000000000002 ms in floating point. `toFixed` is slow, and durations are read for each lock.
+  return Number.isInteger(exact) ? exact : Math.ceil(Number(exact.toFixed(6)));
 }
 
 /** The options that have caused a warning. Durations are read for each lock, and before a logger exists. */
