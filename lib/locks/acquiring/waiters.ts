@@ -1,4 +1,5 @@
 import { Backoff } from '../../common/backoff.js';
+import { DeadlineTimer } from '../../common/deadline-timer.js';
 import { LockBusyError } from '../../common/errors.js';
 import { hasFakeTimers, nextTick, queueMicrotask, realTime, type Runtime } from '../../common/runtime.js';
 import type { LockStore } from '../../stores/lock-store.js';
@@ -115,13 +116,14 @@ class WaitQueue {
   readonly #waiters = new Set<Waiter>();
   /** Calls whose wait ended before the first answer. */
   readonly overdue: Waiter[] = [];
-  #timerFiresAt = Number.POSITIVE_INFINITY;
-  #cancelTimer: (() => void) | undefined = undefined;
+  readonly #timer: DeadlineTimer;
 
   constructor(
     readonly key: string,
     private readonly runtime: Pick<Runtime, 'clock' | 'timers'>,
-  ) {}
+  ) {
+    this.#timer = new DeadlineTimer(runtime, () => this.#onTimer(), { keepAlive: true });
+  }
 
   get waiters(): readonly Waiter[] {
     return [...this.#waiters];
@@ -138,7 +140,7 @@ class WaitQueue {
 
   leave(waiter: Waiter, hasKey: boolean): void {
     this.#waiters.delete(waiter);
-    if (this.#waiters.size === 0) this.#stopTimer();
+    if (this.#waiters.size === 0) this.#timer.cancel();
     if (this.first !== waiter) return;
     const [next] = this.#waiters;
     this.first = next;
@@ -176,27 +178,16 @@ class WaitQueue {
 
   /** Must be called when the `dueAt` of a waiter has become earlier. */
   schedule(dueAt: number): void {
-    if (dueAt >= this.#timerFiresAt) return;
-    this.#stopTimer();
-    const { clock, timers } = this.runtime;
-    this.#timerFiresAt = dueAt;
-    this.#cancelTimer = timers.start(this.#onTimer, Math.max(0, Math.ceil(dueAt - clock.monotonic())), true);
+    this.#timer.schedule(dueAt);
   }
 
-  #stopTimer(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#timerFiresAt = Number.POSITIVE_INFINITY;
-  }
-
-  readonly #onTimer = (): void => {
-    this.#stopTimer();
+  #onTimer(): void {
     const now = this.runtime.clock.monotonic();
     for (const waiter of this.waiters) if (waiter.dueAt <= now) waiter.onDue();
     let next = Number.POSITIVE_INFINITY;
     for (const { dueAt } of this.#waiters) next = Math.min(next, dueAt);
-    if (next !== Number.POSITIVE_INFINITY) this.schedule(next);
-  };
+    this.#timer.schedule(next);
+  }
 }
 
 /** One waiting call: first it waits for its turn in this process, then for the store. */

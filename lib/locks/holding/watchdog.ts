@@ -1,4 +1,5 @@
 import { now, type Timestamp } from '../../common/deadline.js';
+import { DeadlineTimer } from '../../common/deadline-timer.js';
 import type { Runtime } from '../../common/runtime.js';
 
 /** Something that the watchdog calls again and again, at times that it determines itself, until `unwatch`. */
@@ -43,9 +44,8 @@ export class Watchdog {
   readonly #slots = new Map<number, TimerSlot>();
   /** What is being handled. */
   readonly #due = newSlot(Number.NaN);
+  readonly #timer: DeadlineTimer;
   #count = 0;
-  #timerFiresAt = Number.POSITIVE_INFINITY;
-  #cancelTimer: (() => void) | undefined;
   #clockDifference: number;
 
   constructor(
@@ -53,6 +53,7 @@ export class Watchdog {
     /** Runs a function that sends many requests to the store, so that they can be sent as one. */
     private readonly batch: (send: () => void) => void = (send) => send(),
   ) {
+    this.#timer = new DeadlineTimer(runtime, () => this.#onTimer(), { longestDelayMs: LONGEST_SLEEP_MS });
     this.#clockDifference = clockDifference(now(runtime.clock));
   }
 
@@ -65,7 +66,7 @@ export class Watchdog {
     if (!watchable.timerSlot) return;
     remove(watchable);
     this.#count--;
-    if (this.#count === 0) this.#stopTimer();
+    if (this.#count === 0) this.#timer.cancel();
   }
 
   /** Must be called when `dueAt` has become earlier. If it has become later, the watchdog notices by itself. */
@@ -86,29 +87,14 @@ export class Watchdog {
     }
     add(watchable, slot);
     slot.firesAt = Math.min(slot.firesAt, dueAt);
-    if (dueAt < this.#timerFiresAt) this.#startTimer(dueAt);
+    this.#timer.schedule(dueAt);
   }
 
   #deleteEmptySlots(): void {
     for (const { index, members } of this.#slots.values()) if (members.length === 0) this.#slots.delete(index);
   }
 
-  #startTimer(firesAt: number): void {
-    this.#stopTimer();
-    const monotonic = this.runtime.clock.monotonic();
-    const delayMs = Math.min(Math.max(0, Math.ceil(firesAt - monotonic)), LONGEST_SLEEP_MS);
-    this.#timerFiresAt = monotonic + delayMs;
-    this.#cancelTimer = this.runtime.timers.start(this.#onTimer, delayMs);
-  }
-
-  #stopTimer(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#timerFiresAt = Number.POSITIVE_INFINITY;
-  }
-
-  readonly #onTimer = (): void => {
-    this.#stopTimer();
+  #onTimer(): void {
     this.#deleteEmptySlots();
     const at = now(this.runtime.clock);
     this.#followWallClock(at);
@@ -129,8 +115,8 @@ export class Watchdog {
     let next = Number.POSITIVE_INFINITY;
     for (const { firesAt } of this.#slots.values()) next = Math.min(next, firesAt);
     const earliest = next <= at.monotonic ? at.monotonic + BATCH_PAUSE_MS : next;
-    if (this.#count > 0 && earliest < this.#timerFiresAt) this.#startTimer(earliest);
-  };
+    if (this.#count > 0) this.#timer.schedule(earliest);
+  }
 
   /** Moves to `#due` everything that must be on time, and one batch of what may be early or late. */
   #collectDue(at: Timestamp): void {

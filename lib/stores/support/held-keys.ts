@@ -1,4 +1,5 @@
 import { Deadline, now } from '../../common/deadline.js';
+import { DeadlineTimer } from '../../common/deadline-timer.js';
 import { queueMicrotask, type Runtime } from '../../common/runtime.js';
 
 /** A key that this process has locked. */
@@ -17,14 +18,15 @@ export interface HeldKey {
  */
 export class HeldKeys<Held extends HeldKey = HeldKey> {
   readonly #held = new Map<string, Held>();
-  #timerAt = Number.POSITIVE_INFINITY;
-  #cancelTimer: (() => void) | undefined;
+  readonly #timer: DeadlineTimer;
 
   constructor(
     private readonly runtime: Runtime,
     /** Called after a key whose lease has ended was removed. It must release the lock. */
     private readonly onExpired: (held: Held) => void,
-  ) {}
+  ) {
+    this.#timer = new DeadlineTimer(runtime, () => this.#removeExpired(), { shortestDelayMs: 1 });
+  }
 
   get size(): number {
     return this.#held.size;
@@ -55,7 +57,7 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
 
   remove(held: Held): void {
     this.#held.delete(held.id.lock);
-    if (this.#held.size === 0) this.#stopTimer();
+    if (this.#held.size === 0) this.#timer.cancel();
   }
 
   /** Removes the key if its lease has ended. Returns whether it did. */
@@ -79,7 +81,7 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
   removeAll(): readonly Held[] {
     const all = [...this.#held.values()];
     this.#held.clear();
-    this.#stopTimer();
+    this.#timer.cancel();
     return all;
   }
 
@@ -88,31 +90,16 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
   }
 
   #schedule({ lease }: HeldKey): void {
-    const endsAt = lease.at(now(this.runtime.clock));
-    if (endsAt < this.#timerAt) this.#startTimer(endsAt);
-  }
-
-  #startTimer(at: number): void {
-    this.#stopTimer();
-    this.#timerAt = at;
-    const delayMs = Math.max(1, Math.ceil(at - this.runtime.clock.monotonic()));
-    this.#cancelTimer = this.runtime.timers.start(() => this.#removeExpired(), delayMs);
-  }
-
-  #stopTimer(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#timerAt = Number.POSITIVE_INFINITY;
+    this.#timer.schedule(lease.at(now(this.runtime.clock)));
   }
 
   #removeExpired(): void {
-    this.#timerAt = Number.POSITIVE_INFINITY;
     const at = now(this.runtime.clock);
     let nextEnd = Number.POSITIVE_INFINITY;
     for (const held of this.#held.values()) {
       if (!this.removeIfExpired(held)) nextEnd = Math.min(nextEnd, held.lease.at(at));
     }
-    if (nextEnd < this.#timerAt) this.#startTimer(nextEnd);
+    this.#timer.schedule(nextEnd);
   }
 }
 
