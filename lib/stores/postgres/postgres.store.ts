@@ -1,21 +1,22 @@
 import type { Runtime } from '../../common/runtime.js';
 import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport } from '../fallback-store.js';
 import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, QueueEntry } from '../lock-store.js';
-import type { SharedLocks } from '../lock-store.js';
-import { toStoreHealth, type StoreContext, type StoreHealth, type StoreObserver } from '../lock-store.js';
-import type { SharedLogs } from '../support/shared-logs.js';
+import type { SharedLocks, StoreContext } from '../lock-store.js';
+import type { HeldKeys } from '../support/held-keys.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
+import { BasePostgresStore } from './base.store.js';
 import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
 import { LIST_FUTURE_TOKENS, RECORD_FUTURE_TOKEN } from './failover-table.js';
 import { forceRelease } from './force-release.js';
 import type { PostgresSettings } from './postgres.options.js';
-import { listKeys, readLock, toLockState, toLogs, toResult } from './query-results.js';
+import { listKeys, readLock, toLockState, toResult } from './query-results.js';
 import { ReaderLocks } from './reader-locks.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
-import type { Session } from './session/session.js';
+import type { ReconnectingSession } from './session/reconnecting-session.js';
+import type { Session, Statement } from './session/session.js';
 import { readableKey } from './sql/schema.js';
-import { ACQUIRE, ACQUIRE_IN_STATE, APPEND_TO_LOG, IS_DONE, MARK_DONE } from './sql/statements.js';
-import { MARK_POSTGRES_ONLY, MIGRATE, MIGRATE_HELD, RAISE_FENCE, READ_LOGS, REMEMBER_DONE } from './sql/statements.js';
+import { ACQUIRE, ACQUIRE_IN_STATE, MARK_POSTGRES_ONLY, MIGRATE, MIGRATE_HELD } from './sql/statements.js';
+import { REMEMBER_DONE } from './sql/statements.js';
 
 const ATTEMPT: Attempt = { statement: ACQUIRE };
 const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
@@ -24,12 +25,12 @@ const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
 };
 
 /** Locks keys with advisory locks on one connection. If it breaks, all are lost, and their holders notified at once. */
-export class PostgresStore implements FallbackStore {
+export class PostgresStore extends BasePostgresStore implements FallbackStore {
   readonly shared: SharedLocks;
   readonly futureTokens: FutureTokens = {
     record: async (epoch, key, fencingToken) => {
-      const values = [this.#locks.connection.idOf(key).lock, readableKey(key), fencingToken, epoch];
-      return (await this.#locks.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
+      const values = [this.connection.idOf(key).lock, readableKey(key), fencingToken, epoch];
+      return (await this.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
     },
     list: async (limit) => {
       const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, [limit]));
@@ -40,11 +41,12 @@ export class PostgresStore implements FallbackStore {
   readonly #readers: ReaderLocks;
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {
+    super();
     this.#locks = new AdvisoryLocks(create, settings, context, runtime);
     const readers = (this.#readers = new ReaderLocks(this.#locks, runtime));
     // Without the fields of the object, because loggers print the public fields of a store.
     this.shared = {
-      acquire: (key, owner, ttlMs) => this.#locks.connection.acrossReconnect(() => readers.acquire(key, owner, ttlMs)),
+      acquire: (key, owner, ttlMs) => this.connection.acrossReconnect(() => readers.acquire(key, owner, ttlMs)),
       renew: (...args) => readers.renew(...args),
       release: (...args) => readers.release(...args),
       onLoss: (...args) => readers.onLoss(...args),
@@ -52,111 +54,55 @@ export class PostgresStore implements FallbackStore {
     };
   }
 
-  /** The address of the database, for the log. */
-  get description(): string {
-    return this.#locks.connection.description;
-  }
-
-  /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
-  open(): Promise<void> {
-    return this.#locks.connection.open();
-  }
-
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
     const result = toResult(
-      await this.#locks.connection.acrossReconnect(() => this.#locks.acquire(key, owner, ttlMs, ATTEMPT)),
+      await this.connection.acrossReconnect(() => this.#locks.acquire(key, owner, ttlMs, ATTEMPT)),
     );
     if (entry) this.#readers.writerAttempted(key, result.acquired).catch(() => undefined); // the next attempt repeats it
     return result;
   }
 
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
-    const held = this.#findOwned(key, owner);
+    const held = this.findOwned(key, owner);
     return held ? this.#locks.renew(held, ttlMs, (session) => session.ping()) : false;
   }
 
   async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
-    const held = this.#findOwned(key, owner);
+    const held = this.findOwned(key, owner);
     if (!held) return false;
     await this.#locks.release(held, keepForMs);
     return true;
   }
 
   /** @inheritDoc */
-  async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
-    const held = this.#findOwned(key, owner);
-    if (!held) return false;
-    return (await this.#locks.query(key, RAISE_FENCE, [held.id.lock, owner, fencingToken])).length > 0;
-  }
-
-  /** @inheritDoc */
-  async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
-    const held = this.#findOwned(key, owner);
-    if (!held) return false;
-    const values = [held.id.lock, Buffer.from(work), rememberForMs, owner];
-    return (await this.#locks.query(key, MARK_DONE, values)).length > 0;
-  }
-
-  /** @inheritDoc */
-  async isDone(key: string, work: string): Promise<boolean> {
-    const { lock } = this.#locks.connection.idOf(key);
-    const read = (): Promise<readonly Row[]> => this.#locks.query(key, IS_DONE, [lock, Buffer.from(work)]);
-    return (await this.#locks.connection.acrossReconnect(read)).length > 0;
-  }
-
-  async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    await this.#locks.query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
-  }
-
-  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
-    return toLogs(await this.#locks.query('', READ_LOGS, [names ?? null]));
-  }
-
-  /** @inheritDoc */
   async rememberDone(key: string, work: string, rememberForMs: number): Promise<void> {
-    const { lock } = this.#locks.connection.idOf(key);
-    await this.#locks.query(key, REMEMBER_DONE, [lock, Buffer.from(work), rememberForMs]);
+    const { lock } = this.connection.idOf(key);
+    await this.query(key, REMEMBER_DONE, [lock, Buffer.from(work), rememberForMs]);
   }
 
   async inspect(key: string): Promise<LockState> {
-    const id = this.#locks.connection.idOf(key);
-    this.#locks.connection.sessionFor(key); // throws while there is none
-    const held = this.#locks.held.find(id.lock);
-    if (held) this.#locks.held.removeIfExpired(held);
+    const id = this.connection.idOf(key);
+    this.connection.sessionFor(key); // throws while there is none
+    const held = this.held.find(id.lock);
+    if (held) this.held.removeIfExpired(held);
     const row = await readLock(key, id, this.#locks);
-    return toLockState(row, this.#locks.held.find(id.lock)?.lease.remaining);
+    return toLockState(row, this.held.find(id.lock)?.lease.remaining);
   }
 
   list(keyQuery: KeyQuery): Promise<KeyPage> {
-    return listKeys(keyQuery, this.#locks.held, this.#locks.connection, this.#locks);
+    return listKeys(keyQuery, this.held, this.connection, this.#locks);
   }
 
   forceRelease(key: string, owner?: string): Promise<boolean> {
-    return forceRelease(key, owner, this.#locks.connection, this.#locks);
+    return forceRelease(key, owner, this.connection, this.#locks);
   }
 
   onRelease(key: string, wake: () => void): () => void {
-    return this.#locks.releases.subscribe(this.#locks.connection.idOf(key), wake);
-  }
-
-  onLoss(key: string, owner: string, listener: () => void): () => void {
-    return this.#locks.held.onLoss(this.#locks.connection.idOf(key).lock, owner, listener);
-  }
-
-  async checkHealth(): Promise<StoreHealth> {
-    return toStoreHealth([await this.#locks.connection.checkHealth()], 1);
-  }
-
-  clockCorrection(): number {
-    return this.#locks.connection.clock.correctionMs;
-  }
-
-  observe(observer: StoreObserver): () => void {
-    return this.#locks.connection.reachability.observe(observer);
+    return this.#locks.releases.subscribe(this.connection.idOf(key), wake);
   }
 
   close(): Promise<void> {
-    return this.#locks.connection.close();
+    return this.connection.close();
   }
 
   async acquireInState(
@@ -203,7 +149,7 @@ export class PostgresStore implements FallbackStore {
   }
 
   async renewAs(key: string, owner: string, ttlMs: number, postgresOnly: boolean): Promise<boolean | undefined> {
-    const held = this.#findOwned(key, owner);
+    const held = this.findOwned(key, owner);
     if (!held) return false;
     if (!postgresOnly) return this.#locks.renewUnmarked(held, ttlMs);
     return this.#locks.renewMarked(held, ttlMs, async (session, isMarked) => {
@@ -222,7 +168,7 @@ export class PostgresStore implements FallbackStore {
     reason: string,
     copiedKeys: readonly string[] = [],
   ): Promise<FailoverRecord> {
-    const ids = copiedKeys.map((key) => this.#locks.connection.idOf(key).lock);
+    const ids = copiedKeys.map((key) => this.connection.idOf(key).lock);
     return this.#onFailoverTable((session) => changeState(session, epoch, to, reason, ids));
   }
 
@@ -248,10 +194,28 @@ export class PostgresStore implements FallbackStore {
     }
   }
 
-  /** Returns the lock if this owner holds it. Throws without a connection: another process may hold the key now. */
-  #findOwned(key: string, owner: string): HeldAdvisoryLock | undefined {
-    this.#locks.connection.sessionFor(key);
-    return this.#locks.held.findOwned(this.#locks.connection.idOf(key).lock, owner);
+  /** @internal */
+  protected get connection(): ReconnectingSession {
+    return this.#locks.connection;
+  }
+
+  /** @internal */
+  protected get held(): HeldKeys<HeldAdvisoryLock> {
+    return this.#locks.held;
+  }
+
+  /**
+   * Throws without a connection: another process may hold the key now.
+   * @internal
+   */
+  protected findOwned(key: string, owner: string): HeldAdvisoryLock | undefined {
+    this.connection.sessionFor(key);
+    return this.held.findOwned(this.connection.idOf(key).lock, owner);
+  }
+
+  /** @internal */
+  protected query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+    return this.#locks.query(key, statement, values);
   }
 }
 

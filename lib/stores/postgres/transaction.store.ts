@@ -1,25 +1,24 @@
 import type { Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
-import type { AcquireResult, KeyPage, KeyQuery, LockState, LockStore } from '../lock-store.js';
-import { toStoreHealth, type StoreContext, type StoreHealth, type StoreObserver } from '../lock-store.js';
-import type { SharedLogs } from '../support/shared-logs.js';
+import type { AcquireResult, KeyPage, KeyQuery, LockState, LockStore, StoreContext } from '../lock-store.js';
+import { BasePostgresStore } from './base.store.js';
 import { forceRelease } from './force-release.js';
 import { KeyedMutex } from '../support/keyed-mutex.js';
 import { idleLimitMs, type PostgresSettings } from './postgres.options.js';
-import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState, toLogs } from './query-results.js';
+import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState } from './query-results.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
 import { whenReadyForLocks } from './session/primary-checks.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
 import type { Statement } from './session/session.js';
 import { TransactionPool, type LockTransaction } from './session/transaction-pool.js';
 import { readableKey, type LockId } from './sql/schema.js';
-import { APPEND_TO_LOG, IS_DONE, KEEP, MARK_DONE, RAISE_FENCE, READ_LOGS, WRITE_TOKEN } from './sql/statements.js';
+import { KEEP, WRITE_TOKEN } from './sql/statements.js';
 
 /**
  * Locks keys behind a transaction-pooling proxy. Each lock is an open transaction on a connection of its own. One more
  * connection serves the requests that belong to no held lock.
  */
-export class TransactionStore implements LockStore {
+export class TransactionStore extends BasePostgresStore implements LockStore {
   readonly #connection: ReconnectingSession;
   readonly #pool: TransactionPool;
   readonly #transactions = new Map<HeldKey, LockTransaction>();
@@ -27,6 +26,7 @@ export class TransactionStore implements LockStore {
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {
+    super();
     this.#held = new HeldKeys(runtime, (held) => {
       notifyLost(held);
       this.#release(held, 0).catch(() => undefined); // if it fails, the connection is lost, and the lock with it
@@ -41,14 +41,14 @@ export class TransactionStore implements LockStore {
     );
   }
 
-  /** The address of the database, for the log. */
-  get description(): string {
-    return this.#connection.description;
+  /** @internal */
+  protected get connection(): ReconnectingSession {
+    return this.#connection;
   }
 
-  /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
-  open(): Promise<void> {
-    return this.#connection.open();
+  /** @internal */
+  protected get held(): HeldKeys {
+    return this.#held;
   }
 
   async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
@@ -110,7 +110,7 @@ export class TransactionStore implements LockStore {
   }
 
   async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
-    const held = this.#held.findOwned(this.#connection.idOf(key).lock, owner);
+    const held = this.findOwned(key, owner);
     if (!held) return false;
     await this.#release(held, keepForMs);
     return true;
@@ -137,35 +137,16 @@ export class TransactionStore implements LockStore {
     await this.#attempts.block(id.lock, released);
   }
 
-  async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
-    const { lock } = this.#connection.idOf(key);
-    if (!this.#held.findOwned(lock, owner)) return false;
-    return (await this.#query(key, RAISE_FENCE, [lock, owner, fencingToken])).length > 0;
+  /** @internal */
+  protected findOwned(key: string, owner: string): HeldKey | undefined {
+    return this.#held.findOwned(this.#connection.idOf(key).lock, owner);
   }
 
-  async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
-    const { lock } = this.#connection.idOf(key);
-    if (!this.#held.findOwned(lock, owner)) return false;
-    const values = [lock, Buffer.from(work), rememberForMs, owner];
-    return (await this.#query(key, MARK_DONE, values)).length > 0;
-  }
-
-  async isDone(key: string, work: string): Promise<boolean> {
-    const { lock } = this.#connection.idOf(key);
-    const read = (): Promise<readonly Row[]> => this.#query(key, IS_DONE, [lock, Buffer.from(work)]);
-    return (await this.#connection.acrossReconnect(read)).length > 0;
-  }
-
-  async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    await this.#query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
-  }
-
-  async readLogs(names?: readonly string[]): Promise<SharedLogs> {
-    return toLogs(await this.#query('', READ_LOGS, [names ?? null]));
-  }
-
-  /** Prefers a backend that a lock occupies already, if possible that of the key, because the pool may have no other. */
-  #query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+  /**
+   * Prefers a backend that a lock occupies already, if possible that of the key, because the pool may have no other.
+   * @internal
+   */
+  protected query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
     const held = this.#held.find(this.#connection.idOf(key).lock);
     const [transaction] = held ? [this.#transactions.get(held)] : this.#transactions.values();
     if (!transaction) return this.#connection.query(key, statement, values);
@@ -187,22 +168,6 @@ export class TransactionStore implements LockStore {
 
   forceRelease(key: string, owner?: string): Promise<boolean> {
     return forceRelease(key, owner, this.#connection);
-  }
-
-  onLoss(key: string, owner: string, listener: () => void): () => void {
-    return this.#held.onLoss(this.#connection.idOf(key).lock, owner, listener);
-  }
-
-  async checkHealth(): Promise<StoreHealth> {
-    return toStoreHealth([await this.#connection.checkHealth()], 1);
-  }
-
-  clockCorrection(): number {
-    return this.#connection.clock.correctionMs;
-  }
-
-  observe(observer: StoreObserver): () => void {
-    return this.#connection.reachability.observe(observer);
   }
 
   async close(): Promise<void> {
