@@ -1,3 +1,4 @@
+import { formatCompactDuration } from '../common/format-duration.js';
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
 import { describePause, describeProblem, isUnattended } from '../jobs/job-messages.js';
 import type { LockManager } from '../locks/lock-manager.js';
@@ -5,7 +6,7 @@ import { toCommandFlags } from '../locks/lock-warnings.js';
 import {
   alignColumns,
   describeUser,
-  formatDuration,
+  durationOrUnknown,
   namespaceHint,
   toPrintable,
   toPrintableJson,
@@ -48,7 +49,7 @@ function formatRun(run: JobRun): string[] {
     .join(', ');
   const outcome = details === '' ? result : `${result} (${toPrintable(details)})`;
   const times = [scheduledAt?.toISOString() ?? NONE, startedAt.toISOString()];
-  return [...times, outcome, formatDuration(durationMs), formatInstance(run)];
+  return [...times, outcome, durationOrUnknown(durationMs), formatInstance(run)];
 }
 
 function formatMissed({ scheduledAt, result, until }: MissedTimes): string[] {
@@ -63,7 +64,7 @@ function formatInstance({ pod, pid }: JobRun): string {
 function formatDistance(time: Date | undefined, now: Date): string {
   if (!time) return NONE;
   const ms = time.getTime() - now.getTime();
-  return ms > 0 ? `in ${formatDuration(ms)}` : `${formatDuration(-ms)} ago`;
+  return ms > 0 ? `in ${formatCompactDuration(ms)}` : `${formatCompactDuration(-ms)} ago`;
 }
 
 function describeRequest(job: JobStatus): string {

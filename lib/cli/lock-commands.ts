@@ -1,5 +1,6 @@
 import { userInfo } from 'node:os';
 import { createInterface } from 'node:readline/promises';
+import { formatCompactDuration } from '../common/format-duration.js';
 import { toPrintable, UNPRINTABLE } from '../common/printable.js';
 import { describeReaders, type LockEntry, type LockInfo } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
@@ -7,12 +8,6 @@ import type { StoreHealth } from '../stores/lock-store.js';
 import { smallestOffset } from '../stores/support/server-clock.js';
 import { EXIT, UsageError, type CliArguments } from './usage.js';
 
-const UNITS = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-] as const;
 const COLUMN_GAP = '  ';
 export const UNKNOWN = '-';
 
@@ -33,7 +28,7 @@ export function formatTable(locks: readonly LockEntry[], now: Date): string {
       toPrintable(key),
       formatHolder(lock),
       formatHeldTime(lock, now),
-      formatDuration(remainingMs),
+      durationOrUnknown(remainingMs),
       orUnknown(fencingToken),
       orUnknown(waiters),
     ];
@@ -65,7 +60,7 @@ export function formatDetails(key: string, info: LockInfo, now: Date): string {
     lines.push(['held by', formatHolder(info)]);
     if (readers === undefined) lines.push(['owner', toPrintable(owner ?? UNKNOWN)]);
     if (info.since) lines.push(['since', `${info.since.toISOString()} (${formatHeldTime(info, now)})`]);
-    lines.push(['ttl left', `${formatDuration(info.remainingMs)}${describeRenewal(info)}`]);
+    lines.push(['ttl left', `${durationOrUnknown(info.remainingMs)}${describeRenewal(info)}`]);
   }
   lines.push(['token', orUnknown(fencingToken)]);
   if (lastDone !== undefined) lines.push(['done', toPrintable(lastDone)]);
@@ -95,22 +90,16 @@ function formatHolder({ pod, pid, owner, released, inTransfer, locked, readers }
 function formatLastGrant(fencingToken: number, now: Date): string {
   const grantedAt = new Date(fencingToken / 1000);
   if (grantedAt > now) return 'unknown, because the token is ahead of the clock';
-  const ago = formatDuration(now.getTime() - grantedAt.getTime());
+  const ago = formatCompactDuration(now.getTime() - grantedAt.getTime());
   return `${grantedAt.toISOString()} (${ago} ago), estimated from the token, which can be ahead of the clock`;
 }
 
 function formatHeldTime({ since }: LockInfo, now: Date): string {
-  return since ? formatDuration(Math.max(0, now.getTime() - since.getTime())) : UNKNOWN;
+  return since ? formatCompactDuration(Math.max(0, now.getTime() - since.getTime())) : UNKNOWN;
 }
 
-export function formatDuration(value: number | undefined): string {
-  if (value === undefined) return UNKNOWN;
-  const index = UNITS.findIndex(([, unitMs]) => value >= unitMs);
-  if (index < 0) return `${Math.ceil(value)}ms`;
-  const [unit, unitMs] = UNITS[index]!;
-  const [nextUnit, nextUnitMs] = UNITS[index + 1] ?? [];
-  const rest = nextUnitMs === undefined ? 0 : Math.floor((value % unitMs) / nextUnitMs);
-  return `${Math.floor(value / unitMs)}${unit}${rest > 0 ? `${rest}${nextUnit}` : ''}`;
+export function durationOrUnknown(ms: number | undefined): string {
+  return ms === undefined ? UNKNOWN : formatCompactDuration(ms);
 }
 
 function orUnknown(value: number | undefined): string {
@@ -201,7 +190,7 @@ function describeQuarantine({ nodes }: StoreHealth, nowMs: number): string {
   const situation = `${count} of ${nodes.length} servers started without data, and grant no locks for a while (quarantine).`;
   const ends = nodes.flatMap(({ untilMs }) => untilMs ?? []);
   if (ends.length < count) return `${situation} That time begins when an instance of the application connects.\n`;
-  const remaining = formatDuration(Math.max(0, Math.max(...ends) - nowMs));
+  const remaining = formatCompactDuration(Math.max(0, Math.max(...ends) - nowMs));
   return `${situation} Nothing has to be repaired: they grant locks again in ${remaining}.\n`;
 }
 

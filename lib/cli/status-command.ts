@@ -1,8 +1,9 @@
+import { formatCompactDuration } from '../common/format-duration.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { NodeHealth, StoreHealth } from '../stores/lock-store.js';
 import {
   alignColumns,
-  formatDuration,
+  durationOrUnknown,
   quarantineHint,
   toPrintable,
   toPrintableJson,
@@ -30,7 +31,7 @@ export function formatHealth(health: StoreHealth, nowMs: number): string {
   const rows = health.nodes.map((node) => [
     toPrintable(node.node),
     node.state,
-    formatDuration(node.latencyMs),
+    durationOrUnknown(node.latencyMs),
     formatOffset(node),
     toPrintable(describeProblem(node, nowMs)),
   ]);
@@ -49,10 +50,10 @@ function canLock({ status: state, nodes, failoverState }: StoreHealth): boolean 
 
 function formatOffset({ clockOffsetMs }: NodeHealth): string {
   if (clockOffsetMs === undefined) return UNKNOWN;
-  return `${clockOffsetMs < 0 ? '-' : '+'}${formatDuration(Math.abs(clockOffsetMs))}`;
+  return `${clockOffsetMs < 0 ? '-' : '+'}${formatCompactDuration(Math.abs(clockOffsetMs))}`;
 }
 
 function describeProblem({ reason = '', untilMs }: NodeHealth, nowMs: number): string {
   if (untilMs === undefined) return reason;
-  return `${reason}: it grants locks again in ${formatDuration(Math.max(0, untilMs - nowMs))}`;
+  return `${reason}: it grants locks again in ${formatCompactDuration(Math.max(0, untilMs - nowMs))}`;
 }

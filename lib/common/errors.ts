@@ -1,3 +1,4 @@
+import { formatDuration } from './format-duration.js';
 import { describeValue, messageOf, quote } from './redact.js';
 import { isFromFuture, timeOfToken } from './token-time.js';
 
@@ -467,9 +468,4 @@ export function formatEnd(ms: number): string {
   return formatTime(new Date(Math.ceil(ms / 1000) * 1000));
 }
 
-/** Returns a duration in ms, s or min, rounded up. */
-export function formatDuration(ms: number): string {
-  if (ms < 1000) return `${Math.ceil(ms)} ms`;
-  const seconds = Math.ceil(ms / 1000);
-  return seconds <= 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
-}
+export { formatDuration };

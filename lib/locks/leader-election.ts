@@ -1,6 +1,7 @@
 import { Backoff } from '../common/backoff.js';
 import type { Duration } from '../common/duration.js';
-import { formatDuration, LockOptionsError, LockShutdownError } from '../common/errors.js';
+import { LockOptionsError, LockShutdownError } from '../common/errors.js';
+import { formatDuration } from '../common/format-duration.js';
 import { toKeys } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
 import { quote } from '../common/redact.js';

@@ -1,7 +1,8 @@
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { CallCounts, Interval, LabelStatistics } from '../protocol.js';
 import { AXIS_Y, BarChart, CHART_WIDTH, formatShort, highestValue } from './bar-chart.js';
 import type { DashboardState } from './dashboard-state.js';
-import { formatDuration, formatTime } from './format.js';
+import { formatTime } from './format.js';
 
 /** The outcomes of lock calls that the chart shows, from bottom to top. */
 const OUTCOMES = [
@@ -40,7 +41,7 @@ function ContentionChart({ intervals, now }: { readonly intervals: readonly Inte
     title: `${formatTime(interval.from)}: ${describeCounts([interval])}`,
     parts: OUTCOMES.map(([outcome]) => ({ kind: outcome, value: interval[outcome] })),
   }));
-  const covered = formatDuration(now - (intervals[0]?.from ?? now));
+  const covered = formatSpacedDuration(now - (intervals[0]?.from ?? now));
   return (
     <BarChart label={`In ${covered}: ${describeCounts(intervals)}`} bars={bars} gap={1}>
       <text x={0} y={AXIS_Y}>

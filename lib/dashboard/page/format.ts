@@ -1,25 +1,9 @@
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { HoldEnd, LockRow, PastHold } from '../protocol.js';
-
-const UNITS = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-] as const;
-
-/** Returns the two largest units: `850 ms`, `12 s`, `4 m 10 s`, `3 h 12 m`. */
-export function formatDuration(ms: number): string {
-  const index = UNITS.findIndex(([, unitMs]) => ms >= unitMs);
-  if (index < 0) return `${Math.max(0, Math.round(ms))} ms`;
-  const [unit, unitMs] = UNITS[index]!;
-  const next = UNITS[index + 1];
-  const rest = next ? Math.floor((ms % unitMs) / next[1]) : 0;
-  return `${Math.floor(ms / unitMs)} ${unit}${next && rest > 0 ? ` ${rest} ${next[0]}` : ''}`;
-}
 
 /** Returns a time relative to the present: `in 5 m` or `5 m ago`. */
 export function formatDistance(time: number, now: number): string {
-  return time > now ? `in ${formatDuration(time - now)}` : `${formatDuration(now - time)} ago`;
+  return time > now ? `in ${formatSpacedDuration(time - now)}` : `${formatSpacedDuration(now - time)} ago`;
 }
 
 export function formatLatency(ms: number): string {

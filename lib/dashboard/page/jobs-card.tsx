@@ -1,7 +1,8 @@
 import type { ComponentChild } from 'preact';
 import { useState } from 'preact/hooks';
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
-import { formatCount, formatDateTime, formatDistance, formatDuration, formatProcess } from './format.js';
+import { formatCount, formatDateTime, formatDistance, formatProcess } from './format.js';
 import './jobs-card.css';
 
 /** More jobs are hidden behind a button, so that the locks stay in view. Paused jobs and those with a problem are always visible. */
@@ -210,7 +211,7 @@ function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
             <tr key={`${timeOf(entry)} ${entry.result}`}>
               <th scope="row">{formatDateTime(timeOf(entry))}</th>
               <td>{describeEntry(entry)}</td>
-              <td>{isRun && entry.durationMs !== undefined ? formatDuration(entry.durationMs) : '–'}</td>
+              <td>{isRun && entry.durationMs !== undefined ? formatSpacedDuration(entry.durationMs) : '–'}</td>
               <td>{isRun ? formatProcess(entry) : '–'}</td>
             </tr>
           );
@@ -221,7 +222,7 @@ function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
 }
 
 function describeLastRun(run: JobRunRow, now: number): string {
-  if (run.result === 'running') return `running for ${formatDuration(now - run.startedAt)}`;
+  if (run.result === 'running') return `running for ${formatSpacedDuration(now - run.startedAt)}`;
   return `${describeEntry(run)} ${formatDistance(run.startedAt, now)}`;
 }
 

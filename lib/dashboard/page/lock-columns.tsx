@@ -1,7 +1,8 @@
 import type { ComponentChildren } from 'preact';
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { LockRow } from '../protocol.js';
 import { conditionOf } from './dashboard-state.js';
-import { formatCount, formatDuration, formatProcess } from './format.js';
+import { formatCount, formatProcess } from './format.js';
 import { heldSince, mostUrgentLock, waitersOf, type HeldKey } from './held-key.js';
 
 export interface LockCellProps {
@@ -76,7 +77,7 @@ export const LOCK_COLUMNS: readonly LockColumn[] = [
     },
     Cell: ({ held, now }) => {
       const since = heldSince(held);
-      return since === undefined ? UNKNOWN : formatDuration(Math.max(0, now - since));
+      return since === undefined ? UNKNOWN : formatSpacedDuration(Math.max(0, now - since));
     },
   },
   {
@@ -97,7 +98,7 @@ export const LOCK_COLUMNS: readonly LockColumn[] = [
           <span class="bar" aria-hidden="true">
             <span class="fill" style={{ transform: `scaleX(${share.toFixed(3)})` }} />
           </span>
-          <span class="number">{formatDuration(leftMs)}</span>
+          <span class="number">{formatSpacedDuration(leftMs)}</span>
         </>
       );
     },

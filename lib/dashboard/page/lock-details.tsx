@@ -1,6 +1,7 @@
 import type { RefObject } from 'preact';
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import { holdId, type LockRow, type PastHold } from '../protocol.js';
-import { formatCount, formatDateTime, formatDuration, formatEnd, formatProcess, formatTime } from './format.js';
+import { formatCount, formatDateTime, formatEnd, formatProcess, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { describeCondition, describeKind } from './lock-columns.js';
 import { Timeline } from './timeline.js';
@@ -96,9 +97,12 @@ function factsOf(lock: LockRow, now: number, seenAt: number): readonly Fact[] {
     ['held by', formatProcess(lock)],
     [
       'since',
-      since === undefined ? 'unknown' : `${formatDateTime(since)} (${formatDuration(Math.max(0, now - since))})`,
+      since === undefined ? 'unknown' : `${formatDateTime(since)} (${formatSpacedDuration(Math.max(0, now - since))})`,
     ],
-    ['ttl left', expiresAt === undefined ? 'known only to its holder' : formatDuration(Math.max(0, expiresAt - now))],
+    [
+      'ttl left',
+      expiresAt === undefined ? 'known only to its holder' : formatSpacedDuration(Math.max(0, expiresAt - now)),
+    ],
     slots === undefined ? ['token', token === undefined ? 'unknown' : String(token)] : undefined,
     ['waiting', waiters === undefined ? 'unknown' : formatCount(waiters, 'process', 'processes')],
     lastDone === undefined ? undefined : ['last done', lastDone],
@@ -110,7 +114,7 @@ function factsOf(lock: LockRow, now: number, seenAt: number): readonly Fact[] {
 function PastHoldItem({ hold }: { readonly hold: PastHold }) {
   const { from, to, end } = hold;
   const time = from === undefined ? '' : `${formatTime(from)} to `;
-  const duration = from === undefined ? '' : ` (${formatDuration(to - from)})`;
+  const duration = from === undefined ? '' : ` (${formatSpacedDuration(to - from)})`;
   return (
     <li class={end === 'expired' || end === 'lost' ? 'bad' : undefined}>
       <span class="number">

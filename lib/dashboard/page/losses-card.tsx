@@ -1,6 +1,7 @@
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import { semaphoreOf } from '../../common/lock-key.js';
 import { holdId, type PastHold } from '../protocol.js';
-import { formatDuration, formatEnd, formatProcess, formatTime } from './format.js';
+import { formatEnd, formatProcess, formatTime } from './format.js';
 import './losses-card.css';
 
 const MAX_LOSSES = 20;
@@ -27,7 +28,7 @@ export function LossesCard({ losses, onOpen }: LossesCardProps) {
               </button>
               <span>
                 {formatTime(to)} {formatProcess(hold)}: {formatEnd(hold)}
-                {from !== undefined && `, held for ${formatDuration(to - from)}`}
+                {from !== undefined && `, held for ${formatSpacedDuration(to - from)}`}
               </span>
             </li>
           );

@@ -1,6 +1,7 @@
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { LockRow, PastHold } from '../protocol.js';
 import { conditionOf } from './dashboard-state.js';
-import { formatCount, formatDuration, formatEnd, formatProcess, formatTime } from './format.js';
+import { formatCount, formatEnd, formatProcess, formatTime } from './format.js';
 import './timeline.css';
 
 interface Bar {
@@ -78,7 +79,7 @@ export function Timeline(props: TimelineProps) {
   const from = props.now - spanMs;
   const height = lanes.length * LANE_HEIGHT + AXIS_HEIGHT;
   const toX = (time: number): number => ((Math.max(time, from) - from) / spanMs) * WIDTH;
-  const label = `${formatCount(lanes.length, 'process', 'processes')} in the last ${formatDuration(spanMs)}`;
+  const label = `${formatCount(lanes.length, 'process', 'processes')} in the last ${formatSpacedDuration(spanMs)}`;
   return (
     <svg viewBox={`0 0 ${WIDTH} ${height}`} role="img" aria-label={label} class="timeline">
       {Array.from({ length: TICKS + 1 }, (_, index) => {
@@ -88,7 +89,7 @@ export function Timeline(props: TimelineProps) {
           <g key={index} class="tick">
             <line x1={x} x2={x} y1={0} y2={height - AXIS_HEIGHT} />
             <text x={x} y={height - 6} text-anchor={anchor}>
-              {index === TICKS ? 'now' : `−${formatDuration(spanMs * (1 - index / TICKS))}`}
+              {index === TICKS ? 'now' : `−${formatSpacedDuration(spanMs * (1 - index / TICKS))}`}
             </text>
           </g>
         );

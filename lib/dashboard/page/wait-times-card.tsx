@@ -1,14 +1,15 @@
+import { formatSpacedDuration } from '../../common/format-duration.js';
 import { WAIT_LIMITS_MS } from '../protocol.js';
 import { BarChart, formatShort } from './bar-chart.js';
 import type { DashboardState } from './dashboard-state.js';
-import { formatCount, formatDuration, formatProcess } from './format.js';
+import { formatCount, formatProcess } from './format.js';
 
 /** How long the calls of the server process took to get their locks. */
 export function WaitTimesCard({ state: { statistics, server } }: { readonly state: DashboardState }) {
   const counts = statistics?.waitHistogram ?? [];
   const bars = counts.map((count, index) => {
     const limitMs = WAIT_LIMITS_MS[index];
-    const name = limitMs === undefined ? 'longer' : `≤ ${formatDuration(limitMs)}`;
+    const name = limitMs === undefined ? 'longer' : `≤ ${formatSpacedDuration(limitMs)}`;
     const value = count > 0 ? formatShort(count) : undefined;
     return { name, value, title: `${name}: ${count}`, parts: [{ kind: 'granted', value: count }] };
   });

@@ -1,4 +1,5 @@
-import { formatDuration, formatEnd } from '../../common/errors.js';
+import { formatEnd } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { quote } from '../../common/redact.js';
 import type { Clock } from '../../common/runtime.js';
 import type { AcquireResult } from '../../stores/lock-store.js';

@@ -1,5 +1,5 @@
 import { now } from '../../common/deadline.js';
-import { formatDuration } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { anyResults } from '../../common/promises.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { PrimaryStore } from '../fallback-store.js';

@@ -1,4 +1,4 @@
-import { formatDuration } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { hasFakeTimers, type Runtime } from '../../common/runtime.js';
 
 /** The shortest time between two runs of a cron job. A lower value would also report clocks that NTP keeps in sync. */

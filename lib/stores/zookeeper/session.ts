@@ -1,6 +1,7 @@
 import { RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { Deadline, now, type Timestamp } from '../../common/deadline.js';
-import { formatDuration, LockOptionsError } from '../../common/errors.js';
+import { LockOptionsError } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { setImmediate, type Runtime } from '../../common/runtime.js';

@@ -2,19 +2,6 @@ import { describe, expect, it } from '@jest/globals';
 import * as format from '../../../../lib/dashboard/page/format.js';
 
 describe('The texts of the page', () => {
-  it.each([
-    [-5, '0 ms'],
-    [850.4, '850 ms'],
-    [1000, '1 s'],
-    [59_999, '59 s'],
-    [60_000, '1 m'],
-    [250_000, '4 m 10 s'],
-    [11_520_000, '3 h 12 m'],
-    [450_000_000, '5 d 5 h'],
-  ])('format a duration of %i ms as %s', (ms, text) => {
-    expect(format.formatDuration(ms)).toBe(text);
-  });
-
   it('format a time relative to the present', () => {
     expect([format.formatDistance(65_000, 5000), format.formatDistance(5000, 65_000)]).toEqual(['in 1 m', '1 m ago']);
   });
