@@ -11,38 +11,51 @@ import type { SharedLogs } from './support/shared-logs.js';
  * - A key has at most one owner at a time, from the grant until the ttl ends or the owner releases the key.
  * - Each grant of a key returns a higher fencing token than all earlier ones, also after releases and expiries.
  * - A rejected promise means that the outcome is unknown or the store is unreachable, never that the key is taken.
- *   Reject with a `LockUnavailableError` to name the server and the reason.
+ *   Reject with a `LockUnavailableError` to name the server and the reason. If all its causes are `permanent`, a
+ *   waiting call fails at once.
  * - An attempt that was refused or rejected does not block the key for longer than its ttl, or than the session of the
  *   process if locks depend on one.
  *
- * The lock manager creates a unique owner for each attempt. Keys are 1 to 512 bytes of UTF-8. A store must distinguish
- * keys and owners exactly. All times are in ms.
+ * The lock manager creates a unique owner for each attempt, which an attempt at several keys uses for all of them. Keys
+ * are 1 to 512 bytes of UTF-8. A store must distinguish keys and owners exactly. All times are in ms.
  */
 export interface LockStore {
   /**
-   * Tries once to lock `key` for `ttlMs`. Refuses if anyone holds the key, also if it is the same owner.
+   * Tries once to lock `key` for `ttlMs`. Refuses if anyone holds the key, also if it is the same owner. The lock
+   * manager releases a grant that arrives after the ttl. It sends no release after a rejection, so undo what may have
+   * been written.
    *
-   * A store with `leaveQueue` can keep a queue for each key. It adds a refused attempt whose `entry` has `joinsQueue`,
-   * and reserves a released key for the first attempt in the queue for a short time.
+   * Only a caller that waits passes an `entry`. A store with `leaveQueue` can keep a queue for each key. It adds a
+   * refused attempt whose `entry` has `joinsQueue`, and reserves a released key for the first attempt in the queue for
+   * a short time. An attempt that names that one as its `previousOwner` gets the reserved key.
    */
   acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult>;
 
-  /** Makes a held lock end `ttlMs` from now, also if that is earlier. Returns false if this owner does not hold it. */
+  /**
+   * Makes a held lock end `ttlMs` from now, also if that is earlier. If the promise rejects, the lock manager tries
+   * again until the lease ends.
+   * @returns false if this owner does not hold the key, also if it is free. The lock is then lost at once.
+   */
   renew(key: string, owner: string, ttlMs: number): Promise<boolean>;
 
-  /** Optional. Renews many locks in one request, and reports each result to its `RenewalRequest`. Must not throw. */
+  /**
+   * Optional. Renews many locks together, and reports each result to its `RenewalRequest`. Must not throw. The lock
+   * manager still calls `renew` for a lock that is due alone, has several keys, or is renewed by the application.
+   */
   renewMany?(requests: readonly RenewalRequest[], ttlMs: number): void;
 
   /**
-   * Releases the key, or keeps it taken without an owner for `keepForMs` from now. If the promise rejects, the lock may
-   * still exist until its ttl ends.
-   * @returns false if this owner did not hold the key any more
+   * Releases the key, or keeps it taken without an owner for `keepForMs` from now. It is also called for owners that
+   * have lost the key or never had it, and must then leave the lock of another owner as it is. If the promise rejects,
+   * the lock may still exist until its ttl ends. The lock manager does not try again.
+   * @returns false if this owner did not hold the key any more. A lock that counted as held is then reported as lost.
    */
   release(key: string, owner: string, keepForMs?: number): Promise<boolean>;
 
   /**
-   * Optional, but required for `lock.transfer()`. Makes `newOwner` the owner of a held key, until `ttlMs` from now. If
-   * the promise rejects, either owner may hold the key.
+   * Optional, but required for `lock.transfer()` and `locks.resume()`. Makes `newOwner` the owner of a held key, until
+   * `ttlMs` from now. The key is never free in between, and keeps its fencing token. If the promise rejects, either
+   * owner may hold the key.
    * @returns false if `owner` does not hold the key
    */
   transfer?(key: string, owner: string, newOwner: string, ttlMs: number): Promise<boolean>;
@@ -54,17 +67,21 @@ export interface LockStore {
   raiseFence?(key: string, owner: string, fencingToken: number): Promise<boolean>;
 
   /**
-   * Optional, but required for the option `once`. Remembers for `rememberForMs` that this work is done, also after the
-   * key is released. If the promise rejects, the lock manager calls it again while it holds the key.
-   * @param work the name of the work under this key. Other work under the key is not done.
+   * Optional, but required for the option `once`. Scheduled jobs use it to run once for each scheduled time, and
+   * otherwise have only `minHold`. Remembers for `rememberForMs` that this work is done, also after the key is
+   * released. One lock can write several marks, also at the same time. If the promise rejects, the lock manager calls
+   * it again while it holds the key, for up to one ttl.
+   * @param work the name of the work under this key, with the same limits as a key. Other work under the key is not
+   *   done.
    * @returns false if this owner does not hold the key any more. Then the work is not marked as done.
    */
   markDone?(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean>;
 
   /**
-   * Required with `markDone`. Returns whether `markDone` has returned true for this work. It can also return true after
-   * a call of `markDone` that rejected, or that returned false because the owner lost the key on a majority of several
-   * nodes. Rejects if the answer is unknown.
+   * Required with `markDone`. Returns whether `markDone` has returned true for this work within its `rememberForMs`, in
+   * any process. An outdated false makes the work run twice. The caller need not hold the key. It can also return true
+   * after a call of `markDone` that rejected, or that returned false because the owner lost the key on a majority of
+   * several nodes. Rejects if the answer is unknown.
    */
   isDone?(key: string, work: string): Promise<boolean>;
 
@@ -72,12 +89,17 @@ export interface LockStore {
   readonly shared?: SharedLocks;
 
   /**
-   * Optional. Runs `work` at once, and sends all its requests to this store together. Without that, two callers that
-   * lock several keys more often get some of them each, and both must retry.
+   * Optional. Runs `work` at once, returns its result, and sends all its requests to this store together. Without that,
+   * two callers that lock several keys more often get some of them each, and both must retry. The lock manager also
+   * uses it for renewals that are due together, and to inspect the slots of a semaphore.
    */
   batch?<T>(work: () => T): T;
 
-  /** Optional. Returns the state of a key without changing it. Rejects if the state is unknown. */
+  /**
+   * Optional. Returns the present state of a key without changing it. Rejects if the state is unknown. The lock manager
+   * also decides with it: a semaphore skips the slots that are `locked`, and a scheduled run counts as interrupted if
+   * its key is not `locked` any more, or has another `owner` and `fencingToken`.
+   */
   inspect?(key: string): Promise<LockState>;
 
   /**
@@ -89,56 +111,80 @@ export interface LockStore {
 
   /**
    * Optional. Releases the key on behalf of any owner, or only of `owner`, also if it is only kept for `keepForMs`. The
-   * owner notices it with its next renewal. Rejects if the key may still be taken.
+   * owner notices it through `onLoss`, or with its next renewal. Rejects if the key may still be taken.
    * @returns false if there was nothing to release
    */
   forceRelease?(key: string, owner?: string): Promise<boolean>;
 
   /**
-   * Optional, for the history of scheduled jobs. Appends an entry to a log that all instances share. Keeps the last 20
-   * entries, until `keepForMs` after the last one. Logs that are kept for the shortest time may be deleted earlier if
-   * there are hundreds.
+   * Optional. Appends an entry to a log that all instances share, and can write at the same time. The logs contain the
+   * state and the history of scheduled jobs, from which instances decide to repeat an interrupted or missed run. They
+   * also tell a holder who has released its lock by force.
+   *
+   * Keeps the last 20 entries, until `keepForMs` after the last one. Logs that are kept for the shortest time may be
+   * deleted earlier if there are hundreds.
    * @param entry one line of at most 500 characters
    */
   appendToLog?(log: string, entry: string, keepForMs: number): Promise<void>;
 
   /**
-   * Required with `appendToLog`. Returns all logs, in the order of their entries unless a server has missed some. Takes
-   * no longer than an attempt.
+   * Required with `appendToLog`. Returns all logs, each with its oldest entry first unless a server has missed some. A
+   * log that is left out counts as empty, so reject if the logs are unknown. Takes no longer than an attempt.
    * @param names the logs that the caller needs. A store can leave out the others, or ignore this argument.
    */
   readLogs?(names?: readonly string[]): Promise<SharedLogs>;
 
   /**
-   * Optional. Calls `wake` when the key may be free, or when the attempt of `owner` can join the queue. Without it,
-   * waiting callers notice a release only when they retry. Notifications may be lost or sent too often, but a caller
-   * that subscribes and is then refused with a `QueueEntry` should be notified of the next release.
+   * Optional. Calls `wake` when the key may be free, or when the attempt of `owner` can join the queue. The lock
+   * manager subscribes after a refusal that is not `queued`, and passes `owner` only to a store with `leaveQueue`.
+   * Without this method, such callers notice a release in another process only when they retry. Notifications may be
+   * lost or sent too often, but a caller that subscribes and is then refused with a `QueueEntry` should be notified of
+   * the next release.
    * @returns the unsubscribe function, which can be called more than once
    */
   onRelease?(key: string, wake: () => void, owner?: string): () => void;
 
-  /** Optional, for stores with a queue. Returns the grant that an attempt in the queue has received, if any. */
+  /**
+   * Optional, for stores with a queue. Returns the grant that an attempt in the queue has received, if any, without a
+   * request. The lock manager may leave the grant unused, and claim the key with `acquire` and `previousOwner` instead.
+   */
   takeHandOff?(key: string, owner: string): HandOff | undefined;
 
-  /** Optional, for stores with a queue. Removes an attempt from the queue. Must not throw. */
+  /**
+   * Required for stores with a queue: only with this method does an `entry` have `joinsQueue`. Removes an attempt from
+   * the queue, and passes the key on if it is reserved for that attempt. It is also called if the answer to an attempt
+   * was lost, so the attempt may not be in the queue. Must not throw.
+   */
   leaveQueue?(key: string, owner: string): void;
 
   /**
-   * Optional. Calls `lost` once the store knows that the owner has lost the key. Returns the unsubscribe function.
-   * The reason is `disconnected` by default, and `taken` if the store has noticed that someone removed the key.
+   * Optional. Calls `lost` once the store knows that the owner has lost the key. The lock manager subscribes after the
+   * grant, so report a loss in between as well. The reason is `disconnected` by default, and `taken` if the store has
+   * noticed that someone removed the key.
+   *
+   * The lock manager assumes that `close` frees the keys of a store with this method. So if work has not stopped at the
+   * end of a shutdown, it delays `close` by up to one ttl.
+   * @returns the unsubscribe function, which can be called more than once
    */
   onLoss?(key: string, owner: string, lost: (reason?: 'disconnected' | 'taken') => void): () => void;
 
   /**
    * Optional, for stores whose servers release all locks of a process together, whatever their ttl, if they don't hear
-   * from it. Returns how long that takes at least, in ms. At 0, no lock is held any more.
+   * from it. Returns how long that takes at least, in ms. At 0, no lock is held any more. It is called for each check
+   * of a lock, so it must be fast.
    */
   sessionRemainingMs?(): number;
 
-  /** Optional. Reports lost and restored connections, also earlier losses. Returns the unsubscribe function. */
+  /**
+   * Optional. Reports lost and restored connections, also earlier losses, to any number of observers. After `nodeUp`,
+   * the lock manager reads the state of its scheduled jobs again. Returns the unsubscribe function.
+   */
   observe?(observer: StoreObserver): () => void;
 
-  /** Optional. Sends a request to each server and returns its state. Never rejects. Takes no longer than an attempt. */
+  /**
+   * Optional. Sends a request to each server and returns its state. Never rejects. Takes no longer than an attempt. The
+   * metrics also call it, so that an idle store updates its `clockCorrection`.
+   */
   checkHealth?(): Promise<StoreHealth>;
 
   /**
@@ -148,7 +194,10 @@ export interface LockStore {
    */
   clockCorrection?(): number;
 
-  /** Optional. Closes the connections that the store has opened, never a client of the user. Can be called twice. */
+  /**
+   * Optional. Closes the connections that the store has opened, never a client of the user. Can be called twice, and
+   * while locks are still held. A shutdown waits at most a second for it.
+   */
   close?(): Promise<void>;
 }
 
@@ -165,6 +214,7 @@ export const WAITING_WRITER_MS = 2000;
  * - While an attempt of the store with an `entry` waits for readers, `acquire` grants the key to no more of them, so that
  *   they can't keep it forever. This ends `WAITING_WRITER_MS` after the last such attempt, or with `withdrawWriter`.
  * - `release` has no `keepForMs`.
+ * - `onLoss` is used only if the store itself has that method as well.
  */
 export interface SharedLocks {
   acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult>;
@@ -190,20 +240,23 @@ export type AcquireResult =
     }
   | {
       readonly acquired: false;
-      /** When the key is free at the latest, if its owner does not renew it. */
+      /** When the key is free at the latest, if its owner does not renew it. A waiting caller retries by then. */
       readonly retryAfterMs?: number;
       /**
        * The longest time that the lock can have left, if `retryAfterMs` comes from a node or a cache that may have missed
        * a renewal. Without it, the manager concludes from `retryAfterMs` when the holder has last renewed the lock.
        */
       readonly longestLeaseMs?: number;
-      /** The present owner, if the store knows it without another request. */
+      /**
+       * The present owner, if the store knows it without another request. If it is an attempt of the same manager that
+       * got no answer in time, the refusal counts as an outage, so that a job does not skip its run.
+       */
       readonly owner?: string;
       /** The owner has released the key, which stays taken until `keepForMs` is over. */
       readonly released?: true;
       /** Readers hold the key. If the attempt was one of `shared`, another attempt waits for them. */
       readonly shared?: true;
-      /** Whether the attempt is now in the queue for the key. */
+      /** Whether the attempt is now in the queue for the key. Then call `wake` of its `entry` when it gets the key. */
       readonly queued?: boolean;
       /** No owner is known to have a majority of the nodes. The key may be free, so retry after a short random time. */
       readonly splitVote?: true;
