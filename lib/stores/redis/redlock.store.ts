@@ -223,8 +223,8 @@ export class RedlockStore implements PrimaryStore {
 
   clockCorrection(): number {
     // A node that has never answered must not hide the difference to the others.
-    const known = this.#group.nodes.flatMap(({ clock }) => (clock?.offsetMs === undefined ? [] : clock.correctionMs));
-    return smallestOffset(known);
+    const known = this.#group.nodes.filter(({ clock }) => clock?.isKnown);
+    return smallestOffset(known.map(({ clock }) => clock!.correctionMs));
   }
 
   inspect(key: string): Promise<LockState> {

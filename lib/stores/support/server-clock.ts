@@ -17,6 +17,11 @@ export class ServerClock {
     private readonly log: (message: string) => void,
   ) {}
 
+  /** Whether the server has told its time. */
+  get isKnown(): boolean {
+    return this.#epochMs !== undefined;
+  }
+
   /** How far the server is ahead of this process, in ms. Negative: behind. Undefined while the time of the server is unknown. */
   get offsetMs(): number | undefined {
     const { clock } = this.runtime;
