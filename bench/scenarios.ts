@@ -8,6 +8,12 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATime(settings),
   },
   {
+    name: 'lone-new-keys',
+    nodes: 1,
+    skipInSmoke: true,
+    run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysOneAtATime(settings),
+  },
+  {
     name: 'lone-3',
     nodes: 3,
     skipInSmoke: true,
@@ -16,7 +22,13 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     name: 'steady',
     nodes: 1,
+    skipInSmoke: true,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockSteadily(settings),
+  },
+  {
+    name: 'steady-new-keys',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadily(settings),
   },
   {
     name: 'handoff',

@@ -25,13 +25,18 @@ export interface OpenContender {
 /** What a worker process can do with one of its contenders. */
 export interface WorkerTasks {
   /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
-  readonly takeSample: (client: LockClient, workload: Workload) => Promise<Sample>;
+  readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
   /** Lets callers compete for one key again and again, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Grant[]>;
 }
 
 type TaskSettings<Task extends keyof WorkerTasks> = Parameters<WorkerTasks[Task]>[1];
 type TaskResult<Task extends keyof WorkerTasks> = Awaited<ReturnType<WorkerTasks[Task]>>;
+
+export interface KeyWorkload extends Workload {
+  /** Whether the same keys are locked again and again, or each lock has a new key. */
+  readonly keys: 'reused' | 'new';
+}
 
 /** Times are in ms on the clock of `machineTime`. */
 export interface TimedCompetition {

@@ -3,10 +3,11 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../test/support/machine-time.js';
 import { findContender } from './contenders.js';
-import { lockOwnKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
-import { sampler, type Sample, type Sampler, type Workload } from './measure.js';
+import { lockNewKeys, lockOwnKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
+import { sampler, type Sample, type Sampler } from './measure.js';
 import type {
   Grant,
+  KeyWorkload,
   TimedCompetition,
   WorkerAnswer,
   WorkerOrder,
@@ -20,8 +21,9 @@ const samplers = new Map<LockClient, Sampler>();
 
 const TASKS: WorkerTasks = { takeSample, competeForTime };
 
-async function takeSample(client: LockClient, workload: Workload): Promise<Sample> {
-  const take = samplers.get(client) ?? sampler(workload, lockOwnKeys(client));
+async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sample> {
+  const lockKeys = workload.keys === 'new' ? lockNewKeys : lockOwnKeys;
+  const take = samplers.get(client) ?? sampler(workload, lockKeys(client));
   samplers.set(client, take);
   return take();
 }

@@ -45,11 +45,17 @@ export const POLL_MS = 50;
 /** Far more keys than concurrent operations, so that a slow operation never meets the next one on its key. */
 export const KEY_COUNT = 8192;
 
-/** Returns an operation that locks the client's own keys one after another. */
+/** Returns an operation that locks the client's own keys one after another, and then begins again. */
 export function lockOwnKeys(client: LockClient, keyCount = KEY_COUNT): Operation {
   // Created here, so that the time for it is not measured.
   const keys = Array.from({ length: keyCount }, (_, index) => `bench:${client.name}:${index}`);
   return (index) => client.lock(keys[index % keyCount]!);
+}
+
+/** Returns an operation that locks another key each time, as an application with keys such as `order:<id>` does. */
+export function lockNewKeys(client: LockClient): Operation {
+  const prefix = `bench:${client.name}:`;
+  return (index) => client.lock(`${prefix}${index}`);
 }
 
 /**

@@ -11,8 +11,9 @@ const COPY = new URL(`../../node_modules/.cache/other-build-${process.pid}/`, im
 export function compareBuilds(settings: ScenarioSettings, concurrency: number): Promise<Table> {
   const { urls, otherClone = '' } = settings;
   const comparison = { title: `Against ${otherClone}, ${concurrency} in flight`, rounds: 100 };
+  const load = { concurrency, keys: 'reused' } as const;
   return withOtherBuild(settings, (otherBuild) =>
-    lockFreeKeys(settings, [OTHER_BUILD, FENCED_LOCK], concurrency, comparison, { urls, waits: false, otherBuild }),
+    lockFreeKeys(settings, [OTHER_BUILD, FENCED_LOCK], load, comparison, { urls, waits: false, otherBuild }),
   );
 }
 

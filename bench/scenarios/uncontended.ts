@@ -4,41 +4,58 @@ import { FASTEST_PEERS, MAIN_PEERS, PEERS } from '../contenders/peers.js';
 import { measure, type Benchmark, type Comparison } from '../measure.js';
 import { scaleContenders, scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Table } from '../table.js';
-import { WorkerGroup } from '../worker-group.js';
+import { WorkerGroup, type KeyWorkload } from '../worker-group.js';
+
+type Load = Omit<KeyWorkload, 'operations'>;
+
+const ONE_AT_A_TIME: Load = { concurrency: 1, keys: 'reused' };
+const STEADY: Load = { concurrency: 64, keys: 'reused' };
+const OWN_CONTENDERS = [BARE_REDIS, FENCED_LOCK, DECORATED];
+const STEADY_CONTENDERS = [...OWN_CONTENDERS, ...MAIN_PEERS, ...FASTEST_PEERS];
 
 export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, DECORATED, ...PEERS], 1, {
+  return lockFreeKeys(settings, [...OWN_CONTENDERS, ...PEERS], ONE_AT_A_TIME, {
     title: 'One free lock',
     about: 'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner.',
     rounds: 40,
   });
 }
 
+export function lockNewKeysOneAtATime(settings: ScenarioSettings): Promise<Table> {
+  const load: Load = { ...ONE_AT_A_TIME, keys: 'new' };
+  return lockFreeKeys(settings, OWN_CONTENDERS, load, { title: 'One free lock, new keys', rounds: 40 });
+}
+
 export function lockOnThreeNodes(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS], 1, {
+  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS], ONE_AT_A_TIME, {
     title: 'One free lock, three nodes',
     rounds: 10,
   });
 }
 
 export function lockSteadily(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS, ...FASTEST_PEERS], 64, {
+  return lockFreeKeys(settings, STEADY_CONTENDERS, STEADY, {
     title: '64 free locks at once',
     about: 'The next lock is requested as soon as one is released.',
     rounds: 25,
   });
 }
 
+export function lockNewKeysSteadily(settings: ScenarioSettings): Promise<Table> {
+  const load: Load = { ...STEADY, keys: 'new' };
+  return lockFreeKeys(settings, STEADY_CONTENDERS, load, { title: '64 free locks at once, new keys', rounds: 25 });
+}
+
 /** Each contender has its own process, so it pays for its own garbage, and shares no compiled code with the others. */
 export async function lockFreeKeys(
   settings: ScenarioSettings,
   contenders: readonly Contender[],
-  concurrency: number,
+  load: Load,
   comparison: Pick<Comparison, 'title' | 'about' | 'rounds'>,
   options: ClientOptions = { urls: settings.urls, waits: false },
 ): Promise<Table> {
   // With 64 at once, a process needs about 100,000 locks to reach its final speed.
-  const workload = { operations: scaleOperations(concurrency === 1 ? 400 : 10_240, settings), concurrency };
+  const workload = { ...load, operations: scaleOperations(load.concurrency === 1 ? 400 : 10_240, settings) };
   const groups = await Promise.all(
     scaleContenders(contenders, settings).map((contender) => WorkerGroup.start(1, [contender], options)),
   );

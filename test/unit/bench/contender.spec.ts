@@ -2,6 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { MemoryStore } from 'nestjs-fenced-lock';
 import {
   checkExclusion,
+  KEY_COUNT,
+  lockNewKeys,
+  lockOwnKeys,
   openChecked,
   runContenders,
   type Contender,
@@ -86,5 +89,22 @@ describe('runContenders', () => {
   it('rejects if a contender fails that is not a peer', async () => {
     const { peerName: _, ...notPeer } = broken;
     await expect(runContenders([exclusive, notPeer], open)).rejects.toThrow('does not exclude');
+  });
+});
+
+describe('The keys of a contender', () => {
+  const lockedKeys = async (createOperation: typeof lockNewKeys): Promise<string[]> => {
+    const keys: string[] = [];
+    const operation = createOperation(await opener(async (key) => void keys.push(key))());
+    for (const index of [0, 1, KEY_COUNT]) await operation(index);
+    return keys;
+  };
+
+  it('repeat with lockOwnKeys', async () => {
+    expect(await lockedKeys(lockOwnKeys)).toEqual(['bench:client 1:0', 'bench:client 1:1', 'bench:client 1:0']);
+  });
+
+  it('never repeat with lockNewKeys', async () => {
+    expect(new Set(await lockedKeys(lockNewKeys)).size).toBe(3);
   });
 });
