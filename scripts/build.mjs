@@ -2,38 +2,35 @@
  * Builds dist/esm and dist/cjs. Fails on type errors, and if the published types need an optional package.
  * With `--if-changed`, it keeps a build whose sources and output have not changed.
  */
-import { build, transform } from 'esbuild';
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { cp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
-import { basename, dirname, join, relative, resolve, sep } from 'node:path';
+import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { rollup } from 'rollup';
 import ts from 'typescript';
 import { bundlePage } from './bundle-page.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
+const esmFolder = join(root, 'dist/esm');
+const cjsFolder = join(root, 'dist/cjs');
 const tsc = createRequire(import.meta.url).resolve('typescript/bin/tsc');
 
 /** The packages that every user has installed. The published types may import only these. */
 const ALWAYS_INSTALLED = /^(node:.+|@nestjs\/(common|core)|rxjs|reflect-metadata)$/;
 
-const SOURCES = [
-  'lib',
-  'scripts',
-  'package.json',
-  'package-lock.json',
-  'tsconfig.json',
-  'tsconfig.build.json',
-  'tsconfig.cjs.json',
-];
+const SOURCES = ['lib', 'scripts', 'package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'];
 
-/** @param {string} project */
-function compile(project) {
+/**
+ * Writes an ES module and its types to dist/esm for each source file.
+ * @returns {Promise<boolean>} false if the compiler has reported errors
+ */
+function compile() {
   return new Promise((resolve, reject) => {
-    const child = spawn(process.execPath, [tsc, '-p', project], { cwd: root, stdio: 'inherit' });
+    const child = spawn(process.execPath, [tsc, '-p', 'tsconfig.build.json'], { cwd: root, stdio: 'inherit' });
     child.on('error', reject);
-    child.on('exit', (code) => (code === 0 ? resolve(undefined) : reject(new Error(`tsc -p ${project} failed`))));
+    child.on('exit', (code) => resolve(code === 0));
   });
 }
 
@@ -56,106 +53,92 @@ async function findForeignTypes(folder) {
 }
 
 /**
- * TypeScript turns `import()` of an optional package into `require()` inside a callback. Bundlers then overlook the
- * `try` around it, and refuse to build an application without the package. This removes the callback.
- * @param {string} folder
+ * Returns a name such as `stores/postgres/index`.
+ * @param {string} file the path of a compiled module
  */
-async function requireDirectly(folder) {
-  for (const file of await readdir(folder, { recursive: true })) {
-    if (!file.endsWith('.js')) continue;
-    const text = await readFile(join(folder, file), 'utf8');
-    const direct = text.replace(
-      /await Promise\.resolve\(\)\.then\(\(\) => (__importStar\(require\('[^']+'\)\))\)/g,
-      'await $1',
-    );
-    if (direct !== text) await writeFile(join(folder, file), direct);
-  }
-}
-
-/** Writes the page of the dashboard, which is a module with two strings. */
-async function writePage() {
-  const code = await bundlePage();
-  await writeFile(join(root, 'dist/esm/dashboard/page-bundle.js'), code);
-  const commonJs = await transform(code, { format: 'cjs' });
-  await writeFile(join(root, 'dist/cjs/dashboard/page-bundle.js'), commonJs.code);
-}
-
-/** @returns {Promise<string[]>} the entry points: the exports in package.json, and the command line */
-async function entryPoints() {
-  const { exports, bin } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
-  const modules = Object.values(exports).flatMap((conditions) => conditions.import?.default ?? []);
-  return [...modules, ...Object.values(bin)].map((path) => join(root, path));
+function moduleName(file) {
+  return relative(esmFolder, file).slice(0, -'.js'.length).replaceAll(sep, '/');
 }
 
 /**
- * Removes comments from the bundled code, because every start of an application would load them. The published types
- * keep them.
- * @type {import('esbuild').Plugin}
+ * Reads the compiled modules that these entry points need.
+ * @param {readonly string[]} entryPoints paths as in package.json
+ * @param {import('rollup').Plugin} plugin
  */
-const removeComments = {
-  name: 'remove-comments',
-  setup: ({ onLoad }) =>
-    onLoad({ filter: /\.js$/ }, async ({ path }) => {
-      const compilerOptions = { removeComments: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.ESNext };
-      return { contents: ts.transpileModule(await readFile(path, 'utf8'), { compilerOptions }).outputText };
-    }),
+function readModules(entryPoints, plugin) {
+  const files = entryPoints.map((path) => join(root, path));
+  return rollup({
+    input: Object.fromEntries(files.map((file) => [moduleName(file), file])),
+    external: (specifier) => !specifier.startsWith('.') && !isAbsolute(specifier),
+    // The published code is then exactly the code that the tests of the sources have run.
+    treeshake: false,
+    // The decorator helpers of TypeScript read `this` at the top of a module, and work without it.
+    onwarn: (warning, warn) => (warning.code === 'THIS_IS_UNDEFINED' ? undefined : warn(warning)),
+    plugins: [plugin],
+  });
+}
+
+/**
+ * Jest can't run `import()` in CommonJS without a flag. The usual replacement calls `require()` in a callback, where
+ * bundlers overlook the `try` around it, and refuse to build an application without the optional package.
+ * @type {import('rollup').Plugin}
+ */
+const importWithRequire = {
+  name: 'import-with-require',
+  renderDynamicImport: () => ({ left: 'Promise.resolve(require(', right: '))' }),
 };
 
 /**
- * esbuild turns a class that uses its own name into `var Lock = class _Lock` or `class Lock2`. This restores the name.
- * Its option `keepNames` would do that as well, but it also names each function again whenever it is created, which
- * slows down every lock.
- * @param {string} code
+ * Writes one file for each module. The command line is a program of its own, and only an ES module.
+ * @param {readonly string[]} entryPoints
  */
-function restoreClassNames(code) {
-  let restored = code;
-  for (const [, name = '', alias = ''] of code.matchAll(/\b(\w+) = (?:\1_1 = )?class (_\1|\1\d+)\b/g)) {
-    restored = restored.replace(new RegExp(`\\b${alias}\\b`, 'g'), name);
-  }
-  return restored;
+async function writeCommonJs(entryPoints) {
+  const modules = await readModules(entryPoints, importWithRequire);
+  await modules.write({ dir: cjsFolder, format: 'cjs', preserveModules: true, esModule: true });
+  // The package.json of the package has "type": "module". With this one, the same declarations describe CommonJS.
+  await writeFile(join(cjsFolder, 'package.json'), `${JSON.stringify({ type: 'commonjs' })}\n`);
+  const filter = (/** @type {string} */ path) => !path.endsWith('.js') && path !== join(esmFolder, 'cli');
+  await cp(esmFolder, cjsFolder, { recursive: true, filter });
 }
 
 /**
- * Stack traces show the name of a chunk, and esbuild gives it only a hash. This names it after its largest module.
- * @param {import('esbuild').Metafile} metafile
- * @returns {Map<string, string>} the new name of each chunk, by its present one
+ * Every start of an application would load the comments. The published types keep them.
+ * @type {import('rollup').Plugin}
  */
-function nameChunks({ outputs }) {
-  const chunks = Object.entries(outputs).filter(([path]) => basename(dirname(path)) === 'shared');
-  const names = chunks.map(([path, { inputs }]) => {
-    const modules = Object.entries(inputs).sort(([, one], [, other]) => other.bytesInOutput - one.bytesInOutput);
-    const largest = modules[0] && relative('dist/esm', modules[0][0]).replace(/\.js$/, '').replaceAll(sep, '-');
-    // A chunk without modules has the helper functions of esbuild.
-    const name = largest === undefined ? 'helpers' : `${largest}${modules.length > 1 ? '-and-more' : ''}`;
-    return /** @type {const} */ ([basename(path), `${name}.js`]);
-  });
-  if (new Set(names.map(([, name]) => name)).size < names.length) throw new Error('Two chunks have the same name.');
-  return new Map(names);
+const removeComments = {
+  name: 'remove-comments',
+  transform(code) {
+    const compilerOptions = { removeComments: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.ESNext };
+    return ts.transpileModule(code, { compilerOptions }).outputText;
+  },
+};
+
+/**
+ * Stack traces show this name. It is the path of the last module, because a module comes after those that it imports.
+ * @param {import('rollup').PreRenderedChunk} chunk
+ */
+function nameChunk({ moduleIds }) {
+  const name = moduleName(moduleIds.at(-1) ?? '').replaceAll('/', '-');
+  return `shared/${name}${moduleIds.length > 1 ? '-and-more' : ''}.js`;
 }
 
 /**
- * Bundles the ES modules into a few files, because Node needs almost a millisecond to load each module. Class names
- * stay the same, because Nest and error messages show them.
+ * Replaces the compiled modules by a few files, because Node needs almost a millisecond to load each ES module. Rollup
+ * keeps the names of classes, which Nest and error messages show.
+ * @param {readonly string[]} entryPoints
  */
-async function bundleModules() {
-  const folder = join(root, 'dist/esm');
-  const { metafile } = await build({
-    entryPoints: await entryPoints(),
-    ...{ outdir: folder, outbase: folder, chunkNames: 'shared/[hash]', allowOverwrite: true, metafile: true },
-    ...{ bundle: true, splitting: true, packages: 'external', plugins: [removeComments] },
-    ...{ format: 'esm', platform: 'node', target: 'node20', logLevel: 'warning', absWorkingDir: root },
-  });
-  const written = new Set(Object.keys(metafile.outputs).map((path) => resolve(root, path)));
-  const names = nameChunks(metafile);
-  for (const file of await readdir(folder, { recursive: true })) {
-    const path = join(folder, file);
-    if (!file.endsWith('.js')) continue;
-    let code = await readFile(path, 'utf8');
-    await rm(path);
-    if (!written.has(path)) continue;
-    for (const [hashed, name] of names) code = code.replaceAll(`/${hashed}"`, `/${name}"`);
-    await writeFile(join(dirname(path), names.get(basename(path)) ?? basename(path)), restoreClassNames(code));
+async function bundleModules(entryPoints) {
+  const modules = await readModules(entryPoints, removeComments);
+  for (const file of await readdir(esmFolder, { recursive: true })) {
+    if (file.endsWith('.js')) await rm(join(esmFolder, file));
   }
+  await modules.write({
+    dir: esmFolder,
+    format: 'es',
+    chunkFileNames: nameChunk,
+    minifyInternalExports: false,
+    hoistTransitiveImports: false,
+  });
 }
 
 /**
@@ -174,7 +157,7 @@ async function hashFiles(paths) {
   return hash.digest('hex');
 }
 
-const outputs = ['dist/esm', 'dist/cjs'].map((output) => join(root, output));
+const outputs = [esmFolder, cjsFolder];
 const stampFile = join(root, 'dist/.stamp');
 const sourceHash = await hashFiles(SOURCES);
 const stamp = async () => `${sourceHash} ${await hashFiles(outputs)}`;
@@ -184,19 +167,16 @@ if (process.argv.includes('--if-changed') && (await readFile(stampFile, 'utf8').
 
 await Promise.all(outputs.map((output) => rm(output, { recursive: true, force: true })));
 
-const results = await Promise.allSettled([compile('tsconfig.build.json'), compile('tsconfig.cjs.json')]);
-const failures = results.flatMap((result) => (result.status === 'rejected' ? [String(result.reason.message)] : []));
+if (!(await compile())) process.exit(1);
+// The page of the dashboard is a module with two strings.
+await writeFile(join(esmFolder, 'dashboard/page-bundle.js'), await bundlePage());
 
-if (failures.length === 0) {
-  // The package.json of the package has "type": "module".
-  await writeFile(join(root, 'dist/cjs/package.json'), `${JSON.stringify({ type: 'commonjs' })}\n`);
-  await writePage();
-  await requireDirectly(join(root, 'dist/cjs'));
-  await bundleModules();
-  const foreign = (await Promise.all(outputs.map(findForeignTypes))).flat();
-  failures.push(...foreign.map((line) => `published types import a package that users may not have: ${line}`));
-}
+const { exports, bin } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
+const exported = Object.values(exports).flatMap((conditions) => conditions.import?.default ?? []);
+await writeCommonJs(exported);
+await bundleModules([...exported, ...Object.values(bin)]);
 
-if (failures.length === 0) await writeFile(stampFile, await stamp());
-for (const failure of failures) console.error(failure);
-process.exitCode = failures.length === 0 ? 0 : 1;
+const foreignTypes = await findForeignTypes(esmFolder);
+for (const line of foreignTypes) console.error(`published types import a package that users may not have: ${line}`);
+if (foreignTypes.length > 0) process.exit(1);
+await writeFile(stampFile, await stamp());
