@@ -117,7 +117,7 @@ module.exports = {
       from: { path: '^lib/dashboard/page/' },
       to: {
         path: '^lib/|^node:|^node_modules/',
-        pathNot: '^lib/dashboard/(page/|protocol)|^lib/common/lock-key|^node_modules/preact/',
+        pathNot: '^lib/dashboard/(page/|protocol)|^lib/common/(lock-key|format-duration)|^node_modules/preact/',
         dependencyTypesNot: ['type-only'],
       },
     },

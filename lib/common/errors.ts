@@ -467,5 +467,3 @@ export function formatTime(time: Date): string {
 export function formatEnd(ms: number): string {
   return formatTime(new Date(Math.ceil(ms / 1000) * 1000));
 }
-
-export { formatDuration };

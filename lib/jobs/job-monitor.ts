@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { DeadlineTimer } from '../common/deadline-timer.js';
 import { withAbandonedRun } from './abandoned-run.js';
 import type { JobInspector } from './job-inspector.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
@@ -50,16 +51,16 @@ interface Agenda {
 export class JobMonitor {
   readonly #warnings: JobWarnings;
   readonly #agendas = new Map<string, Agenda>();
-  /** A repeated run must not inherit the request or the transaction of the code that has caused the check. */
-  readonly #checkInOwnContext = AsyncResource.bind(() => void this.#check());
+  readonly #timer: DeadlineTimer;
   #readAllAt = Infinity;
-  #timerAt = Infinity;
-  #cancelTimer: (() => void) | undefined;
   #isChecking = false;
 
   constructor(private readonly jobs: MonitorContext) {
     this.#warnings = new JobWarnings(jobs.context);
-    jobs.stopped.addEventListener('abort', () => this.#cancelTimer?.());
+    // A repeated run must not inherit the request or the transaction of the code that has caused the check.
+    const checkInOwnContext = AsyncResource.bind(() => void this.#check());
+    this.#timer = new DeadlineTimer(jobs.context.runtime, checkInOwnContext);
+    jobs.stopped.addEventListener('abort', () => this.#timer.cancel());
   }
 
   get isRunning(): boolean {
@@ -98,15 +99,11 @@ export class JobMonitor {
   }
 
   #wakeAt(at: number): void {
-    const { context, ownJobs, stopped } = this.jobs;
-    if (!ownJobs.host || stopped.aborted || at >= this.#timerAt) return;
-    this.#timerAt = at;
-    this.#cancelTimer?.();
-    this.#cancelTimer = context.runtime.timers.start(this.#checkInOwnContext, Math.max(0, Math.ceil(at - this.#now)));
+    const { ownJobs, stopped } = this.jobs;
+    if (ownJobs.host && !stopped.aborted) this.#timer.schedule(at);
   }
 
   async #check(): Promise<void> {
-    this.#timerAt = Infinity;
     if (this.#isChecking) return this.#wakeAt(this.#now + SOON_MS);
     if (this.jobs.history.isPaused) return this.#wakeAt(this.#now + IDLE_CHECK_MS);
     this.#isChecking = true;

@@ -1,4 +1,5 @@
-import { formatDuration, type LockUnavailableError, type NodeFailure } from '../common/errors.js';
+import type { LockUnavailableError, NodeFailure } from '../common/errors.js';
+import { formatDuration } from '../common/format-duration.js';
 import type { JobContext } from './job.js';
 
 const NO_RESPONSE = 'no response';

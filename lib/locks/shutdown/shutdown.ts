@@ -1,4 +1,4 @@
-import { formatDuration } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { LockStore } from '../../stores/lock-store.js';

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isObservable, lastValueFrom, Observable } from 'rxjs';
-import { formatDuration } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
