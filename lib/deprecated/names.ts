@@ -40,7 +40,7 @@ declare module '../stores/lock-store.js' {
     /** @deprecated Use `raiseFence`. */
     raise?(key: string, owner: string, fencingToken: number): Promise<boolean>;
     /** @deprecated Use `batch`. */
-    together?<T>(work: () => T): T;
+    together?<T>(callback: () => T): T;
     /** @deprecated Use `onRelease`. */
     onFree?(key: string, wake: () => void, owner?: string): () => void;
     /** @deprecated Use `takeHandOff`. */

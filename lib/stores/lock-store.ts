@@ -89,11 +89,11 @@ export interface LockStore {
   readonly shared?: SharedLocks;
 
   /**
-   * Optional. Runs `work` at once, returns its result, and sends all its requests to this store together. Without that,
+   * Optional. Runs `callback` at once, returns its result, and sends all its requests to this store together. Without that,
    * two callers that lock several keys more often get some of them each, and both must retry. The lock manager also
    * uses it for renewals that are due together, and to inspect the slots of a semaphore.
    */
-  batch?<T>(work: () => T): T;
+  batch?<T>(callback: () => T): T;
 
   /**
    * Optional. Returns the present state of a key without changing it. Rejects if the state is unknown. The lock manager

@@ -114,7 +114,7 @@ export class FaultyStore implements LockStore {
     if (inner.clockCorrection) this.clockCorrection = () => inner.clockCorrection!();
     if (inner.observe) this.observe = (observer) => inner.observe!(observer);
     if (inner.close) this.close = () => inner.close!();
-    if (inner.batch) this.batch = (work) => inner.batch!(work);
+    if (inner.batch) this.batch = (callback) => inner.batch!(callback);
     addMethodAliases(this);
     Object.defineProperty(this.calls, 'raise', { get: () => this.calls.raiseFence });
   }

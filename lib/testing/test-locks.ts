@@ -143,12 +143,12 @@ export class TestLocks {
     throw failure(`Lock ${JSON.stringify(key)} was expected to be free, but it is held.`);
   }
 
-  /** Runs `work` and returns the keys that the application locked in the meantime, in the order of their grants. */
-  async takenDuring(work: () => unknown): Promise<string[]> {
+  /** Runs `callback` and returns the keys that the application locked in the meantime, in the order of their grants. */
+  async takenDuring(callback: () => unknown): Promise<string[]> {
     const taken: string[] = [];
     const stop = this.setup.locks.on('granted', ({ keys }) => taken.push(...keys));
     try {
-      await work();
+      await callback();
     } finally {
       stop();
     }

@@ -136,8 +136,8 @@ export class FailoverStore implements LockStore {
     return this.#tokens.confirmRaise({ key, token: fencingToken, location });
   }
 
-  batch<T>(work: () => T): T {
-    return this.redis.batch ? this.redis.batch(work) : work();
+  batch<T>(callback: () => T): T {
+    return this.redis.batch ? this.redis.batch(callback) : callback();
   }
 
   async inspect(key: string): Promise<LockState> {

@@ -322,12 +322,12 @@ export class KubernetesStore implements LockStore {
   }
 
   /** Tries again while the server does not answer, for `limitMs`. */
-  async #repeat<T>(work: () => Promise<T>, limitMs: number): Promise<T> {
+  async #repeat<T>(callback: () => Promise<T>, limitMs: number): Promise<T> {
     const { clock } = this.#runtime;
     const endsAt = clock.monotonic() + limitMs;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
       try {
-        return await work();
+        return await callback();
       } catch (error) {
         const isFinal = error instanceof LockUnavailableError && isPermanent(error);
         if (isFinal || this.#api.isClosed || clock.monotonic() + pauseMs > endsAt) throw error;
@@ -336,9 +336,9 @@ export class KubernetesStore implements LockStore {
     }
   }
 
-  async #runFor<T>(key: string, work: () => Promise<T>): Promise<T> {
+  async #runFor<T>(key: string, callback: () => Promise<T>): Promise<T> {
     try {
-      return await work();
+      return await callback();
     } catch (error) {
       throw error instanceof LockError ? error : new LockUnavailableError(key, [this.#api.toFailure(error)]);
     }

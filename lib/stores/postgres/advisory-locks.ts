@@ -220,11 +220,11 @@ export class AdvisoryLocks implements SessionListener {
     return this.#onSession(key, (session) => session.query(statement, values));
   }
 
-  /** Runs `work`, which only counts if the session still exists after it. */
-  #onSession<T>(key: string, work: (session: Session) => Promise<T>): Promise<T> {
+  /** Runs `callback`, which only counts if the session still exists after it. */
+  #onSession<T>(key: string, callback: (session: Session) => Promise<T>): Promise<T> {
     return this.connection.runFor(key, async () => {
       const { session } = this.connection;
-      const result = await work(session);
+      const result = await callback(session);
       // The answer and the end of the connection can arrive in one packet.
       if (session.lostReason) throw session.lostReason;
       return result;

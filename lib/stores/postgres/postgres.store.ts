@@ -185,10 +185,10 @@ export class PostgresStore extends BasePostgresStore implements FallbackStore {
   }
 
   /** Adds the name of the server to errors. */
-  async #onFailoverTable<T>(work: (session: Session) => Promise<T>): Promise<T> {
+  async #onFailoverTable<T>(callback: (session: Session) => Promise<T>): Promise<T> {
     const { connection } = this.#locks;
     try {
-      return await work(connection.session);
+      return await callback(connection.session);
     } catch (error) {
       throw new Error(`${connection.name}: ${(error as Error).message}`, { cause: error });
     }

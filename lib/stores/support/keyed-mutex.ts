@@ -24,10 +24,10 @@ export class KeyedMutex<T> {
     }
   }
 
-  /** Delays attempts at this lock until `work` has ended. */
-  block<R>(lock: string, work: Promise<R>): Promise<R> {
-    void this.#start(lock, undefined, settled(work));
-    return work;
+  /** Delays attempts at this lock until `promise` has settled. */
+  block<R>(lock: string, promise: Promise<R>): Promise<R> {
+    void this.#start(lock, undefined, settled(promise));
+    return promise;
   }
 
   async whenIdle(lock: string): Promise<void> {
@@ -35,15 +35,15 @@ export class KeyedMutex<T> {
     if (running) await settled(running.outcome);
   }
 
-  #start<R extends T | void>(lock: string, kind: unknown, work: Promise<R>): Promise<R> {
-    const outcome = work.finally(() => this.#running.delete(lock));
+  #start<R extends T | void>(lock: string, kind: unknown, promise: Promise<R>): Promise<R> {
+    const outcome = promise.finally(() => this.#running.delete(lock));
     this.#running.set(lock, { kind, outcome });
     return outcome;
   }
 }
 
-/** Resolves when `work` has ended, successfully or not. */
-export function settled(work: Promise<unknown>): Promise<void> {
+/** Resolves when `promise` has settled, successfully or not. */
+export function settled(promise: Promise<unknown>): Promise<void> {
   const ignore = (): void => undefined;
-  return work.then(ignore, ignore);
+  return promise.then(ignore, ignore);
 }

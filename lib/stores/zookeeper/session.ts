@@ -121,13 +121,13 @@ export class Session {
   }
 
   /**
-   * Repeats `work` if the connection breaks, and while no server responds, as long as `mustFinish` returns true and the
+   * Repeats `callback` if the connection breaks, and while no server responds, as long as `mustFinish` returns true and the
    * session has not ended.
    */
-  async untilAnswered<T>(work: () => Promise<T>, mustFinish: () => boolean): Promise<T> {
+  async untilAnswered<T>(callback: () => Promise<T>, mustFinish: () => boolean): Promise<T> {
     for (let tries = 0; ;) {
       try {
-        return await work();
+        return await callback();
       } catch (error) {
         const hasBroken = error instanceof ConnectionError;
         if (!hasBroken && (error instanceof ServerError || this.remainingMs === 0 || !mustFinish())) throw error;

@@ -446,12 +446,12 @@ export class ZooKeeperStore implements LockStore {
   }
 
   /**
-   * Repeats `work` if the connection breaks. Rejects with a `LockUnavailableError` if no server responds. While
+   * Repeats `callback` if the connection breaks. Rejects with a `LockUnavailableError` if no server responds. While
    * `mustFinish` returns true, it waits for a server instead, until the session has ended.
    */
-  async #runFor<T>(key: string, work: () => Promise<T>, mustFinish = (): boolean => false): Promise<T> {
+  async #runFor<T>(key: string, callback: () => Promise<T>, mustFinish = (): boolean => false): Promise<T> {
     try {
-      return await this.#session.untilAnswered(work, mustFinish);
+      return await this.#session.untilAnswered(callback, mustFinish);
     } catch (error) {
       if (error instanceof LockUnavailableError) throw error;
       const isPermanent =

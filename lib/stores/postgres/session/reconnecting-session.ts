@@ -106,31 +106,31 @@ export class ReconnectingSession {
     return this.#session;
   }
 
-  /** Runs `work` for this key. Rejects with a `LockUnavailableError` that has the reason if it fails. */
-  async runFor<T>(key: string, work: () => Promise<T>): Promise<T> {
+  /** Runs `callback` for this key. Rejects with a `LockUnavailableError` that has the reason if it fails. */
+  async runFor<T>(key: string, callback: () => Promise<T>): Promise<T> {
     try {
-      return await work();
+      return await callback();
     } catch (error) {
       throw this.toUnavailable(key, error);
     }
   }
 
   /**
-   * Runs `work` once more if it fails with its session, and the next one opens within `timeout`. A process that was
+   * Runs `callback` once more if it fails with its session, and the next one opens within `timeout`. A process that was
    * frozen notices only with its next request that the server has ended the session. The same goes for tables
    * that were dropped, and are created again.
    */
-  async acrossReconnect<T>(work: () => Promise<T>): Promise<T> {
+  async acrossReconnect<T>(callback: () => Promise<T>): Promise<T> {
     const { clock, timers } = this.runtime;
     const giveUpAt = clock.monotonic() + this.settings.timeoutMs;
     try {
-      return await this.#tables.retryAfterRestore(work);
+      return await this.#tables.retryAfterRestore(callback);
     } catch (error) {
       const leftMs = giveUpAt - clock.monotonic();
       if (!this.#reconnect || leftMs <= 0) throw error;
       await withTimeout(this.#reconnect, leftMs, timers).catch(() => undefined);
       if (!this.isOpen) throw error;
-      return work();
+      return callback();
     }
   }
 

@@ -22,14 +22,14 @@ export class TableRestorer {
     private readonly log: (message: string) => void,
   ) {}
 
-  /** Runs `work` once more if it fails while the tables are missing. */
-  async retryAfterRestore<T>(work: () => Promise<T>): Promise<T> {
+  /** Runs `callback` once more if it fails while the tables are missing. */
+  async retryAfterRestore<T>(callback: () => Promise<T>): Promise<T> {
     const ended = this.#session ? undefined : this.#attempt;
     try {
-      return await work();
+      return await callback();
     } catch (error) {
       if (this.#attempt === ended || !(await this.#attempt)) throw error;
-      return work();
+      return callback();
     }
   }
 
