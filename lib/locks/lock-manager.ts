@@ -5,12 +5,12 @@ import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
 import type { WatchedJob } from '../jobs/job-attention.js';
 import type { JobStatus } from '../jobs/job-status.js';
+import type { JobExecution } from '../jobs/job.js';
 import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { listLocks, releaseByForce } from './administration.js';
-import type { HeldLock } from './holding/held-lock.js';
-import { runJobExecution } from './job-execution.js';
+import { leaveUndone, type HeldLock } from './holding/held-lock.js';
 import type { Election, LeaderCallbacks, LeaderElectionOptions } from './leader-election.js';
 import { LeaderElector } from './leader-election.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
@@ -352,4 +352,12 @@ export class LockManager {
   shutdown(timeoutMs?: number): Promise<void> {
     return this.context.shutdown.close(timeoutMs ?? DEFAULT_SHUTDOWN_TIMEOUT_MS);
   }
+}
+
+/** Runs an execution of a job as the callback of `withLock`, and settles as the method of the job has. */
+async function runJobExecution(lock: HeldLock, execution: JobExecution): Promise<unknown> {
+  const { result, settled } = await execution(lock);
+  if (result !== 'done') leaveUndone(lock);
+  if (settled?.status === 'rejected') throw settled.reason;
+  return settled?.value;
 }
