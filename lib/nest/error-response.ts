@@ -58,6 +58,13 @@ export function toSafeError(exception: LockError): Error {
     for (const name of Object.getOwnPropertyNames(owner)) if (!(name in safe)) hide(name, Reflect.get(error, name));
   }
   hide('name', error.name);
+  hide('stack', `${error.name}: ${safe.message}${framesOf(error)}`);
   hide('cause', error);
   return hide(ORIGINAL_ERROR, error);
+}
+
+/** Returns the stack without the message, which contains the key. */
+function framesOf({ stack = '', message }: Error): string {
+  const start = stack.indexOf(`${message}\n    at `);
+  return start < 0 ? '' : stack.slice(start + message.length);
 }
