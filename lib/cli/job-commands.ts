@@ -96,7 +96,7 @@ export async function jobs(
   if (pause && found.length > 0) {
     await locks.pauseJob(name, `the command line${describeUser()}`);
     print(
-      'Paused. A run that has begun continues. Instances with an earlier release of this package ignore the pause.\n',
+      'Paused. A run that has begun continues, and the times in the pause are not caught up. Instances with an earlier release of this package ignore the pause.\n',
     );
     return EXIT.ok;
   }

@@ -193,7 +193,7 @@ export function describeZones(name: string, text: string, zone: string, otherZon
 export function describeSharedState(name: string, key: string, otherKey: string): string {
   return (
     `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both count as one job: a time that only one of them misses is not reported, and a run is repeated only while its key is the same. ` +
-    'If they do different work, give each its own `name` in @Cron, and then remove the shared job with `--forget`. Otherwise, take the date out of the key.'
+    'If they do different work, give each its own `name` in @Cron. The shared job is then reported as missed, with the command that removes it. If they do the same work, take the date out of the key.'
   );
 }
 

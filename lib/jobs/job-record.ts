@@ -39,6 +39,8 @@ export interface JobLabel {
   readonly key?: string | undefined;
   /** The key function returns other keys over time. All of them have this record, and each has its own entries in it. */
   readonly hasChangingKey?: boolean | undefined;
+  /** The `name` in `@Cron`. Stored only with a changing key, which can't tell two jobs apart in a list. */
+  readonly givenName?: string | undefined;
 }
 
 export interface RecordedSchedule {
@@ -168,8 +170,8 @@ export function isSameSchedule(one: ScheduleName, other: ScheduleName): boolean 
   return one.text === other.text && one.zone === other.zone;
 }
 
-export function emptyRecord({ id, variant, name, kind, key, hasChangingKey }: JobLabel): JobRecord {
-  const label = { id, variant, name, kind, key, hasChangingKey, at: 0 };
+export function emptyRecord({ id, variant, name, kind, key, hasChangingKey, givenName }: JobLabel): JobRecord {
+  const label = { id, variant, name, kind, key, hasChangingKey, ...(hasChangingKey && { givenName }), at: 0 };
   return { label, schedules: [], times: [], settledBefore: 0, forgottenAt: 0 };
 }
 

@@ -120,6 +120,9 @@ export class JobRunner {
     const known = [records.of(this.job)];
     if (this.#isFromMonitor) return void (await inspector.inspect(known));
     if (history.isPaused) return;
+    // The key has just changed for the first time, so the records of the earlier keys still have what the job owes.
+    if (this.job.hasChangingKey && known[0]!.record.schedules.length === 0)
+      return waitAtMost(context.runtime, LONGEST_REQUEST_MS, inspector.inspect());
     // Before a late start, an earlier release can have had an execution, which only the history shows.
     const isLate = history.now > time + START_GRACE_MS;
     await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
@@ -132,6 +135,7 @@ export class JobRunner {
     if (!job.catchUpRules?.isForAllTimes || this.tick.isSimulated) return false;
     const record = records.change(job, (current, now) => reached(current, this.#own, time - 1, now));
     if (!hasEarlierWork(record, time, history.now)) return false;
+    if (this.scope) this.scope.waitsForEarlierTime = true;
     void this.#update((current, now) => reached(current, this.#own, time, now)).then(() => monitor.changed(job));
     return true;
   }

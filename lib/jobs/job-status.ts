@@ -1,6 +1,14 @@
 import { findAbandonedRun } from './abandoned-run.js';
 import { findIncompleteRun, latestEntry, type IncompleteRun } from './incomplete-run.js';
-import { isPaused, isSettled, isSuspended, recordIdOf, START_GRACE_MS, type JobRecord } from './job-record.js';
+import {
+  isInPause,
+  isPaused,
+  isSettled,
+  isSuspended,
+  recordIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+} from './job-record.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from './storage/job-events.js';
 
 /** One run of a scheduled job. */
@@ -75,8 +83,9 @@ export interface JobState {
 /** Returns a different name for each job. */
 export function toUniqueNames(records: readonly JobRecord[]): string[] {
   const choices = records.map(({ label }) => {
-    const { name, variant, key } = label;
-    return [name, `${name} (${variant ?? key ?? label.id})`, `${name} #${recordIdOf(label)}`];
+    const { name, variant, key, hasChangingKey, givenName } = label;
+    const detail = hasChangingKey ? givenName : (variant ?? key);
+    return [name, `${name} (${detail ?? label.id})`, `${name} #${recordIdOf(label)}`];
   });
   const uses = new Map<string, number>();
   for (const name of choices.flat()) uses.set(name, (uses.get(name) ?? 0) + 1);
@@ -95,6 +104,9 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   // An interval has no later times that would end the effect of the decision.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';
+  const missed = findMissedTimes(events, lacksRun, now).filter(
+    ({ scheduledAt }) => !isInPause(record, Number(scheduledAt)),
+  );
   return {
     name,
     schedule: current.text,
@@ -105,7 +117,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: withFirstMiss(findMissedTimes(events, lacksRun, now), incomplete),
+    missed: withFirstMiss(missed, incomplete),
   };
 }
 

@@ -69,6 +69,8 @@ export interface TickScope {
   ended?: Promise<unknown>;
   /** Whether a call was skipped because an operator has paused its job. */
   isPaused?: boolean;
+  /** Whether a call was skipped because `catchUp` has to run an earlier time first. */
+  waitsForEarlierTime?: boolean;
   /** Whether only one instance runs this code for the tick. */
   readonly isInRun?: boolean;
   /** Whether `catchUp` or an operator can start that run again. */

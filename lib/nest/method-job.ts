@@ -44,12 +44,13 @@ export function toJob(
   keys = keysWithoutArguments(method, instance),
   tick?: Tick,
 ): Job {
-  const { kind, isWrapped } = roleOf(method);
+  const { kind, isWrapped, givenName } = roleOf(method);
   const job = {
     ...jobs.identities.identify(describeJob(method, instance)),
     key: keys?.[0],
     ...(method.catchUp ?? { catchUpMs: undefined }),
     kind: kind!,
+    givenName: givenName && toVariant(givenName),
     options: method,
     hasOwnMinHold: method.options.minHold !== undefined,
     hasOwnRememberFor: method.options.rememberFor !== undefined,

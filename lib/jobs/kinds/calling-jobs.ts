@@ -189,6 +189,7 @@ export class CallingJobs {
     // Another instance can have begun the loop before the pause.
     scope.isPaused = isOnTime ? isInPause(record, time) : isHeldBack(record, time);
     const mustWait = isOnTime && !scope.isPaused && this.#hasEarlierLoop(loop);
+    scope.waitsForEarlierTime = mustWait;
     if (mustWait) void this.#update(loop, (current, now) => reached(current, own, time, now));
     if (!scope.isPaused && !mustWait) return true;
     loop.isDeclined = true;

@@ -38,6 +38,7 @@ const ITEMS = {
     key: optional(isText),
     variant: optional(isText),
     hasChangingKey: isFlag,
+    givenName: optional(isText),
   } satisfies Fields<JobRecord['label']>,
   time: {
     time: isTime,

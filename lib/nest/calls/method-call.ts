@@ -4,7 +4,7 @@ import { toMs } from '../../common/duration.js';
 import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
 import { parallelOption, toKeys } from '../../common/lock-key.js';
 import { queueMicrotask } from '../../common/runtime.js';
-import { currentTick, type JobKeys, type Tick } from '../../jobs/job.js';
+import { currentTick, type JobKeys, type Tick, type TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { LockManager } from '../../locks/lock-manager.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
@@ -77,14 +77,7 @@ export class MethodCall {
       if (isAcquired) return result;
       if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
       jobs?.outages.responded();
-      const reason = tick?.isFalseStart
-        ? 'no run is due when the clocks change'
-        : scope?.isPaused
-          ? 'it is paused'
-          : tick
-            ? 'another instance has already run it'
-            : 'its work is done';
-      logger.debug(`Skipped ${this.#instanceName}, because ${reason}.`);
+      logger.debug(`Skipped ${this.#instanceName}, because ${explainSkip(tick, scope)}.`);
       onSkip?.();
       return result;
     } catch (error) {
@@ -240,6 +233,13 @@ export class MethodCall {
             'call the method after the start.',
     );
   }
+}
+
+function explainSkip(tick: Tick | undefined, scope: TickScope | undefined): string {
+  if (tick?.isFalseStart) return 'no run is due when the clocks change';
+  if (scope?.isPaused) return 'it is paused';
+  if (!tick) return 'its work is done';
+  return scope?.waitsForEarlierTime ? '`catchUp` runs an earlier time first' : 'another instance has already run it';
 }
 
 /** Removes the advice to wait for the key: the next instances would run the job again. */

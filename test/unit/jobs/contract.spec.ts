@@ -201,11 +201,29 @@ describe('Different work has its own state', () => {
       const [shared] = (await world.operator.jobs()).filter(({ overdue }) => overdue);
       await world.operator.forgetJob(shared!.name);
       expect(await problems()).toEqual([
-        [`${NAME} (eu:7)`, undefined],
-        [`${NAME} (us:7)`, undefined],
+        [`${NAME} (eu)`, undefined],
+        [`${NAME} (us)`, undefined],
       ]);
     });
   });
+
+  it.each([
+    ['reported', {}, [0, 20], 1],
+    ['caught up', { catchUp: { within: '1h', times: 'all' } }, [0, 0, 20], 0],
+  ] as const)(
+    'but a run that is lost just before its key first changes is %s',
+    async (_, options, seconds, warnings) => {
+      const key = () => `billing:${Math.floor((Date.now() - Number(DUE)) / 20_000) > 0}`;
+      const job = () => billing({ schedule: '0,20 0 3 * * *', key, options: { ttl: 30, ...options } });
+      const { crash } = await start(job());
+      await pass(11_000);
+      crash();
+      await start(job());
+      await pass(90_000);
+      expect(starts.map((time) => time.getUTCSeconds())).toEqual(seconds);
+      expect(linesWith('03:00:00 UTC')).toHaveLength(warnings);
+    },
+  );
 
   it('but a run that is repeated after its key has changed is the same run', async () => {
     const job = () => billing({ schedule: HOURLY, key: () => `billing:${new Date().getUTCMinutes()}` });

@@ -312,6 +312,17 @@ describe('A pause', () => {
     return said;
   };
 
+  it('leaves no missed times in the history of a frequent job', async () => {
+    await start(jobClass(NAME, [Cron('*/20 * * * * *'), WithLock('billing')], () => undefined));
+    await pass(15_000);
+    await world.operator.pauseJob(NAME);
+    await pass(60_000);
+    await world.operator.resumeJob(NAME);
+    await pass(60_000);
+    const [job] = await world.operator.jobs();
+    expect([job!.missed, job!.runs.length]).toEqual([[], 4]);
+  });
+
   it.each(['latest', 'all'] as const)('outlasts deployments, and causes no run and no report (%s)', async (times) => {
     const first = await start(billing({ times }));
     await pass(11_000);
