@@ -83,6 +83,8 @@ export class JobMonitor {
   changed(label: JobLabel): void {
     if (!this.isRunning) return;
     const job = this.jobs.records.of(label);
+    // Only its first call has revealed that this instance has the job.
+    if (label.kind === 'called' && !this.jobs.ownJobs.find(job.id)) this.jobs.ownJobs.refresh();
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
     if (plan.start) this.check(label, RELEASE_MS);

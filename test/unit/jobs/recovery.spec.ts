@@ -229,6 +229,24 @@ describe('A schedule from the configuration', () => {
     expect([starts, await incomplete()]).toEqual([['0', '1'], []]);
   });
 
+  it('repeats the only call of its first run as soon as the key of the crashed instance is free', async () => {
+    const startAdded = async () => {
+      const Billing = jobClass(NAME, [WithLock('billing', { oncePerTick: true, catchUp: '3d' })], () => sleep(2000));
+      const instance = await start(Billing);
+      const onTick = () => instance.app.get(Billing).bill();
+      const job = CronJob.from({ cronTime: HOURLY, timeZone: 'UTC', onTick, errorHandler: () => undefined });
+      instance.app.get(SchedulerRegistry).addCronJob('billing', job as never);
+      job.start();
+      return instance;
+    };
+    const first = await startAdded();
+    await startAdded();
+    await pass(11_000);
+    first.crash();
+    await pass(15_000);
+    expect((await world.operator.jobs())[0]!.runs.map(({ result }) => result)).toEqual(['done', 'lost']);
+  });
+
   it.each(['crash', 'stop'] as const)('completes its loop after a %s, and skips finished tenants', async (end) => {
     const first = await startLoop();
     await pass(17_000);
