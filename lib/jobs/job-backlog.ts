@@ -1,4 +1,5 @@
-import { isWaiting, merge, type JobRecord, type TimeEntry } from './job-record.js';
+import { isWaiting, merge, scheduleIdOf, type JobRecord, type TimeEntry } from './job-record.js';
+import type { JobSchedule } from './job.js';
 import { latestTime, type TimeAfter } from './scheduled-times.js';
 
 /*
@@ -23,11 +24,15 @@ export function findBacklogStart(timeAfter: TimeAfter, first: number, last: numb
   return { start: first, before: first };
 }
 
-/** Leaves out the times whose window has ended, and adds the entry of one time that is next in its backlog. */
-export function advanceBacklog(record: JobRecord, timeAfter: TimeAfter, now: number): JobRecord | undefined {
-  const entries = record.times.filter(({ backlog, isCall }) => backlog !== undefined && !isCall);
-  const expired = entries.filter((entry) => isWaiting(entry) && entry.catchUpUntil! <= now);
+/** Leaves out the times whose window has ended, and adds the entry of one time that is next in a backlog of this schedule. */
+export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: number): JobRecord | undefined {
+  const { timeAfter } = schedule;
+  if (!timeAfter) return undefined;
+  const all = record.times.filter(({ backlog, isCall }) => backlog !== undefined && !isCall);
+  const expired = all.filter((entry) => isWaiting(entry) && entry.catchUpUntil! <= now);
   if (expired.length > 0) return merge(record, [{ times: expired.map(leftOut) }], now);
+  // Only an instance with the schedule of a backlog knows its times.
+  const entries = all.filter((entry) => entry.schedule === scheduleIdOf(schedule));
   for (const [index, last] of entries.entries()) {
     const previous = entries[index - 1];
     if (!previous || previous.backlog !== last.backlog || isWaiting(previous) || !isWaiting(last)) continue;

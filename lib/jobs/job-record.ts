@@ -124,6 +124,9 @@ export interface Pause {
   readonly since: number;
   /** Undefined until the job is resumed. */
   readonly until?: number | undefined;
+  /** The start and the end of the pause before, if no instance had seen its end. Several of them count as one. */
+  readonly earlierSince?: number | undefined;
+  readonly earlierUntil?: number | undefined;
 }
 
 /** With `times: 'all'`: a run that was given up before a later one, which does not cover its work. */
@@ -207,8 +210,15 @@ export function isInPause({ pause }: JobRecord, time: number): boolean {
 }
 
 /** Whether the times of this schedule say nothing: the job is paused, or no instance has seen the end of the pause. */
-export function isSuspended({ pause }: JobRecord, { since }: RecordedSchedule): boolean {
-  return pause !== undefined && since < (pause.until ?? Infinity);
+export function isSuspended(record: JobRecord, schedule: RecordedSchedule): boolean {
+  return findSuspensions(record, schedule).length > 0;
+}
+
+/** Returns the pauses after which this schedule has yet to be registered again, oldest first. */
+export function findSuspensions({ pause }: JobRecord, { since }: RecordedSchedule): Pick<Pause, 'since' | 'until'>[] {
+  if (!pause) return [];
+  const earlier = pause.earlierSince === undefined ? [] : [{ since: pause.earlierSince, until: pause.earlierUntil }];
+  return [...earlier, pause].filter(({ until = Infinity }) => since < until);
 }
 
 /** Returns the record with the facts of all parts. It keeps the id of `record`. */

@@ -2,6 +2,7 @@ import { advanceBacklog, findBacklogStart, leftOut, LONGEST_BACKLOG } from './jo
 import {
   CLOCK_TOLERANCE_MS,
   emptyRecord,
+  findSuspensions,
   findTime,
   firstKeyOf,
   isPaused,
@@ -16,6 +17,7 @@ import {
   type MissCause,
   type RecordedSchedule,
   type RecordPart,
+  type ScheduleName,
   type TimeEntry,
 } from './job-record.js';
 import { withoutOtherKeys } from './changing-keys.js';
@@ -58,9 +60,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
     const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
     const before = withPassedTimes(record, own, Math.min(since, dueUntil), now);
-    const { text, zone } = own.schedule;
-    const at = nextStamp(before, now);
-    return merge(before, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
+    return switchedOff(switchedOff(before, findReplacedSchedules(record, own), now), [own.schedule], now);
   }
   // Another instance can have switched the job off, while this one has had it on all the time.
   const stored = findSchedule(record, own);
@@ -204,7 +204,11 @@ export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: 
 }
 
 export function paused(record: JobRecord, by: string, now: number): JobRecord {
-  return isPaused(record) ? record : merge(record, [{ pause: { at: nextStamp(record, now), by, since: now } }], now);
+  if (isPaused(record)) return record;
+  const [current] = record.schedules;
+  const unseen = current ? findSuspensions(record, current) : [];
+  const earlier = { earlierSince: unseen[0]?.since, earlierUntil: unseen.at(-1)?.until };
+  return merge(record, [{ pause: { at: nextStamp(record, now), by, since: now, ...earlier } }], now);
 }
 
 export function resumed(record: JobRecord, now: number): JobRecord {
@@ -265,6 +269,23 @@ function confirmed(record: JobRecord, own: ScheduledJob, now: number, schedule: 
   return merge(record, [part], now);
 }
 
+/** The next instance that has one of these schedules on registers it again. */
+function switchedOff(record: JobRecord, names: readonly ScheduleName[], now: number): JobRecord {
+  const at = nextStamp(record, now);
+  const schedules = names.map(({ text, zone }) => ({ text, zone, since: at, seenAt: at, isOff: true }));
+  return merge(record, [{ schedules }], now);
+}
+
+/**
+ * Returns the other schedules, if this one is the current one and has had the last run. They must end when the job is
+ * paused or off: no run covers their times of those days, so they would catch them up if they were deployed again.
+ */
+function findReplacedSchedules({ schedules }: JobRecord, { schedule }: ScheduledJob): RecordedSchedule[] {
+  const [current, ...others] = schedules;
+  if (current?.lastRun === undefined || !isSameSchedule(current, schedule)) return [];
+  return others.every(({ lastRun = 0 }) => lastRun < current.lastRun!) ? others : [];
+}
+
 /**
  * A frequent job is not overdue only because no instance was running. Each success allows this once, so that an
  * application that restarts again and again is still reported.
@@ -286,12 +307,16 @@ function withPassedTimes(
   causeOf?: CauseOf,
 ): JobRecord {
   const stored = findSchedule(record, own);
-  if (!stored || stored.isOff || !isSuspended(record, stored)) return withMisses(record, own, until, now, causeOf);
-  const { since, until: end } = record.pause!;
-  const before = withMisses(record, own, Math.min(until, since), now, causeOf);
-  if (end === undefined) return before;
-  const schedule = { ...newSchedule(own, end, now), since: Math.max(end, now) };
-  return withMisses(confirmed(before, own, now, schedule), own, until, now, causeOf);
+  const pauses = stored && !stored.isOff ? findSuspensions(record, stored) : [];
+  let current = record;
+  for (const pause of pauses) {
+    current = withMisses(current, own, Math.min(until, pause.since), now, causeOf);
+    if (pause.until === undefined) return current;
+    const since = pause === pauses.at(-1) ? Math.max(pause.until, now) : pause.until;
+    current = switchedOff(current, findReplacedSchedules(record, own), now);
+    current = confirmed(current, own, now, { ...newSchedule(own, pause.until, now), since });
+  }
+  return withMisses(current, own, until, now, causeOf);
 }
 
 /** The first and the last time stand for all. A backlog that is too long also needs the two times at its limit. */
@@ -316,7 +341,7 @@ function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): 
   let current = withoutCoveredTimes(record, own, now);
   // Each time can take two steps: one adds its entry, and one leaves it out.
   for (let step = 0; step <= 2 * LONGEST_BACKLOG; step++) {
-    const next = own.schedule.timeAfter && advanceBacklog(current, own.schedule.timeAfter, now);
+    const next = advanceBacklog(current, own.schedule, now);
     if (!next) break;
     current = withoutCoveredTimes(next, own, now);
   }

@@ -66,7 +66,14 @@ const ITEMS = {
     afterToken: Number.isFinite,
     at: isTime,
   } satisfies Fields<Decision>,
-  pause: { at: isTime, by: isText, since: isTime, until: optional(isTime) } satisfies Fields<Pause>,
+  pause: {
+    at: isTime,
+    by: isText,
+    since: isTime,
+    until: optional(isTime),
+    earlierSince: optional(isTime),
+    earlierUntil: optional(isTime),
+  } satisfies Fields<Pause>,
   abandoned: {
     at: isTime,
     time: isTime,

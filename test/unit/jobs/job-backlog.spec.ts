@@ -3,10 +3,10 @@ import { findAbandonedRun, withAbandonedRun, withResolvedRun } from '../../../li
 import type { IncompleteRun } from '../../../lib/jobs/incomplete-run.js';
 import { advanceBacklog, findBacklogStart } from '../../../lib/jobs/job-backlog.js';
 import { hasEarlierWork, planJob } from '../../../lib/jobs/job-planner.js';
-import { merge, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
+import { merge, scheduleIdOf, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/job-transitions.js';
 import type { JobSchedule } from '../../../lib/jobs/job.js';
-import { DAILY, DAY, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
+import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
 
 const SINCE = schedule().since;
 const NOW = T + HOUR;
@@ -56,7 +56,17 @@ describe('A backlog', () => {
     ['but not before', [on(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
     ['and no time of another job', [on(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
   ])('%s', (_, times, expected) => {
-    expect(list(advanceBacklog(withTimes(times), DAILY.timeAfter, NOW))).toBe(expected);
+    expect(list(advanceBacklog(withTimes(times), DAILY, NOW))).toBe(expected);
+  });
+
+  it('gets no time from a visitor with another schedule', () => {
+    expect(advanceBacklog(withTimes([on(-1, 'done'), on(0, 'missed')]), EAST, NOW)).toBeUndefined();
+  });
+
+  it('continues past a time that a visitor has added', () => {
+    const visitors = on(-1.5, 'missed', { schedule: scheduleIdOf(EAST), backlog: 1 });
+    const next = advanceBacklog(withTimes([on(-2, 'done'), visitors, on(0, 'missed')]), DAILY, NOW);
+    expect(next?.times.map(({ time }) => (time - T) / DAY)).toEqual([-2, -1.5, -1, 0]);
   });
 
   it.each([

@@ -1,8 +1,16 @@
 import { describe, expect, it } from '@jest/globals';
 import { isHeldBack, planJob } from '../../../lib/jobs/job-planner.js';
-import { isInPause, isSuspended, type Pause } from '../../../lib/jobs/job-record.js';
-import { paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
-import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from './record-fixtures.js';
+import {
+  isInPause,
+  isSuspended,
+  type JobRecord,
+  type Pause,
+  type RecordedSchedule,
+} from '../../../lib/jobs/job-record.js';
+import { observed, paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
+import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
+import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
+import { after, DAILY, DAY, days, entry, every, HOUR, JOB, OWN, record, schedule, T } from './record-fixtures.js';
 
 const NOW = T + 5 * DAY + HOUR;
 const OPEN: Pause = { at: T + HOUR, by: 'ops', since: T + HOUR };
@@ -48,5 +56,68 @@ describe('A pause', () => {
       planJob(after([entry('lost')], { pause }), { schedule: DAILY, doneBefore: 0, lagMs: 0 }, T + 3 * HOUR).start
         ?.time;
     expect([start(OPEN), start({ ...OPEN, until: T + 2 * HOUR })]).toEqual([undefined, T]);
+  });
+});
+
+describe('A schedule that another one has replaced', () => {
+  const LATER = every(DAY, 'later', 'UTC', 2 * HOUR);
+  const ON = { isOn: true, since: 0 };
+  const BACK_AT = T + DAY - HOUR;
+  const withdrawn = (changes = {}) =>
+    schedule({ text: 'later', seenAt: T - DAY - HOUR, nextAt: T - DAY + 2 * HOUR, ...changes });
+  const inUse = schedule({ lastRun: T - DAY });
+  const pause = { at: T - HOUR, by: 'ops', since: T - HOUR, until: T + HOUR };
+  const deployLater = (before: JobRecord) =>
+    observed(before, { job: JOB, schedule: LATER }, { isOn: true, since: BACK_AT }, BACK_AT);
+
+  it.each<[string, (before: JobRecord) => JobRecord]>([
+    ['paused', (before) => observed({ ...before, pause }, OWN, ON, pause.until)],
+    ['off', (before) => observed(before, OWN, { isOn: false, since: T - HOUR }, T - HOUR)],
+  ])('owes nothing for a day on which the job was %s', (_, interrupt) => {
+    const next = deployLater(interrupt(record({ schedules: [inUse, withdrawn()] })));
+    expect([days(next), next.schedules[0]]).toMatchObject([[], { text: 'later', nextAt: T + DAY + 2 * HOUR }]);
+  });
+
+  it.each<[string, RecordedSchedule[]]>([
+    ['has not run yet', [schedule(), withdrawn()]],
+    ['has not had the last run', [inUse, withdrawn({ lastRun: T - DAY + 2 * HOUR })]],
+    ['is not the current one', [withdrawn({ seenAt: T - 2 * HOUR, lastRun: T - DAY + 2 * HOUR }), inUse]],
+  ])('is not ended by a visitor whose schedule %s', (_, schedules) => {
+    const visited = observed(record({ schedules, pause }), OWN, ON, pause.until);
+    expect(visited.schedules.filter(({ isOff }) => isOff)).toEqual([]);
+    expect(days(deployLater(visited))).toContain(`${2 / 24} missed`);
+  });
+});
+
+describe('A pause that follows another one', () => {
+  const pauseAgain = (before: JobRecord, since: number, until: number) => resumed(paused(before, 'ops', since), until);
+  const waiting = record({ pause: ENDED, schedules: [schedule({ nextAt: T + DAY, catchesUpAll: true })] });
+
+  it.each<[string, number, string[]]>([
+    ['at once', ENDED.until! + 1, []],
+    ['after a time without an instance', T + 4 * DAY + HOUR, ['4 missed']],
+  ])('%s leaves the times of both out', (_, since, expected) => {
+    expect(days(reached(pauseAgain(waiting, since, NOW), OWN, NOW, NOW))).toEqual(expected);
+  });
+
+  it('leaves the times of three pauses out', () => {
+    const twice = pauseAgain(waiting, ENDED.until! + 1, T + 4 * DAY + HOUR);
+    expect(days(reached(pauseAgain(twice, T + 4 * DAY + HOUR + 1, NOW), OWN, NOW, NOW))).toEqual([]);
+  });
+
+  it('counts the time between both once, while the second one lasts', () => {
+    const seen = reached(paused(waiting, 'ops', T + 4 * DAY + HOUR), OWN, NOW, NOW);
+    const next = reached(resumed(seen, NOW + 1), OWN, NOW + 2, NOW + 2);
+    expect([days(next), next.schedules[0]!.nextAt]).toEqual([['4 missed'], T + 6 * DAY]);
+  });
+
+  it('does not keep a pause whose end an instance has seen', () => {
+    const seen = reached(waiting, OWN, ENDED.until!, ENDED.until!);
+    expect(paused(seen, 'other', NOW).pause).toEqual({ at: NOW, by: 'other', since: NOW });
+  });
+
+  it('is stored with the earlier one', () => {
+    const before = paused(waiting, 'ops', NOW);
+    expect(readRecord(encodeRecord(before), NOW)!.pause).toEqual(before.pause);
   });
 });
