@@ -13,6 +13,7 @@ import { parseArguments, type CliArguments, EXIT, USAGE, UsageError } from './us
 
 const DEFAULT_TTL = 30;
 const SHUTDOWN_TIMEOUT_MS = 2000;
+const BUSY_ADVICE = 'Try again later, or give --wait enough time to queue for it.';
 
 const print = (text: string): void => void process.stdout.write(text);
 
@@ -27,7 +28,8 @@ async function main(args: readonly string[]): Promise<number> {
     print(USAGE);
     return args.length === 0 ? EXIT.usage : EXIT.ok;
   } catch (error) {
-    printError(messageOf(error));
+    // The advice of this error names an option of the library.
+    printError(error instanceof LockBusyError ? `${error.situation} ${BUSY_ADVICE}` : messageOf(error));
     return exitCodeOf(error);
   }
 }

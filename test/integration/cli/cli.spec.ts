@@ -217,6 +217,8 @@ function testCommands(count: number): void {
     const { code } = await cli(under('job:min', '--min-hold', '60s', ...work('exit', '0')), env);
     expect(code).toBe(0);
     expect(await (await pod()).inspect('job:min')).toMatchObject({ locked: true, released: true });
+    const refused = await cli(under('job:min', ...work('exit', '0')), env);
+    expect(refused).toMatchObject({ code: 75, said: expect.stringMatching(/`minHold`.* give --wait enough time/) });
   });
 }
 
