@@ -73,7 +73,7 @@ function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): strin
   const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
   return {
-    failed: `${subject} has failed${place}. The log of that process has the ${error ?? 'error'}.`,
+    failed: `${subject} has failed${place}. The log of that process has the error${error === undefined || error === 'Error' ? '' : ` (${error})`}.`,
     lost: `${subject} was interrupted${place}, by a crash, a shutdown or the loss of its lock.`,
     skipped: 'it was skipped, because the previous run had not ended.',
     missed: cause
@@ -153,7 +153,7 @@ export function describeEarlierRun({ name, runs }: JobStatus, incomplete: Incomp
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(runs, incomplete)}`;
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause} A later time has come since. ${advice}`;
+  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause} It does not start again, because a later scheduled time has come. ${advice}`;
 }
 
 export function describeCompletion(name: string, time: number): string {

@@ -199,7 +199,7 @@ describe('Scheduled jobs with a lock', () => {
     await pass(9 * MINUTE_MS);
     expect(warnings).toEqual([
       expect.stringMatching(
-        /^The scheduled job Reports\.send \(\*\/10 \* \* \* \*\) is overdue: no run has succeeded yet\. The run for 2030-01-01 00:20:00 UTC is not completed: it has failed .* has the TypeError\./,
+        /^The scheduled job Reports\.send \(\*\/10 \* \* \* \*\) is overdue: no run has succeeded yet\. The run for 2030-01-01 00:20:00 UTC is not completed: it has failed .* has the error \(TypeError\)\./,
       ),
     ]);
     isBroken.value = false;
