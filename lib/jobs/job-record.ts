@@ -61,6 +61,8 @@ export interface RecordedSchedule {
   readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
+  /** When an instance has had it again, after another schedule had replaced it. Earlier times are only reported. */
+  readonly returnedAt?: number | undefined;
   /** Each instance counts an interval from its own start, so its times are not those of other instances. */
   readonly isInterval?: boolean | undefined;
   /** The application has disabled or stopped the job. */

@@ -17,7 +17,6 @@ import {
   type MissCause,
   type RecordedSchedule,
   type RecordPart,
-  type ScheduleName,
   type TimeEntry,
 } from './job-record.js';
 import { withoutOtherKeys } from './changing-keys.js';
@@ -60,12 +59,15 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
     const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
     const before = withPassedTimes(record, own, Math.min(since, dueUntil), now);
-    return switchedOff(switchedOff(before, findReplacedSchedules(record, own), now), [own.schedule], now);
+    const { text, zone } = own.schedule;
+    const at = nextStamp(before, now);
+    return merge(before, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
   }
   // Another instance can have switched the job off, while this one has had it on all the time.
   const stored = findSchedule(record, own);
   const from = stored?.isOff ? Math.max(since, stored.since) : now;
-  const registered = stored && !stored.isOff ? record : confirmed(record, own, now, newSchedule(own, from, now));
+  const registered =
+    stored && !stored.isOff ? withReturn(record, own, now) : confirmed(record, own, now, newSchedule(own, from, now));
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
@@ -269,21 +271,15 @@ function confirmed(record: JobRecord, own: ScheduledJob, now: number, schedule: 
   return merge(record, [part], now);
 }
 
-/** The next instance that has one of these schedules on registers it again. */
-function switchedOff(record: JobRecord, names: readonly ScheduleName[], now: number): JobRecord {
-  const at = nextStamp(record, now);
-  const schedules = names.map(({ text, zone }) => ({ text, zone, since: at, seenAt: at, isOff: true }));
-  return merge(record, [{ schedules }], now);
-}
-
 /**
- * Returns the other schedules, if this one is the current one and has had the last run. They must end when the job is
- * paused or off: no run covers their times of those days, so they would catch them up if they were deployed again.
+ * Notes the return of a schedule that was neither the current one nor the one with the last run, such as that of a
+ * withdrawn canary. The other schedule was in charge of the time in between, also if it was paused, off or down.
  */
-function findReplacedSchedules({ schedules }: JobRecord, { schedule }: ScheduledJob): RecordedSchedule[] {
-  const [current, ...others] = schedules;
-  if (current?.lastRun === undefined || !isSameSchedule(current, schedule)) return [];
-  return others.every(({ lastRun = 0 }) => lastRun < current.lastRun!) ? others : [];
+function withReturn(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
+  const stored = findSchedule(record, own);
+  if (!stored || stored === record.schedules[0]) return record;
+  const isReplaced = record.schedules.some(({ lastRun = 0 }) => lastRun <= now && lastRun > (stored.lastRun ?? 0));
+  return isReplaced ? confirmed(record, own, now, { ...stored, returnedAt: now }) : record;
 }
 
 /**
@@ -306,15 +302,19 @@ function withPassedTimes(
   now: number,
   causeOf?: CauseOf,
 ): JobRecord {
-  const stored = findSchedule(record, own);
-  const pauses = stored && !stored.isOff ? findSuspensions(record, stored) : [];
-  let current = record;
+  let current = withReturn(record, own, now);
+  const stored = findSchedule(current, own);
+  if (!stored || stored.isOff) return record;
+  const pauses = findSuspensions(record, stored);
   for (const pause of pauses) {
     current = withMisses(current, own, Math.min(until, pause.since), now, causeOf);
     if (pause.until === undefined) return current;
     const since = pause === pauses.at(-1) ? Math.max(pause.until, now) : pause.until;
-    current = switchedOff(current, findReplacedSchedules(record, own), now);
-    current = confirmed(current, own, now, { ...newSchedule(own, pause.until, now), since });
+    current = confirmed(current, own, now, {
+      ...newSchedule(own, pause.until, now),
+      since,
+      returnedAt: stored.returnedAt,
+    });
   }
   return withMisses(current, own, until, now, causeOf);
 }
@@ -348,15 +348,20 @@ function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): 
   return current;
 }
 
-/** A run of another schedule since the previous time may have done the work of the same period, so `catchUp` must not. */
-function withoutCoveredTimes(record: JobRecord, { schedule }: ScheduledJob, now: number): JobRecord {
+/**
+ * A run of another schedule since the previous time may have done the work of the same period, so `catchUp` must not.
+ * Neither must it start a time from before the return of a replaced schedule.
+ */
+function withoutCoveredTimes(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
+  const { schedule } = own;
+  const returnedAt = findSchedule(record, own)?.returnedAt ?? 0;
   const otherRuns = record.schedules.flatMap((other) => (isSameSchedule(other, schedule) ? [] : (other.lastRun ?? [])));
+  const followsOtherRun = (time: number): boolean =>
+    otherRuns.some((lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= time);
   const isCovered = (entry: TimeEntry): boolean =>
     isWaiting(entry) &&
     entry.schedule === scheduleIdOf(schedule) &&
-    otherRuns.some(
-      (lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= entry.time,
-    );
+    (entry.time < returnedAt || followsOtherRun(entry.time));
   return merge(record, [{ times: record.times.filter(isCovered).map(leftOut) }], now);
 }
 

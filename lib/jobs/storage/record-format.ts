@@ -95,6 +95,7 @@ const ITEMS = {
     catchUpAttempts: optional(Number.isInteger),
     catchesUpAll: isFlag,
     isInterval: isFlag,
+    returnedAt: optional(isTime),
   } satisfies Fields<RecordedSchedule>,
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };

@@ -1,16 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
 import { isHeldBack, planJob } from '../../../lib/jobs/job-planner.js';
-import {
-  isInPause,
-  isSuspended,
-  type JobRecord,
-  type Pause,
-  type RecordedSchedule,
-} from '../../../lib/jobs/job-record.js';
-import { observed, paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
+import { isInPause, isSuspended, type JobRecord, type Pause } from '../../../lib/jobs/job-record.js';
+import { paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
 import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
-import { after, DAILY, DAY, days, entry, every, HOUR, JOB, OWN, record, schedule, T } from './record-fixtures.js';
+import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from './record-fixtures.js';
 
 const NOW = T + 5 * DAY + HOUR;
 const OPEN: Pause = { at: T + HOUR, by: 'ops', since: T + HOUR };
@@ -56,36 +50,6 @@ describe('A pause', () => {
       planJob(after([entry('lost')], { pause }), { schedule: DAILY, doneBefore: 0, lagMs: 0 }, T + 3 * HOUR).start
         ?.time;
     expect([start(OPEN), start({ ...OPEN, until: T + 2 * HOUR })]).toEqual([undefined, T]);
-  });
-});
-
-describe('A schedule that another one has replaced', () => {
-  const LATER = every(DAY, 'later', 'UTC', 2 * HOUR);
-  const ON = { isOn: true, since: 0 };
-  const BACK_AT = T + DAY - HOUR;
-  const withdrawn = (changes = {}) =>
-    schedule({ text: 'later', seenAt: T - DAY - HOUR, nextAt: T - DAY + 2 * HOUR, ...changes });
-  const inUse = schedule({ lastRun: T - DAY });
-  const pause = { at: T - HOUR, by: 'ops', since: T - HOUR, until: T + HOUR };
-  const deployLater = (before: JobRecord) =>
-    observed(before, { job: JOB, schedule: LATER }, { isOn: true, since: BACK_AT }, BACK_AT);
-
-  it.each<[string, (before: JobRecord) => JobRecord]>([
-    ['paused', (before) => observed({ ...before, pause }, OWN, ON, pause.until)],
-    ['off', (before) => observed(before, OWN, { isOn: false, since: T - HOUR }, T - HOUR)],
-  ])('owes nothing for a day on which the job was %s', (_, interrupt) => {
-    const next = deployLater(interrupt(record({ schedules: [inUse, withdrawn()] })));
-    expect([days(next), next.schedules[0]]).toMatchObject([[], { text: 'later', nextAt: T + DAY + 2 * HOUR }]);
-  });
-
-  it.each<[string, RecordedSchedule[]]>([
-    ['has not run yet', [schedule(), withdrawn()]],
-    ['has not had the last run', [inUse, withdrawn({ lastRun: T - DAY + 2 * HOUR })]],
-    ['is not the current one', [withdrawn({ seenAt: T - 2 * HOUR, lastRun: T - DAY + 2 * HOUR }), inUse]],
-  ])('is not ended by a visitor whose schedule %s', (_, schedules) => {
-    const visited = observed(record({ schedules, pause }), OWN, ON, pause.until);
-    expect(visited.schedules.filter(({ isOff }) => isOff)).toEqual([]);
-    expect(days(deployLater(visited))).toContain(`${2 / 24} missed`);
   });
 });
 

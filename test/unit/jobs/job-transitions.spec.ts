@@ -154,16 +154,18 @@ describe('An instance that has the job', () => {
     expect(schedules).toMatchObject([{ zone: 'UTC', since: T - 9 * DAY, nextAt: T }, { zone: 'East' }]);
   });
 
+  const afterEast = (lastRun: number) => [schedule(), east({ lastRun, seenAt: T - 2 * DAY })];
+
   it.each<[string, RecordedSchedule[], number | undefined]>([
     ['has its window', [schedule({ lastRun: T - DAY })], T + 3 * DAY],
     ['had no `catchUp`', [schedule({ catchUpMs: undefined })], undefined],
     ['had a shorter window', [schedule({ catchUpMs: MINUTE })], T + MINUTE],
     ['follows a visitor without a run', [east(), schedule()], T + 3 * DAY],
-    ['follows an old run of another schedule', [east({ lastRun: T - DAY - HOUR }), schedule()], T + 3 * DAY],
-    ['follows such a run at the previous time', [east({ lastRun: T - DAY }), schedule()], T + 3 * DAY],
-    ['follows such a run after the previous time', [east({ lastRun: T - DAY + SECOND }), schedule()], undefined],
-    ['is before such a run by a clock that is ahead', [east({ lastRun: NOW + MINUTE }), schedule()], undefined],
-    ['is far before it', [east({ lastRun: NOW + MINUTE + 1 }), schedule()], T + 3 * DAY],
+    ['follows an old run of another schedule', afterEast(T - DAY - HOUR), T + 3 * DAY],
+    ['follows such a run at the previous time', afterEast(T - DAY), T + 3 * DAY],
+    ['follows such a run after the previous time', afterEast(T - DAY + SECOND), undefined],
+    ['is before such a run by a clock that is ahead', afterEast(NOW + MINUTE), undefined],
+    ['is far before it', afterEast(NOW + MINUTE + 1), T + 3 * DAY],
   ])('knows until when a missed time is caught up that %s', (_, schedules, until) => {
     const result = observed(record({ schedules }), OWN, ON, NOW);
     expect([result.times[0]!.catchUpUntil, result.schedules[0]!.catchUpMs]).toEqual([until, 3 * DAY]);

@@ -6,13 +6,18 @@ export interface Scenario {
   readonly name: string;
   /** The fault of each night. Default: a random one. */
   readonly night?: 'visit' | 'poison' | 'slow start';
+  /** A visitor comes in each night, in addition to its fault. */
+  readonly hasVisitors?: true;
   /** Replaces methods of the store, which takes a rule out of the code above it. */
   readonly mutate?: (store: MemoryStore) => Partial<LockStore>;
   /** Each instance says that its application has started. */
   readonly ignoresStartup?: true;
 }
 
-export const SCENARIOS: readonly Scenario[] = [{ name: 'a year of daily jobs' }];
+export const SCENARIOS: readonly Scenario[] = [
+  { name: 'a year of daily jobs' },
+  { name: 'daily jobs with a visitor in each night', hasVisitors: true },
+];
 
 /** Changes one field of each item of this type that is written to a record. */
 const rewriteItems = (type: string, index: number, value: unknown) => (store: MemoryStore) => ({

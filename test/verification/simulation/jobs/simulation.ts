@@ -110,7 +110,8 @@ class Simulation {
     const pickNight = this.prng.weightedPicker(NIGHTS);
     for (let count = 0; count < 3; count++) this.#start();
     for (let day = 0; day < 365 && this.violations.length === 0; day++) {
-      this.#night = this.scenario.night ?? pickNight();
+      // Before the first run, nothing says which of two schedules is that of a visitor.
+      this.#night = day === 0 && this.scenario.hasVisitors ? 'calm' : (this.scenario.night ?? pickNight());
       this.#warnings = [];
       this.#log(`a night with: ${this.#night}`);
       const firstDay = day;
@@ -127,11 +128,11 @@ class Simulation {
   }
 
   #check(key: Key, dueAt: number) {
-    const { time = dueAt, starts, handovers, isCompleted } = this.#runOf(key, dueAt);
+    const { time = dueAt, starts, handovers, isCompleted, isMarked } = this.#runOf(key, dueAt);
     const reports = this.#warnings.filter((line) => line.includes(`.${key} `) && !line.includes('time zone'));
     if (['calm', 'visit'].includes(this.#night) && reports.length > 0 && !this.#hadProblem.has(key))
       this.violations.push(`report without a problem: ${key}`);
-    this.#hadProblem[isCompleted ? 'delete' : 'add'](key);
+    this.#hadProblem[isCompleted && isMarked ? 'delete' : 'add'](key);
     if (isCompleted) return;
     if (!reports.some((line) => line.includes(formatTime(new Date(time)))))
       this.violations.push(`run is neither completed nor reported: ${key}`);
@@ -166,10 +167,14 @@ class Simulation {
 
   async #pauseLedger() {
     const { locks } = [...this.#instances][0]!;
-    const { name } = (await locks.jobs()).find((job) => job.name.endsWith('.ledger'))!;
+    // A visitor can rename the job during the pause.
+    const findName = async () => (await locks.jobs()).find((job) => job.name.endsWith('.ledger'))!.name;
+    const pause = async () => locks.pauseJob(await findName());
+    const resume = async () => locks.resumeJob(await findName());
     this.#runOf('ledger', EPOCH_MS + this.#timeline.nowMs).isPaused = true;
-    await locks.pauseJob(name);
-    this.#timeline.schedule(60_000, () => void locks.resumeJob(name));
+    await pause();
+    const pausesAgain = this.prng.chance(0.5);
+    this.#timeline.schedule(60_000, () => void (pausesAgain ? resume().then(pause).then(resume) : resume()));
   }
 
   #planFaults() {
@@ -190,7 +195,7 @@ class Simulation {
     if (this.#night === 'deploy') for (const ms of [20_000, 28_000, 36_000]) at(ms, ms, () => this.#replaceAll());
     if (this.#night === 'rollback') at(20_000, 50_000, () => this.#replaceAll());
     if (this.#night === 'pause') at(-20_000, -12_000, () => this.#pauseLedger());
-    if (has('visit')) at(-15_000, 90_000, () => this.#visit());
+    if (has('visit') || this.scenario.hasVisitors) at(-15_000, 90_000, () => this.#visit());
     if (has('outage')) {
       at(-15_000, 10_000, () => (this.#isDown = true));
       at(10_000, 40_000, () => (this.#isDown = false));
@@ -212,8 +217,13 @@ class Simulation {
   }
 
   #visit() {
-    const visitor = this.#start({ schedule: this.prng.pick(VISITORS), isVisitor: true });
-    this.#timeline.schedule(this.prng.between(2000, 20_000), () => void this.#stop(visitor, 'shutdown'));
+    const schedule = this.prng.pick(VISITORS);
+    const stayMs = this.prng.between(2000, 20_000);
+    const now = EPOCH_MS + this.#timeline.nowMs;
+    // An instance that is there at its own time runs the job, as it would without a lock.
+    if (schedule.timeAfter(now) < now + stayMs + 1000) return;
+    const visitor = this.#start({ schedule, isVisitor: true });
+    this.#timeline.schedule(stayMs, () => void this.#stop(visitor, 'shutdown'));
   }
 
   #replaceAll() {
