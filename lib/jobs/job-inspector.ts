@@ -77,9 +77,9 @@ export class JobInspector {
   }
 
   async #toState(job: KnownJob, gone: ReadonlySet<number>): Promise<JobState> {
-    const { label } = job.record;
+    const { label, times } = job.record;
     const now = job.readAt;
-    for (const entry of job.record.times) {
+    for (const entry of times) {
       const isGone = entry.aliveUntil === undefined ? gone.has(entry.token) : entry.aliveUntil <= now;
       if (entry.state === 'running' && isGone) this.records.change(label, (record, at) => lost(record, entry, at));
     }
@@ -87,8 +87,9 @@ export class JobInspector {
     const view = this.view(job);
     const unsettled = owedEntries(view, now).filter((entry) => entry.state !== 'running' && !isSettled(view, entry));
     const notes = await Promise.all(unsettled.map((entry) => this.#addMark(job, entry)));
+    // New times can have pushed the end of a run out of the record.
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
-      gone.has(token) ? 'lost' : undefined,
+      gone.has(token) ? 'lost' : times.find((entry) => entry.token === token)?.state,
     );
     return { record: this.view(job), events, now };
   }
