@@ -301,7 +301,7 @@ class Simulation {
     this.grants++;
     this.#log(`${instance.process.name} starts ${key} for ${formatTime(new Date(time!))}`);
     // No store can know what it has lost.
-    const mayRepeat = key !== 'report' && this.#night === 'snapshot';
+    const mayRepeat = key !== 'report' && ['snapshot', 'data loss'].includes(this.#night);
     if ((run.time ??= time!) !== time) violation('two scheduled times for one day');
     if (run.isMarked && !mayRepeat && (key !== 'ledger' || run.isCompleted))
       violation('run that is marked as done started again');
