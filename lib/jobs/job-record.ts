@@ -126,7 +126,7 @@ export interface Pause {
   readonly since: number;
   /** Undefined until the job is resumed. */
   readonly until?: number | undefined;
-  /** The start and the end of the pause before, if no instance had seen its end. Several of them count as one. */
+  /** The start and the end of the pause before. Several whose ends no instance has seen count as one. */
   readonly earlierSince?: number | undefined;
   readonly earlierUntil?: number | undefined;
 }
@@ -160,6 +160,7 @@ export interface JobRecord {
   readonly abandoned?: AbandonedRun | undefined;
 }
 
+type PausedTime = Pick<Pause, 'since' | 'until'>;
 export type RecordPart = Partial<JobRecord>;
 export type ScheduleName = Pick<RecordedSchedule, 'text' | 'zone'>;
 
@@ -207,8 +208,8 @@ export function isPaused({ pause }: JobRecord): boolean {
   return pause !== undefined && pause.until === undefined;
 }
 
-export function isInPause({ pause }: JobRecord, time: number): boolean {
-  return pause !== undefined && pause.since <= time && time < (pause.until ?? Infinity);
+export function isInPause(record: JobRecord, time: number): boolean {
+  return pausesOf(record).some(({ since, until = Infinity }) => since <= time && time < until);
 }
 
 /** Whether the times of this schedule say nothing: the job is paused, or no instance has seen the end of the pause. */
@@ -217,10 +218,13 @@ export function isSuspended(record: JobRecord, schedule: RecordedSchedule): bool
 }
 
 /** Returns the pauses after which this schedule has yet to be registered again, oldest first. */
-export function findSuspensions({ pause }: JobRecord, { since }: RecordedSchedule): Pick<Pause, 'since' | 'until'>[] {
+export function findSuspensions(record: JobRecord, { since }: RecordedSchedule): PausedTime[] {
+  return pausesOf(record).filter(({ until = Infinity }) => since < until);
+}
+
+function pausesOf({ pause }: JobRecord): PausedTime[] {
   if (!pause) return [];
-  const earlier = pause.earlierSince === undefined ? [] : [{ since: pause.earlierSince, until: pause.earlierUntil }];
-  return [...earlier, pause].filter(({ until = Infinity }) => since < until);
+  return pause.earlierSince === undefined ? [pause] : [{ since: pause.earlierSince, until: pause.earlierUntil }, pause];
 }
 
 /** Returns the record with the facts of all parts. It keeps the id of `record`. */

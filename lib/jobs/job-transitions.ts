@@ -208,8 +208,8 @@ export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: 
 export function paused(record: JobRecord, by: string, now: number): JobRecord {
   if (isPaused(record)) return record;
   const [current] = record.schedules;
-  const unseen = current ? findSuspensions(record, current) : [];
-  const earlier = { earlierSince: unseen[0]?.since, earlierUntil: unseen.at(-1)?.until };
+  const first = (current && findSuspensions(record, current)[0]) ?? record.pause;
+  const earlier = { earlierSince: first?.since, earlierUntil: record.pause?.until };
   return merge(record, [{ pause: { at: nextStamp(record, now), by, since: now, ...earlier } }], now);
 }
 

@@ -75,9 +75,15 @@ describe('A pause that follows another one', () => {
     expect([days(next), next.schedules[0]!.nextAt]).toEqual([['4 missed'], T + 6 * DAY]);
   });
 
-  it('does not keep a pause whose end an instance has seen', () => {
+  it('holds back a delayed tick for a time in the first one', () => {
     const seen = reached(waiting, OWN, ENDED.until!, ENDED.until!);
-    expect(paused(seen, 'other', NOW).pause).toEqual({ at: NOW, by: 'other', since: NOW });
+    const twice = pauseAgain(seen, NOW, NOW + 1);
+    expect([T + 3 * DAY, T + 4 * DAY].map((time) => isHeldBack(twice, time))).toEqual([true, false]);
+  });
+
+  it('keeps the time between two pauses whose ends an instance has seen', () => {
+    const twice = reached(pauseAgain(waiting, T + 4 * DAY + HOUR, NOW), OWN, NOW, NOW);
+    expect(isInPause(paused(twice, 'ops', NOW + 1), T + 4 * DAY)).toBe(false);
   });
 
   it('is stored with the earlier one', () => {
