@@ -66,7 +66,8 @@ export class LockScripts {
     const quarantine = hasQuarantine ? `local quarantineMs = ${quarantineMs}${quarantineFunction(readOnly)}` : '';
     if (hasQuarantine) this.#marker = markerName(root);
     this.#byVerb = mapValues(bodies, (body, verb) =>
-      script(`${body.includes('remainingQuarantine()') ? quarantine : ''}${body.includes('retentionMs') ? constants : ''}
+      script(`local now
+${body.includes('remainingQuarantine()') ? quarantine : ''}${body.includes('retentionMs') ? constants : ''}
   local lock, fence, queue = KEYS[1], KEYS[2], KEYS[3]${otherNames(verb, '1')}
   local owner, lockMs, token, fenceMs, position, secret = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]${body}`),
     );
@@ -160,7 +161,8 @@ if verb == '${verb}' then return ${ARGUMENT_COUNTS[verb]}, ${NAME_COUNTS[verb]},
 function(lock, fence, queue, owner, lockMs, token, fenceMs, position, secret)${otherNames(verb, 'key')}${bodies[verb]}
 end end`,
   );
-  return `${prelude}
+  return `local now
+${prelude}
 local replies, key, arg, KEYS, ARGV = {}, 1, 1, KEYS, ARGV
 local function lookUp(verb)${branches.join('')}
 end

@@ -32,6 +32,7 @@ const QUEUE_MS = 60_000;
  *   `fenceMs` counts from 1970, because Redis is slow to format a number that a script has calculated.
  * - `position` and `secret` belong to the request `queue`. `position` is `+` to join the queue at the end and `^` to
  *   join at the front, followed by the owner whose place the attempt takes over, if any. It is empty to join no queue.
+ * - `now` is nil until CLOCK sets it.
  * - `retentionMs`, `quarantineMs` and `noReceivers` are constants of the node.
  *
  * Dragonfly runs Lua 5.4. There, `math.min` and `math.max` don't convert text, and a division never gives an integer.
@@ -40,11 +41,13 @@ const QUEUE_MS = 60_000;
 /**
  * Reads the server's clock in µs, the unit of tokens. A fence is kept until this clock has passed its token by the
  * retention. So without a fence, all earlier tokens are lower than the present time minus half of the retention,
- * whatever the clocks of clients and other nodes show.
+ * whatever the clocks of clients and other nodes show. All requests of a batch share one reading.
  */
 const CLOCK = `
-  local time = redis.call('TIME')
-  local now = time[1] * 1000000 + time[2]`;
+  if not now then
+    local time = redis.call('TIME')
+    now = time[1] * 1000000 + time[2]
+  end`;
 
 /** Returns the lifetime of a fence in ms: `ms`, plus the time that the token is ahead of the clock. Needs CLOCK. */
 const fenceLifetime = (token: string, ms: string): string => `${ms} + math.max(0, math.ceil((${token} - now) / 1000))`;
