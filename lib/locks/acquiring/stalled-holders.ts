@@ -1,5 +1,6 @@
 import { formatEnd } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
+import { toPrintable, toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import type { Clock } from '../../common/runtime.js';
 import type { AcquireResult } from '../../stores/lock-store.js';
@@ -55,6 +56,12 @@ export function describeStalledHolder(stalled: StalledHolder, wallMs: number, co
     `The holder of lock ${quote(key)}, ${holder.pod} (pid ${holder.pid}), has stopped renewing it: ` +
     `a renewal is due every ${formatDuration(ttlMs / RENEWALS_PER_TTL)}, and none has arrived for ${formatDuration(silentMs)}. ` +
     `Without one, the key stays taken until ${formatEnd(wallMs + remainingMs)}. ` +
-    `If that process has ended, \`npx nestjs-fenced-lock release <key>${commandFlags}\` frees it earlier. Other keys of that process are not reported.`
+    `If that process has ended, \`npx nestjs-fenced-lock release ${toKeyArgument(key)}${commandFlags}\` frees it earlier. Other keys of that process are not reported.`
   );
+}
+
+/** Returns a placeholder if the command would not get exactly this key, or if the key is too long for a message. */
+function toKeyArgument(key: string): string {
+  const isPlain = quote(key) === `"${toPrintable(key)}"` && !key.startsWith('-');
+  return isPlain ? toShellWord(key) : '<key>';
 }

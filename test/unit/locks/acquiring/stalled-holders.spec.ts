@@ -49,7 +49,7 @@ describe('A holder that has stopped renewing', () => {
     expect(events).toHaveLength(1);
     expect(warnings).toEqual([
       expect.stringMatching(
-        /^The holder of lock "a", \S+ \(pid \d+\), has stopped renewing it: a renewal is due every 40 s, and none has arrived for 52 s\. .* until .* UTC\. .*release <key>`/,
+        /^The holder of lock "a", \S+ \(pid \d+\), has stopped renewing it: a renewal is due every 40 s, and none has arrived for 52 s\. .* until .* UTC\. .*release "a"`/,
       ),
     ]);
   });
