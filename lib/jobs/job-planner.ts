@@ -107,7 +107,9 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
   if (reason !== undefined) return incomplete.retry === reason && entry.token === tick.repeat!.afterToken;
   if (entry.executions === 0 || incomplete.retry === 'catchUp') return true;
-  return mayRerun && entry.state === 'lost' && entry.catchUpUntil === undefined;
+  // Without `catchUp`, an execution is handed over only if its method was not called.
+  const hasNotStarted = entry.handovers === entry.executions;
+  return (mayRerun || hasNotStarted) && entry.state === 'lost' && entry.catchUpUntil === undefined;
 }
 
 function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry): boolean {

@@ -77,7 +77,8 @@ export class JobRunner {
 
   /**
    * @param marks say that the scheduled time is done
-   * @throws LockUnavailableError if the start of a repeated run is not stored, because it would be repeated again
+   * @throws LockUnavailableError if the start of a repeated run is not stored, because it would be repeated again,
+   * or if an outage has begun before the start of a run without `catchUp` is stored
    */
   async run(lock: JobLock, callback: JobCallback, marks: readonly string[]): Promise<RunOutcome> {
     const { context, ownJobs, monitor, overlappingRuns, stopped } = this.jobs;
@@ -177,6 +178,7 @@ export class JobRunner {
       scheduledAt: time,
       attempt: isCounted ? entry.executions : undefined,
     };
+    let isRecorded = false;
     const write = async (): Promise<void> => {
       const [isHeld] = await Promise.all([
         // The release f16ca6f counts executions by these marks.
@@ -185,11 +187,15 @@ export class JobRunner {
         history.append(job.name, 'running', toEvent(this.#own, run.startedAt, run)),
       ]);
       if (!isHeld) throw toUnavailableError(lock.key, 'the lock was lost before the attempt was counted');
+      isRecorded = true;
     };
     try {
       if (this.#isFromMonitor) await write();
       else if (entry) await waitAtMost(context.runtime, LONGEST_REQUEST_MS, history.inBackground(write));
       else void history.inBackground(write);
+      // In an outage, the run would lose its lock without a trace, and another instance would start it a second time.
+      const mustRunOnce = entry !== undefined && marks.length > 0 && job.catchUpMs === undefined;
+      if (mustRunOnce && !isRecorded && !history.isPaused) await lock.renew();
       if (lock.loss) throw lock.loss;
     } catch (error) {
       // The method was not called, so the job has not used an execution.

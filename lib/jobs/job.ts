@@ -165,6 +165,7 @@ export interface JobLock {
   readonly loss: Error | undefined;
   readonly isReleased: boolean;
   readonly isTransferred: boolean;
+  renew(): Promise<void>;
   addMark(name: string): Promise<boolean>;
   complete(): Promise<void>;
 }

@@ -206,6 +206,7 @@ describe('Under the lock', () => {
     ['a resolved time', after([entry('missed')], decision('resolved')), ''],
     ['a failed run', after([entry('failed', noWindow)]), 'decorator'],
     ['a lost run without `catchUp`', after([entry('lost', noWindow)]), 'rerun decorator'],
+    ['such a run that has not started', after([entry('lost', { ...noWindow, handovers: 1 })]), 'tick rerun decorator'],
     ['a run that was left running', after([entry('running')]), 'tick rerun catchUp decorator'],
     ['the last execution of `catchUp`', after([entry('lost', { executions: 3 })]), 'decorator'],
     ['an execution that the monitor has not seen', after([entry('lost', { token: 11 })]), 'tick rerun decorator'],
