@@ -127,6 +127,7 @@ export function toNoteEvent(last: JobEvents[number], note: JobNote, now: number,
     key,
     recorded: true,
     wasOff: undefined,
+    afterPause: undefined,
     run: undefined,
     note,
   };

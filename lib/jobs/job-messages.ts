@@ -31,8 +31,10 @@ export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
 export function explainIncomplete({ incomplete, runs }: JobStatus): string {
-  const { attempts, retry } = incomplete!;
+  const { attempts, retry, result } = incomplete!;
   const cause = explainCause(runs, incomplete!);
+  if (retry === 'catchUp' && result === 'failed')
+    return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
   if (retry)
     return `${cause} An instance that has the job starts it when its key is free (${retry === 'catchUp' ? '`catchUp`' : 'on request'}).`;
   return attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
@@ -119,20 +121,23 @@ function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: stri
 }
 
 /** Returns one report for times that several jobs have missed, as after a downtime. */
-export function describeMissedJobs(misses: readonly { job: ReportedJob; time: Date }[], flags: string): string {
+export function describeMissedJobs(misses: readonly { job: ReportedJob; run: IncompleteRun }[], flags: string): string {
   const jobs = [...new Set(misses.map(({ job }) => job))];
   const entries = jobs.map((job) => {
-    const times = misses.filter((miss) => miss.job === job).map(({ time }) => Number(time));
+    const times = misses.filter((miss) => miss.job === job).map(({ run }) => Number(run.scheduledAt));
     // While no run has followed, the history knows when the gap began.
     const gap = job.missed.filter(({ until }) => !until).map(({ scheduledAt }) => Number(scheduledAt));
     const range = new Set([Math.min(...times, ...gap), Math.max(...times)]);
     return `${job.name} (${[...range].map((time) => formatTime(new Date(time))).join(' to ')})`;
   });
   const urgent = jobs.filter(({ needsAction }) => needsAction).map(({ name }) => name);
+  const outlook = misses.every(({ run }) => run.retry)
+    ? '`catchUp` starts them again.'
+    : 'They continue with their next times, but not every missed time gets a run.';
   const advice =
     urgent.length > 0
       ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${urgent.join(', ')}.`
-      : `They run again by themselves. \`${COMMAND}${flags}\` shows their runs.`;
+      : `${outlook} \`${COMMAND}${flags}\` shows their runs.`;
   return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
 }
 
@@ -154,6 +159,13 @@ export function describeEarlierRun({ name, runs }: JobStatus, incomplete: Incomp
       ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(runs, incomplete)}`;
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause} It does not start again, because a later scheduled time has come. ${advice}`;
+}
+
+export function describeLeftBacklog(name: string, schedule: string, time: number): string {
+  return (
+    `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(time))} until the change have had no run, and this instance does not catch them up. ` +
+    'Unless an instance with that schedule runs them, call the method yourself with each of these times.'
+  );
 }
 
 export function describeCompletion(name: string, time: number): string {

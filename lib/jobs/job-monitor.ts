@@ -231,6 +231,7 @@ export class JobMonitor {
       if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);
     }
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
+    if (own.switch?.isOn) this.#warnings.reportLeftBacklog(id, record, own.schedule);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
       own.switch?.isOn && own.job.kind !== 'called' && this.#announce(own, record, events),
@@ -239,7 +240,7 @@ export class JobMonitor {
   }
 
   /** Writes the schedule to the history if it is new there. Otherwise each restart would postpone `overdueAt` in earlier releases. */
-  async #announce(own: OwnJob, { schedules }: JobRecord, events: JobEvents): Promise<void> {
+  async #announce(own: OwnJob, { schedules, pause }: JobRecord, events: JobEvents): Promise<void> {
     const { context, history } = this.jobs;
     const agenda = this.#agendaOf(recordIdOf(own.job));
     const isFirst = !agenda.hasAnnounced;
@@ -253,7 +254,9 @@ export class JobMonitor {
     const isRenamed = isFirst && last?.name !== own.job.name;
     agenda.hasAnnounced = true;
     if (!wasOff && !isRenamed && (isSame || !mayReplace)) return;
-    await history.record(own.job.name, 'scheduled', { ...event, wasOff: wasOff || undefined });
+    const resumedAt = pause?.until ?? pause?.earlierUntil ?? 0;
+    const afterPause = wasOff && resumedAt > last!.at ? own.schedule.timeAfter!(resumedAt) : undefined;
+    await history.record(own.job.name, 'scheduled', { ...event, wasOff: wasOff || undefined, afterPause });
     // Another instance may have started at the same moment, with another schedule or a job of the same name.
     if (isFirst) this.checkAll();
   }

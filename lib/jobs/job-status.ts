@@ -173,8 +173,8 @@ function findMissedTimes(events: JobEvents, lacksLatestRun: boolean, now: number
   // The store keeps only the last notes, so each earlier time may also have found its work done.
   const neededFrom = events.findLast(({ note }) => note?.kind === 'unneeded')?.nextAt ?? -Infinity;
   const add = (result: MissedTimes['result'], first: number, until: number): void => {
-    const switchedOn = events.findLast(({ wasOff, at }) => wasOff && at > first && at < until);
-    const from = Math.max(first, neededFrom, switchedOn?.nextAt ?? -Infinity);
+    const switchedOn = events.findLast(({ wasOff, at, afterPause: end = at }) => wasOff && end > first && end <= until);
+    const from = Math.max(first, neededFrom, switchedOn?.afterPause ?? switchedOn?.nextAt ?? -Infinity);
     if (from >= until || now < neededFrom + START_GRACE_MS) return;
     missed.unshift({ result, scheduledAt: new Date(from), ...(until === Infinity ? {} : { until: new Date(until) }) });
   };

@@ -325,8 +325,10 @@ function withMisses(record: JobRecord, own: ScheduledJob, until: number, now: nu
   const { timeAfter } = own.schedule;
   if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
     return record;
-  const first = stored.nextAt;
-  const last = timeAfter(first) > until ? first : latestTime(timeAfter, until);
+  const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
+  // A run of another schedule or of an earlier release has not moved the next time on.
+  const lastStart = record.times.findLast(({ time, executions }) => executions > 0 && time <= now)?.time ?? 0;
+  const first = lastStart < stored.nextAt ? stored.nextAt : Math.min(timeAfter(lastStart), last);
   const { start, before } = stored.catchesUpAll
     ? findBacklogStart(timeAfter, first, last)
     : { start: first, before: first };

@@ -1,7 +1,9 @@
 import type { IncompleteRun } from './incomplete-run.js';
 import type { WatchedJob } from './job-attention.js';
+import { findLeftBacklog } from './job-backlog.js';
 import {
   describeEarlierRun,
+  describeLeftBacklog,
   describeMissedJobs,
   describeProblem,
   describeRecovery,
@@ -37,6 +39,7 @@ interface Logged {
   /** Set while the job is overdue. `lastSuccess` is 0 if it has had none. */
   overdue: { readonly lastSuccess: number } | undefined;
   hasZones: boolean;
+  hasLeftBacklog: boolean;
   /** The last report for each scheduled time. */
   readonly times: Map<number, string>;
   /** For each kind of report, the scheduled time that was logged last. */
@@ -58,7 +61,7 @@ export class JobWarnings {
     for (const { text, missed } of news) if (!(isList && missed)) this.context.log.warn(text);
     if (!isList) return;
     const text = describeMissedJobs(
-      misses.map(({ job, missed }) => ({ job, time: missed!.scheduledAt })),
+      misses.map(({ job, missed }) => ({ job, run: missed! })),
       this.context.warnings.commandFlags,
     );
     const now = this.context.runtime.clock.monotonic();
@@ -84,6 +87,15 @@ export class JobWarnings {
     if (!other || logged.hasZones) return;
     logged.hasZones = true;
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
+  }
+
+  /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */
+  reportLeftBacklog(id: string, record: JobRecord, schedule: JobSchedule): void {
+    const logged = this.#loggedOf(id);
+    const left = logged.hasLeftBacklog ? undefined : findLeftBacklog(record, schedule);
+    if (!left) return;
+    logged.hasLeftBacklog = true;
+    this.context.log.warn(describeLeftBacklog(record.label.name, left.text, left.time));
   }
 
   #findEarlierNews({ id, job, earlier }: Finding): News[] {
@@ -122,7 +134,13 @@ export class JobWarnings {
   }
 
   #loggedOf(id: string): Logged {
-    const logged = this.#jobs.get(id) ?? { overdue: undefined, hasZones: false, times: new Map(), kinds: new Map() };
+    const logged = this.#jobs.get(id) ?? {
+      overdue: undefined,
+      hasZones: false,
+      hasLeftBacklog: false,
+      times: new Map(),
+      kinds: new Map(),
+    };
     this.#jobs.set(id, logged);
     return logged;
   }

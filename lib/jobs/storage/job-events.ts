@@ -27,6 +27,8 @@ export interface JobEvent {
   readonly mode?: Exclude<JobKind, 'cron'> | undefined;
   /** The job was off until this event. */
   readonly wasOff?: true | undefined;
+  /** With `wasOff`: the first scheduled time after a pause. Its run can have started before this event. */
+  readonly afterPause?: number | undefined;
   readonly run?: RecordedRun | undefined;
   readonly note?: JobNote | undefined;
 }

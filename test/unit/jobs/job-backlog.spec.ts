@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { findAbandonedRun, withAbandonedRun, withResolvedRun } from '../../../lib/jobs/abandoned-run.js';
 import type { IncompleteRun } from '../../../lib/jobs/incomplete-run.js';
-import { advanceBacklog, findBacklogStart } from '../../../lib/jobs/job-backlog.js';
+import { advanceBacklog, findBacklogStart, findLeftBacklog } from '../../../lib/jobs/job-backlog.js';
 import { hasEarlierWork, planJob } from '../../../lib/jobs/job-planner.js';
 import { merge, scheduleIdOf, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/job-transitions.js';
@@ -79,6 +79,11 @@ describe('A backlog', () => {
     expect(list(reached(stored, OWN, NOW, NOW))).toBe(expected);
   });
 
+  it('begins after a run that has not moved the next time on', () => {
+    const stored = withTimes([on(-3, 'done', { backlog: undefined })], { nextAt: T - 5 * DAY });
+    expect(list(reached(stored, OWN, NOW, NOW))).toBe('-3 -2 0');
+  });
+
   it.each<[string, TimeEntry[], string]>([
     ['waiting times', [on(-2, 'missed'), on(-1, 'missed'), on(0, 'missed')], '-2 0'],
     ['its limit', [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')], '(-2) -1 0'],
@@ -99,6 +104,25 @@ describe('A backlog', () => {
     const lasts = [on(0, 'lost', { backlog: 1 }), on(0, 'lost', { backlog: undefined })];
     expect(lasts.map((last) => nextExecution(withTimes([last]), OWN, execution, NOW).backlog)).toEqual([1, SINCE]);
     expect(started(unregistered, OWN, on(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
+  });
+});
+
+describe('The backlog of a previous schedule', () => {
+  const previous = (changes = {}) => schedule({ ...ALL, lastRun: T - DAY, ...changes });
+  const changed = (changes = {}) => schedule({ zone: 'East', since: NOW, ...changes });
+  const PAUSE = { at: T - 1, by: 'ops', since: T - 1 };
+
+  it.each<[string, Partial<JobRecord>, number | undefined]>([
+    ['begins at its next time', { schedules: [changed(), previous()] }, T],
+    ['or at a waiting one', { schedules: [changed(), previous({ nextAt: T + DAY })], times: [on(0, 'missed')] }, T],
+    ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
+    ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
+    ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
+    ["needs `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, undefined],
+    ['is not that of a visitor', { schedules: [previous({ lastRun: undefined }), changed()] }, undefined],
+    ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
+  ])('%s', (_, changes, time) => {
+    expect(findLeftBacklog(record(changes), EAST)?.time).toBe(time);
   });
 });
 

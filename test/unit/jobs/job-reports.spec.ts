@@ -82,7 +82,7 @@ describe('Healthy operation causes no alert, and at most one warning for each in
     await pass(240_000);
     expect(await alertsDuring(120, await start(frequentJobs()))).toEqual([]);
     expect(reports()).toEqual([
-      expect.stringMatching(/^These jobs have missed.*Outbox.flush.*Prices.sync.*themselves/),
+      expect.stringMatching(/^These jobs have missed.*Outbox.flush.*Prices.sync.*their next times/),
     ]);
   });
 

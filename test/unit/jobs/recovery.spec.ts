@@ -83,7 +83,7 @@ describe('`retryErrors`', () => {
     errorOf = () => (starts.length === 1 ? new RangeError() : new TypeError());
     await start(billing({ retryErrors }, MONTHLY));
     await pass(600_000);
-    expect([starts.length, linesWith('`retryErrors`').length]).toEqual([count, 2 - count]);
+    expect([starts.length, linesWith('function `retryErrors`').length]).toEqual([count, 2 - count]);
   });
 });
 
@@ -339,6 +339,18 @@ describe('A pause', () => {
     await pass(60_000);
     const [job] = await world.operator.jobs();
     expect([job!.missed, job!.runs.length]).toEqual([[], 4]);
+  });
+
+  it('stays out of the missed times after further pauses', async () => {
+    const instance = await start(jobClass(NAME, [Cron('*/20 * * * * *'), WithLock('billing')], () => undefined));
+    await pass(15_000);
+    await world.operator.pauseJob(NAME);
+    await pass(70_000);
+    await world.operator.resumeJob(NAME);
+    await pass(60_000);
+    await instance.stop();
+    for (const action of ['pauseJob', 'resumeJob', 'pauseJob'] as const) await world.operator[action](NAME);
+    expect((await world.operator.jobs())[0]!.missed).toEqual([]);
   });
 
   it.each(['latest', 'all'] as const)('outlasts deployments, and causes no run and no report (%s)', async (times) => {

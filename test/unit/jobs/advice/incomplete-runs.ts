@@ -188,7 +188,7 @@ export function incompleteRuns(): void {
 
     it('`catchUp` repeats a run', async () => {
       const instance = await failFirstRun(MONTHLY, { catchUp: { within: '1d', retryErrors: true } });
-      readLog('starts it when its key is free (`catchUp`)');
+      readLog('repeats it after a delay');
       await pass(10_000);
       readLog('is now completed');
       await expectEnd(instance);
@@ -228,16 +228,19 @@ export function incompleteRuns(): void {
       expect(work.done).toEqual(['0']);
     });
 
-    it('frequent jobs run again after a downtime', async () => {
-      const first = await start(cronJob(EACH_MINUTE));
+    it.each([
+      ['not every missed time gets a run', {}, ['0', '2', '3']],
+      ['`catchUp` starts them again', { catchUp: '1h' }, ['0', '1', '2', '3']],
+    ])('frequent jobs run again after a downtime: %s', async (outlook, options, done) => {
+      const first = await start(cronJob(EACH_MINUTE, options));
       await passUntil(5000);
       await first.stop();
       await passUntil(70_000);
-      const second = await start(cronJob(EACH_MINUTE));
+      const second = await start(cronJob(EACH_MINUTE, options));
       await pass(5000);
-      readLog('They run again by themselves');
+      readLog(outlook);
       await expectEnd(second);
-      expect(work.done).toEqual(['0', '2', '3']);
+      expect(work.done).toEqual(done);
     });
   });
 
@@ -274,6 +277,22 @@ export function incompleteRuns(): void {
     expect(await alertsOf(third)).toEqual([NAME]);
     await follow(readLog('03:20:00 UTC'), '--resolve');
     await expectEnd(third);
+  });
+
+  it("calling the method for the times that a previous schedule with `times: 'all'` has left", async () => {
+    const options = { catchUp: { within: '1d', times: 'all' } } as const;
+    const first = await start(cronJob(RARE, options));
+    await passUntil(5000);
+    await stopAll(first);
+    await passUntil(PERIOD_MS + 10_000);
+    const Billing = cronJob('5 * * * *', options);
+    const second = await start(Billing);
+    await pass(70_000);
+    expect(world.linesWith('has changed')).toHaveLength(1);
+    readLog('(*/20 * * * *) from 2030-01-01 03:20:00 UTC until the change');
+    await Promise.all([second.app.get(Billing).bill(new Date(Number(DUE) + PERIOD_MS)), pass(1000)]);
+    await expectEnd(second);
+    expect(work.done).toEqual(['0', '20']);
   });
 
   describe('calling the method for an earlier time', () => {
