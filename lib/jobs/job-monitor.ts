@@ -43,6 +43,7 @@ interface Agenda {
   running: readonly TimeEntry[];
   /** What the last inspection has found. */
   incomplete: Plan['incomplete'];
+  registeredAt: number | undefined;
   scheduler: string | undefined;
   hasAnnounced: boolean;
 }
@@ -88,6 +89,8 @@ export class JobMonitor {
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
     if (plan.start) this.check(label, RELEASE_MS);
+    // A tick has seen the end of a pause, which the history must show before the record forgets it.
+    if (job.record.pause && job.record.schedules[0]?.since !== this.#agendaOf(job.id).registeredAt) this.check(label);
     this.#follow(job, plan);
   }
 
@@ -215,6 +218,7 @@ export class JobMonitor {
     const actions = planned.map(async ({ id, job, events, plan }) => {
       const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
+      this.#agendaOf(id).registeredAt = job.record.schedules[0]?.since;
       await Promise.all([own && this.#store(own, job, events, plan), this.#act(job, plan)]);
     });
     await Promise.all(actions);
@@ -302,6 +306,7 @@ export class JobMonitor {
       inspectAt: Infinity,
       running: [],
       incomplete: undefined,
+      registeredAt: undefined,
       scheduler: undefined,
       hasAnnounced: false,
     };

@@ -341,13 +341,13 @@ describe('A pause', () => {
     expect([job!.missed, job!.runs.length]).toEqual([[], 4]);
   });
 
-  it('stays out of the missed times after further pauses', async () => {
+  it.each([20_000, 60_000])('stays out of the missed times after %i ms and further pauses', async (runningMs) => {
     const instance = await start(jobClass(NAME, [Cron('*/20 * * * * *'), WithLock('billing')], () => undefined));
     await pass(15_000);
     await world.operator.pauseJob(NAME);
     await pass(70_000);
     await world.operator.resumeJob(NAME);
-    await pass(60_000);
+    await pass(runningMs);
     await instance.stop();
     for (const action of ['pauseJob', 'resumeJob', 'pauseJob'] as const) await world.operator[action](NAME);
     expect((await world.operator.jobs())[0]!.missed).toEqual([]);
