@@ -13,9 +13,9 @@ describe('TimerWatch', () => {
     const before = referencedTimers();
     const timer = setTimeout(() => undefined, 60_000).unref();
     expect(referencedTimers()).toBe(before);
-    await expect(expectNoTimers(watch)).rejects.toThrow(/1 timers are still active[\s\S]*leaks\.spec/);
+    await expect(expectNoTimers(watch, 'leaks.spec')).rejects.toThrow(/1 timers are still active[\s\S]*leaks\.spec/);
     clearTimeout(timer);
-    await expectNoTimers(watch);
+    await expectNoTimers(watch, 'leaks.spec');
   });
 
   it('omits timers that have fired, and includes intervals until they are cleared', async () => {
@@ -25,7 +25,7 @@ describe('TimerWatch', () => {
     await eventually(() => expect(ticks).toBeGreaterThan(1));
     expect(await watch.active('leaks.spec')).toHaveLength(1);
     clearInterval(interval);
-    await expectNoTimers(watch);
+    await expectNoTimers(watch, 'leaks.spec');
   });
 });
 

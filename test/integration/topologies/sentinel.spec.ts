@@ -159,13 +159,18 @@ describe('With Sentinel,', () => {
     redis.on('error', () => undefined);
     const next = (event: string) => new Promise((resolve) => redis.once(event, resolve));
     const { connector } = redis as unknown as { connector: { disconnect(): void } };
-    reconnectAfterFailover(redis);
-    await next('ready');
-    redis.disconnect(true);
-    await next('connecting');
-    // What ioredis does on such an announcement. The client then ends for good.
-    connector.disconnect();
-    await next('end');
-    await eventually(() => expect(redis.status).toBe('ready'));
+    const stopReconnecting = reconnectAfterFailover(redis);
+    try {
+      await next('ready');
+      redis.disconnect(true);
+      await next('connecting');
+      // What ioredis does on such an announcement. The client then ends for good.
+      connector.disconnect();
+      await next('end');
+      await eventually(() => expect(redis.status).toBe('ready'));
+    } finally {
+      // Otherwise the closed client would look for its Sentinel during all later tests of this process.
+      stopReconnecting();
+    }
   });
 });
