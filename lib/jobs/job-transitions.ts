@@ -17,11 +17,13 @@ import {
   type MissCause,
   type RecordedSchedule,
   type RecordPart,
+  type ScheduleName,
   type TimeEntry,
 } from './job-record.js';
 import { withoutOtherKeys } from './changing-keys.js';
 import type { Job, JobSchedule, Switch } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
+import { findOffSchedules, isReplaced } from './replaced-schedules.js';
 import { latestTime } from './scheduled-times.js';
 
 /* Each function takes a record and a fact, and returns the next record. `now` is the time of the store. */
@@ -59,9 +61,8 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
     const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
     const before = withPassedTimes(record, own, Math.min(since, dueUntil), now);
-    const { text, zone } = own.schedule;
-    const at = nextStamp(before, now);
-    return merge(before, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
+    const schedules = [...findOffSchedules(record, own.schedule, now), own.schedule];
+    return schedules.reduce((each, schedule) => switchedOff(each, schedule, now), before);
   }
   // Another instance can have switched the job off, while this one has had it on all the time.
   const stored = findSchedule(record, own);
@@ -271,15 +272,16 @@ function confirmed(record: JobRecord, own: ScheduledJob, now: number, schedule: 
   return merge(record, [part], now);
 }
 
-/**
- * Notes the return of a schedule that was neither the current one nor the one with the last run, such as that of a
- * withdrawn canary. The other schedule was in charge of the time in between, also if it was paused, off or down.
- */
+function switchedOff(record: JobRecord, { text, zone }: ScheduleName, now: number): JobRecord {
+  const at = nextStamp(record, now);
+  return merge(record, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
+}
+
+/** Notes the return of a replaced schedule. Another one had the time in between, also if it was paused or down. */
 function withReturn(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
   const stored = findSchedule(record, own);
-  if (!stored || stored === record.schedules[0]) return record;
-  const isReplaced = record.schedules.some(({ lastRun = 0 }) => lastRun <= now && lastRun > (stored.lastRun ?? 0));
-  return isReplaced ? confirmed(record, own, now, { ...stored, returnedAt: now }) : record;
+  if (!stored || !isReplaced(record, stored, now)) return record;
+  return confirmed(record, own, now, { ...stored, returnedAt: now });
 }
 
 /**

@@ -24,7 +24,11 @@ describe('A replaced schedule that is deployed again', () => {
     ['was down', REPLACED],
     ['was paused', observed({ ...REPLACED, pause: PAUSE }, OWN, { isOn: true, since: 0 }, PAUSE.until)],
     ['has not seen the end of a pause', { ...REPLACED, pause: PAUSE }],
-    ['was off', observed(REPLACED, OWN, { isOn: false, since: T - HOUR }, T - HOUR)],
+    ['was registered first, and has not run yet', record({ schedules: [schedule(), later({ since: T - 3 * DAY })] })],
+    [
+      'has not run yet, but was the first to see the end of a pause',
+      record({ schedules: [schedule({ since: PAUSE.until, seenAt: PAUSE.until }), later()], pause: PAUSE }),
+    ],
   ])('only reports its time of a day on which the other one %s', (_, before) => {
     expect(plan(deploy(before))).toMatchObject({ start: undefined, incomplete: { scheduledAt: new Date(TIME) } });
   });
@@ -50,9 +54,54 @@ describe('A schedule is not replaced, and catches up,', () => {
   it.each<[string, RecordedSchedule[]]>([
     ['if it is the current one', [later({ seenAt: T }), IN_USE]],
     ['if it has had the last run', [IN_USE, later({ lastRun: TIME - DAY })]],
-    ['if no schedule has run yet', [schedule(), later()]],
+    ['if none has run yet, and it was registered first', [schedule({ since: T - DAY }), later()]],
+    ['if none has run yet, and both were registered at once', [schedule(), later()]],
+    ['if none has run yet, and the first one is off', [schedule({ isOff: true }), later({ since: T - 3 * DAY })]],
+    [
+      'if none has run yet, and the store has lost the first one',
+      [schedule({ text: 'visitor', since: T - DAY }), later(), schedule({ since: 0, seenAt: 0 })],
+    ],
     ['if the other run comes from a wrong clock', [schedule({ lastRun: T + 9 * DAY }), later()]],
   ])('%s', (_, schedules) => {
     expect(plan(deploy(record({ schedules }))).start?.time).toBe(TIME);
+  });
+});
+
+describe('When a job is switched off,', () => {
+  const switchOff = (schedules: RecordedSchedule[], now = T - HOUR) =>
+    observed(record({ schedules }), OWN, { isOn: false, since: now }, now);
+  const HAS_RUN = { lastRun: TIME - DAY };
+
+  it.each<[string, JobRecord]>([
+    ['a replaced schedule', switchOff([IN_USE, later()])],
+    ['one that was replaced days ago', switchOff([IN_USE, later({ nextAt: TIME - 2 * DAY })])],
+    ['the schedule with the last run', switchOff([schedule(), later(HAS_RUN)])],
+    ['a schedule that was seen later', switchOff([later({ seenAt: T - HOUR }), IN_USE])],
+    [
+      'a schedule that returns after the job is on again',
+      observed(switchOff([IN_USE, later()]), OWN, { isOn: true, since: TIME + MINUTE }, TIME + MINUTE),
+    ],
+  ])('%s owes no time of those days', (_, before) => {
+    expect(plan(deploy(before))).toMatchObject({ start: undefined, incomplete: undefined, earlier: [] });
+  });
+
+  it.each<[string, JobRecord]>([
+    ['it was missed before', switchOff([schedule({ nextAt: T + DAY }), later(HAS_RUN)], TIME)],
+    ['only a visitor has the job off', switchOff([later(HAS_RUN)])],
+    ['that visitor comes again', switchOff([later(HAS_RUN), schedule({ isOff: true, seenAt: T - 3 * DAY })])],
+  ])('the schedule in charge still catches up a time if %s', (_, before) => {
+    expect(plan(deploy(before)).start?.time).toBe(TIME);
+  });
+
+  it('an instance that has kept its other schedule on still owes its times', () => {
+    const before = switchOff([IN_USE, later()]);
+    expect(plan(observed(before, LATER, { isOn: true, since: 0 }, BACK_AT)).start?.time).toBe(TIME);
+  });
+
+  it('its own schedule stays the current one', () => {
+    expect(switchOff([later({ seenAt: T - HOUR }), IN_USE]).schedules.map(({ text }) => text)).toEqual([
+      'daily',
+      'later',
+    ]);
   });
 });

@@ -110,8 +110,7 @@ class Simulation {
     const pickNight = this.prng.weightedPicker(NIGHTS);
     for (let count = 0; count < 3; count++) this.#start();
     for (let day = 0; day < 365 && this.violations.length === 0; day++) {
-      // Before the first run, nothing says which of two schedules is that of a visitor.
-      this.#night = day === 0 && this.scenario.hasVisitors ? 'calm' : (this.scenario.night ?? pickNight());
+      this.#night = this.scenario.night ?? pickNight();
       this.#warnings = [];
       this.#log(`a night with: ${this.#night}`);
       const firstDay = day;

@@ -1,0 +1,38 @@
+import { isSameSchedule, isSuspended, type JobRecord, type RecordedSchedule, type ScheduleName } from './job-record.js';
+
+/*
+ * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
+ * them is in charge: the one with the last run, or before the first run, the one that was registered first.
+ */
+
+/** Whether this schedule is neither the current one nor in charge, such as that of a withdrawn canary. */
+export function isReplaced(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
+  return schedule !== record.schedules[0] && !isInCharge(record, schedule, now);
+}
+
+/**
+ * Returns the other schedules that go off together with this one, so that none owes a time of those days if it returns.
+ * A schedule that was not on can be that of a visitor, and says nothing about them.
+ */
+export function findOffSchedules(record: JobRecord, own: ScheduleName, now: number): RecordedSchedule[] {
+  const switchedOn = record.schedules.filter(isOn);
+  const others = switchedOn.filter((each) => !isSameSchedule(each, own));
+  if (others.length === switchedOn.length) return [];
+  // Only an instance with that schedule can add the times that it has missed until now.
+  const owesTime = (other: RecordedSchedule): boolean => isInCharge(record, other, now) && other.nextAt! <= now;
+  return others.filter((other) => !owesTime(other));
+}
+
+function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
+  // A run in the future comes from a wrong clock.
+  const lastRuns = record.schedules.flatMap(({ lastRun = Infinity }) => (lastRun <= now ? lastRun : []));
+  if (lastRuns.length > 0) return (schedule.lastRun ?? 0) >= Math.max(...lastRuns);
+  // After a pause, each schedule has to be registered again.
+  const registeredAt = (each: RecordedSchedule): number => (isSuspended(record, each) ? Infinity : each.since);
+  return record.schedules.filter(isOn).every((other) => registeredAt(schedule) <= registeredAt(other));
+}
+
+/** `seenAt` is 0 if the store has lost the schedule. */
+function isOn({ isOff, seenAt }: RecordedSchedule): boolean {
+  return !isOff && seenAt > 0;
+}
