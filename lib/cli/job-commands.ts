@@ -20,11 +20,11 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   const hasProblem = ({ overdue, incomplete }: JobStatus): number => Number(overdue || incomplete !== undefined);
   const problemsFirst = jobs.toSorted((one, other) => hasProblem(other) - hasProblem(one));
   const rows = problemsFirst.map(
-    ({ name, schedule, overdue, incomplete, resolved, paused, lastSuccess, runs: [last], nextAt }) => {
+    ({ name, schedule, overdue, incomplete, resolved, paused, off, lastSuccess, runs: [last], nextAt }) => {
       const result = incomplete?.result ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
       const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
       const cells = [
-        [paused && 'paused', overdue && 'overdue', result].filter(Boolean).join(', '),
+        [off && 'off', paused && 'paused', overdue && 'overdue', result].filter(Boolean).join(', '),
         formatDistance(lastSuccess, now),
         lastRun,
         (nextAt && nextAt <= now ? 'was due ' : '') + formatDistance(nextAt, now),

@@ -7,10 +7,12 @@ import {
   scheduleIdOf,
   START_GRACE_MS,
   type JobRecord,
+  type ScheduleName,
   type TimeEntry,
 } from './job-record.js';
 import { DATE_SCHEDULE } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
+import { findRival } from './replaced-schedules.js';
 
 /** The latest scheduled time of a job, if it has no completed run. */
 export interface IncompleteRun {
@@ -25,6 +27,11 @@ export interface IncompleteRun {
    * - `unavailable`: the lock store was unavailable.
    */
   readonly cause?: 'absent' | 'busy' | 'unavailable';
+  /**
+   * Set for a missed time if the job has had another schedule, whose run may do the work of the same period. It is the
+   * expression, followed by the time zone if that differs.
+   */
+  readonly otherSchedule?: string;
   /** How often the job has started for this time. */
   readonly attempts: number;
   /** Why an instance will start another attempt: the option `catchUp`, or `retryJob()`. Undefined if none will. */
@@ -76,16 +83,22 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
   if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
   // What a lost calling job leaves behind are missing calls.
   const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
+  const rival = state === 'missed' ? findRival(record, now) : undefined;
   const run = {
     scheduledAt: new Date(time),
     result,
     ...(cause && state === 'missed' && { cause }),
+    ...(rival && { otherSchedule: describeRival(rival, record.schedules[0]!) }),
     attempts: executions,
   };
   const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
   const catchUp = isCaughtUp(record, entry, now) && { retry: 'catchUp' as const };
   if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, ...catchUp, resolveOnly: true };
   return isRequested(record, entry) ? { ...run, retry: 'requested' } : { ...run, ...catchUp };
+}
+
+function describeRival({ text, zone }: ScheduleName, current: ScheduleName): string {
+  return zone === undefined || zone === current.zone ? text : `${text} in ${zone}`;
 }
 
 /** Whether an operator has asked for another execution after this one. */

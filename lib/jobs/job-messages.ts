@@ -31,12 +31,14 @@ export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
 export function explainIncomplete({ incomplete, runs }: JobStatus): string {
-  const { attempts, retry, result } = incomplete!;
+  const { attempts, retry, result, otherSchedule } = incomplete!;
   const cause = explainCause(runs, incomplete!);
   if (retry === 'catchUp' && result === 'failed')
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
   if (retry)
     return `${cause} An instance that has the job starts it when its key is free (${retry === 'catchUp' ? '`catchUp`' : 'on request'}).`;
+  if (otherSchedule)
+    return `${cause} The job has also had another schedule (${otherSchedule}). If that one runs or has run for the same period, a retry does the work twice.`;
   return attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
 }
 
@@ -58,7 +60,7 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
 }
 
 function adviseOnRemoval(command: string): string {
-  return `If the job was removed on purpose, run \`${command} --forget\`.`;
+  return `If the job was removed on purpose, run \`${command} --forget\`, which also drops the runs that it still owes.`;
 }
 
 const MISS_CAUSES = {
@@ -199,6 +201,13 @@ export function describeZones(name: string, text: string, zone: string, otherZon
   return (
     `This instance schedules ${name} (${text}) in the time zone ${zone}, and another process has done so in ${otherZone}. ` +
     'If that process keeps running, the job runs once for each zone. Add the `timeZone` in which it is meant to run to its @Cron.'
+  );
+}
+
+export function describeOtherRun(name: string, own: string, other: string, time: number, flags: string): string {
+  return (
+    `Another instance has started ${name} for ${formatTime(new Date(time))} with another schedule (${other}) than this one has (${own}). Each of them runs the job at its own times. ` +
+    `If that run covers the period of the next one here, run \`${commandFor(name, flags)} --pause\` now, and \`--resume\` after that time.`
   );
 }
 

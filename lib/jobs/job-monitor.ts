@@ -235,6 +235,7 @@ export class JobMonitor {
       if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);
     }
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
+    if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
     if (own.switch?.isOn) this.#warnings.reportLeftBacklog(id, record, own.schedule);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),

@@ -65,6 +65,8 @@ export interface JobStatus {
   readonly resolved?: true;
   /** Set while an operator has paused the job. */
   readonly paused?: { readonly by: string; readonly since: Date };
+  /** The application has disabled or stopped the job. */
+  readonly off?: true;
   /** When the last successful run has ended. */
   readonly lastSuccess?: Date;
   /** The last runs, latest first. */
@@ -115,6 +117,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(incomplete ? { incomplete } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
+    ...(current.isOff ? { off: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
     missed: withFirstMiss(missed, incomplete),

@@ -280,7 +280,8 @@ function switchedOff(record: JobRecord, { text, zone }: ScheduleName, now: numbe
 /** Notes the return of a replaced schedule. Another one had the time in between, also if it was paused or down. */
 function withReturn(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
   const stored = findSchedule(record, own);
-  if (!stored || !isReplaced(record, stored, now)) return record;
+  const { timeAfter } = own.schedule;
+  if (!stored || !timeAfter || !isReplaced(record, stored, timeAfter, now)) return record;
   return confirmed(record, own, now, { ...stored, returnedAt: now });
 }
 

@@ -5,12 +5,14 @@ import {
   describeEarlierRun,
   describeLeftBacklog,
   describeMissedJobs,
+  describeOtherRun,
   describeProblem,
   describeRecovery,
   describeZones,
   isUnattended,
 } from './job-messages.js';
 import type { JobRecord } from './job-record.js';
+import { isFrequent } from './job-transitions.js';
 import type { JobContext, JobSchedule } from './job.js';
 
 /** A frequent job that keeps failing is logged only this often. */
@@ -40,6 +42,8 @@ interface Logged {
   overdue: { readonly lastSuccess: number } | undefined;
   hasZones: boolean;
   hasLeftBacklog: boolean;
+  /** The expression of this instance at the last check, and the time of the last run that another one had then. */
+  lastCheck: { readonly text: string; readonly otherRun: number } | undefined;
   /** The last report for each scheduled time. */
   readonly times: Map<number, string>;
   /** For each kind of report, the scheduled time that was logged last. */
@@ -87,6 +91,20 @@ export class JobWarnings {
     if (!other || logged.hasZones) return;
     logged.hasZones = true;
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
+  }
+
+  /** Warns if the job has run with another expression while this instance has had its own, as beside a canary. */
+  compareRuns(id: string, { label, schedules }: JobRecord, { text, timeAfter }: JobSchedule): void {
+    const logged = this.#loggedOf(id);
+    const others = schedules.filter((each) => each.text !== text);
+    const otherRun = Math.max(0, ...others.map(({ lastRun = 0 }) => lastRun));
+    const isNewRun = logged.lastCheck?.text === text && otherRun > logged.lastCheck.otherRun;
+    logged.lastCheck = { text, otherRun };
+    if (!isNewRun) return;
+    const nextTime = timeAfter!(otherRun);
+    if (isFrequent(nextTime, timeAfter!(nextTime))) return;
+    const other = others.find(({ lastRun }) => lastRun === otherRun)!;
+    this.context.log.warn(describeOtherRun(label.name, text, other.text, otherRun, this.context.warnings.commandFlags));
   }
 
   /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */
@@ -138,6 +156,7 @@ export class JobWarnings {
       overdue: undefined,
       hasZones: false,
       hasLeftBacklog: false,
+      lastCheck: undefined,
       times: new Map(),
       kinds: new Map(),
     };

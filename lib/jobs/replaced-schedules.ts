@@ -1,13 +1,25 @@
 import { isSameSchedule, isSuspended, type JobRecord, type RecordedSchedule, type ScheduleName } from './job-record.js';
+import type { TimeAfter } from './scheduled-times.js';
 
 /*
  * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
  * them is in charge: the one with the last run, or before the first run, the one that was registered first.
  */
 
-/** Whether this schedule is neither the current one nor in charge, such as that of a withdrawn canary. */
-export function isReplaced(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
-  return schedule !== record.schedules[0] && !isInCharge(record, schedule, now);
+/**
+ * Whether another schedule has had the job since this one was last seen. That is so unless it is the current one or in
+ * charge, and also if an instance with another schedule has had the job off at one of its times.
+ */
+export function isReplaced(record: JobRecord, schedule: RecordedSchedule, timeAfter: TimeAfter, now: number): boolean {
+  const current = record.schedules[0]!;
+  if (schedule === current) return false;
+  return !isInCharge(record, schedule, now) || (current.isOff === true && timeAfter(current.since) <= now);
+}
+
+/** Returns the schedule in charge, if that is not the current one. */
+export function findRival(record: JobRecord, now: number): RecordedSchedule | undefined {
+  const inCharge = record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
+  return inCharge === record.schedules[0] ? undefined : inCharge;
 }
 
 /**

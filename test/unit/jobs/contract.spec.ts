@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { formatJobs } from '../../../lib/cli/job-commands.js';
 import { withMethods } from '../../support/manual-locks.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
@@ -305,10 +306,11 @@ describe('A job that is off on purpose', () => {
     await pass(200_000);
     await old.stop();
     await passUntil(hour(1));
+    expect(formatJobs(await world.operator.jobs(), new Date())).toContain('off, waiting');
     await disabled.stop();
     await start(billing());
     await pass(120_000);
-    expect([starts, reports()]).toEqual([[], []]);
+    expect([starts, reports(), (await world.operator.jobs())[0]!.off]).toEqual([[], [], undefined]);
   });
 
   it.each([

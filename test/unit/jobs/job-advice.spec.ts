@@ -5,6 +5,7 @@ import { incompleteRuns } from './advice/incomplete-runs.js';
 import { findMessageSources } from './advice/message-sources.js';
 import { readMessages } from './advice/operator.js';
 import { stoppedJobs } from './advice/stopped-jobs.js';
+import { twoSchedules } from './advice/two-schedules.js';
 
 /** Each is a part of the code of a message that needs no test here. */
 const EXEMPT = [
@@ -26,6 +27,7 @@ describe('A report ends, and no work is done twice, after', () => {
   stoppedJobs();
   callingJobs();
   configuration();
+  twoSchedules();
 });
 
 // This needs the tests above to have run.

@@ -4,7 +4,7 @@ import type { JobRecord, RecordedSchedule } from '../../../lib/jobs/job-record.j
 import { observed, reached } from '../../../lib/jobs/job-transitions.js';
 import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
-import { DAY, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from './record-fixtures.js';
+import { DAY, entry, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from './record-fixtures.js';
 
 /** Its time of the day that begins at `T`. The schedule in use has no run on that day. */
 const TIME = T + 2 * HOUR;
@@ -56,7 +56,14 @@ describe('A schedule is not replaced, and catches up,', () => {
     ['if it has had the last run', [IN_USE, later({ lastRun: TIME - DAY })]],
     ['if none has run yet, and it was registered first', [schedule({ since: T - DAY }), later()]],
     ['if none has run yet, and both were registered at once', [schedule(), later()]],
-    ['if none has run yet, and the first one is off', [schedule({ isOff: true }), later({ since: T - 3 * DAY })]],
+    [
+      'if none has run yet, and the first one is off',
+      [
+        schedule({ text: 'visitor', since: T - DAY }),
+        later({ since: T - 3 * DAY }),
+        schedule({ isOff: true, seenAt: 1 }),
+      ],
+    ],
     [
       'if none has run yet, and the store has lost the first one',
       [schedule({ text: 'visitor', since: T - DAY }), later(), schedule({ since: 0, seenAt: 0 })],
@@ -87,10 +94,19 @@ describe('When a job is switched off,', () => {
 
   it.each<[string, JobRecord]>([
     ['it was missed before', switchOff([schedule({ nextAt: T + DAY }), later(HAS_RUN)], TIME)],
-    ['only a visitor has the job off', switchOff([later(HAS_RUN)])],
-    ['that visitor comes again', switchOff([later(HAS_RUN), schedule({ isOff: true, seenAt: T - 3 * DAY })])],
+    ['a visitor has had the job off since that time', switchOff([later(HAS_RUN)], TIME)],
   ])('the schedule in charge still catches up a time if %s', (_, before) => {
     expect(plan(deploy(before)).start?.time).toBe(TIME);
+  });
+
+  it.each<[string, JobRecord]>([
+    ['has never been on', switchOff([later(HAS_RUN)])],
+    ['was off before', switchOff([later(HAS_RUN), schedule({ isOff: true, seenAt: T - 3 * DAY })])],
+  ])('a later time is only reported if the schedule %s, and so can be that of a visitor', (_, before) => {
+    expect(plan(deploy(before, TIME + 3000), TIME + 3000)).toMatchObject({
+      start: undefined,
+      incomplete: { scheduledAt: new Date(TIME) },
+    });
   });
 
   it('an instance that has kept its other schedule on still owes its times', () => {
@@ -103,5 +119,24 @@ describe('When a job is switched off,', () => {
       'daily',
       'later',
     ]);
+  });
+});
+
+describe('The report of a missed time', () => {
+  it.each<[string, RecordedSchedule[], string | undefined]>([
+    ['names the schedule with the last run', [IN_USE, later()], 'daily'],
+    ['names the one that was registered first', [schedule(), later({ since: T - 3 * DAY })], 'daily'],
+    ['names its zone if that differs', [{ ...IN_USE, zone: 'East' }, later()], 'daily in East'],
+    ['names no unknown zone', [{ ...IN_USE, zone: undefined }, later()], 'daily'],
+    ['names no visitor', [schedule(), later({ lastRun: TIME - DAY })], undefined],
+    ['names no schedule that is off', [{ ...IN_USE, isOff: true }, later()], undefined],
+  ])('%s', (_, schedules, otherSchedule) => {
+    const { incomplete } = plan(deploy(record({ schedules })));
+    expect([incomplete!.result, incomplete!.otherSchedule]).toEqual(['missed', otherSchedule]);
+  });
+
+  it('differs from that of a failed run, which names no other schedule', () => {
+    const failed = record({ schedules: [later({ seenAt: T }), IN_USE], times: [entry('failed')] });
+    expect(plan(failed).incomplete).toEqual({ scheduledAt: new Date(T), result: 'failed', attempts: 1 });
   });
 });
