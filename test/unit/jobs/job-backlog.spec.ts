@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { findAbandonedRun, withAbandonedRun, withResolvedRun } from '../../../lib/jobs/abandoned-run.js';
 import type { IncompleteRun } from '../../../lib/jobs/incomplete-run.js';
 import { advanceBacklog, findBacklogStart, findLeftBacklog } from '../../../lib/jobs/job-backlog.js';
@@ -115,6 +115,13 @@ describe('The backlog of a previous schedule', () => {
   it.each<[string, Partial<JobRecord>, number | undefined]>([
     ['begins at its next time', { schedules: [changed(), previous()] }, T],
     ['or at a waiting one', { schedules: [changed(), previous({ nextAt: T + DAY })], times: [on(0, 'missed')] }, T],
+    ['but not at a run', { schedules: [changed(), previous()], times: [on(-1, 'done')] }, T],
+    [
+      'nor at a time of another schedule',
+      { schedules: [changed(), previous()], times: [on(-1, 'missed', { schedule: scheduleIdOf(EAST) })] },
+      T,
+    ],
+    ['has a time whose start was late at the change', { schedules: [changed({ since: T + 3000 }), previous()] }, T],
     ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
     ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
     ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
@@ -135,6 +142,7 @@ describe('The turn in a backlog', () => {
     ['the time after a completed one', withTimes([on(-1, 'done'), on(0, 'missed')]), 0, false],
     ['none while an earlier one runs', withTimes([on(-1, 'running'), on(0, 'missed')]), undefined, true],
     ['also while a later one runs', withTimes([on(-1, 'lost'), on(0, 'running')]), -1, true],
+    ['also while one of its calls runs', withTimes([on(0, 'lost'), on(0, 'running', { isCall: true })]), 0, false],
     ['none if all are done', withTimes([on(0, 'done')]), undefined, false],
     ['the latest time, if the option is new', withTimes([on(-1, 'lost', NO_BACKLOG), on(0, 'missed')]), 0, false],
     ['or removed', withTimes([on(-1, 'lost'), on(0, 'missed')], { catchesUpAll: undefined }), 0, false],
@@ -168,5 +176,29 @@ describe('A run that a backlog has given up', () => {
     const next = withAbandonedRun(job, earlier, own, NOW);
     expect(findAbandonedRun(next)).toEqual(expected && { ...expected, resolveOnly: true });
     expect(findAbandonedRun(merge(withResolvedRun(next, NOW), [next], NOW))).toBeUndefined();
+  });
+});
+
+describe('A backlog', () => {
+  it('of a regular schedule is found without a search for each time', () => {
+    const timeAfter = jest.fn(DAILY.timeAfter);
+    findBacklogStart(timeAfter, T - 50 * DAY, T);
+    expect(timeAfter).toHaveBeenCalledTimes(1 + 2 * 50);
+  });
+
+  it('does not advance for a schedule without times', () => {
+    const job = withTimes([on(-2, 'done'), on(0, 'missed')]);
+    expect(advanceBacklog(job, { text: DAILY.text, zone: DAILY.zone }, NOW)).toBeUndefined();
+  });
+
+  it('between two pauses is apart from the one after them', () => {
+    const earlier = { earlierSince: T - HOUR, earlierUntil: T + HOUR };
+    const pause = { at: T, by: 'ops', since: T + DAY + HOUR, until: T + 3 * DAY + HOUR, ...earlier };
+    const now = T + 4 * DAY + HOUR;
+    const { times } = reached({ ...withTimes([], { nextAt: T }), pause }, OWN, now, now);
+    expect(times.map(({ time, backlog }) => [dayOf(time), backlog])).toEqual([
+      [1, earlier.earlierUntil],
+      [4, now],
+    ]);
   });
 });

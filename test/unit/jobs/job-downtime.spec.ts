@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { findIncompleteRun } from '../../../lib/jobs/incomplete-run.js';
-import type { JobRecord } from '../../../lib/jobs/job-record.js';
-import { observed, started, type ScheduledJob } from '../../../lib/jobs/job-transitions.js';
+import type { JobRecord, TimeEntry } from '../../../lib/jobs/job-record.js';
+import { observed, presumed, reached, started, type ScheduledJob } from '../../../lib/jobs/job-transitions.js';
 import { DATE_SCHEDULE } from '../../../lib/jobs/job.js';
 import { after, DAILY, DAY, entry, every, HOUR, MINUTE, OWN, record, schedule, T } from './record-fixtures.js';
 
@@ -16,6 +16,10 @@ describe('The cause of a missed time', () => {
   ])('%s', (_, since, refusal, cause) => {
     const run = findIncompleteRun(observed(record(), { ...OWN, refusal }, { isOn: true, since }, NOW), NOW);
     expect([run?.result, run?.cause]).toEqual(['missed', cause]);
+  });
+
+  it('is the absence of all instances, if only the stored next time shows it', () => {
+    expect(findIncompleteRun(presumed(record(), NOW), NOW)?.cause).toBe('absent');
   });
 
   it('is not reported for a skipped time', () => {
@@ -55,4 +59,24 @@ it('records that a schedule is an interval, which misses no times', () => {
 it('can only resolve the run of a job with a date', () => {
   const job = record({ schedules: [schedule({ text: DATE_SCHEDULE })], times: [entry('lost')] });
   expect(findIncompleteRun(job, NOW)?.resolveOnly).toBe(true);
+});
+
+describe('The first missed time of a downtime', () => {
+  const ofOther = (state: TimeEntry['state'], day: number) => entry(state, { time: T + day * DAY, schedule: 'other' });
+
+  it.each<[string, TimeEntry, number]>([
+    ['follows a run at the stored next time', ofOther('done', -3), -2],
+    ['follows a later run', ofOther('done', -2), -1],
+    ['does not follow a time that another schedule has missed', ofOther('missed', -1.5), -3],
+    ['nor a run in the future', ofOther('done', 5), -3],
+  ])('%s', (_, other, day) => {
+    const before = record({ schedules: [schedule({ nextAt: T - 3 * DAY })], times: [other] });
+    const first = reached(before, OWN, NOW, NOW).times.find((each) => each.schedule !== 'other');
+    expect(first?.time).toBe(T + day * DAY);
+  });
+
+  it('does not exist for a schedule without a next time', () => {
+    const before = record({ schedules: [schedule({ nextAt: undefined })] });
+    expect(reached(before, OWN, NOW, NOW)).toEqual(reached(before, OWN, 0, NOW));
+  });
 });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import {
+  emptyRecord,
   findTime,
   merge,
   recordIdOf,
@@ -254,5 +255,26 @@ describe('A stored record', () => {
     ];
     expect(readRecord([...foreign, ...encodeRecord(whole), '[["limits",0,0,"new"]]'], NOW)).toEqual(whole);
     expect(readRecord(foreign, NOW)).toBeUndefined();
+  });
+});
+
+describe('A record keeps', () => {
+  it('the name in @Cron only with a changing key', () => {
+    const nameOf = (hasChangingKey: boolean) =>
+      emptyRecord({ ...JOB, hasChangingKey, givenName: 'eu' }).label.givenName;
+    expect([nameOf(true), nameOf(false)]).toEqual(['eu', undefined]);
+  });
+
+  it('a schedule that a wrong clock has confirmed, but does not trust it', () => {
+    expect(merged({ schedules: [schedule({ seenAt: NOW + DAY })] }).schedules).toEqual([schedule({ seenAt: 0 })]);
+  });
+
+  it('five calls for each time', () => {
+    const times = [-1, 0].flatMap((day) => [...'abcde'].map((key) => on(day, 'failed', { isCall: true, key })));
+    expect(merged({ times }).times).toEqual(times);
+  });
+
+  it('no time that a clock a little ahead has settled', () => {
+    expect(merged({ times: [entry('lost', { time: NOW + 1 })], settledBefore: NOW + 2 }).times).toEqual([]);
   });
 });

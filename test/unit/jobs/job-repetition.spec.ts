@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../lib/jobs/job-planner.js';
 import { merge, type TimeEntry } from '../../../lib/jobs/job-record.js';
 import { withEntry } from '../../../lib/jobs/job-transitions.js';
-import { after, DAILY, DAY, days, entry, HOUR, SECOND, T } from './record-fixtures.js';
+import { after, DAILY, DAY, days, entry, HOUR, schedule, SECOND, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
 const ACTIVE = { schedule: DAILY, doneBefore: 0, lagMs: 0 };
@@ -60,4 +60,20 @@ it('does not settle a lost run because of one that a wrong clock has started in 
   const plan = planJob(after([entry('lost'), entry('failed', { time: T + DAY })]), ACTIVE, NOW);
   expect([plan.earlier, plan.settledBefore]).toEqual([[], T]);
   expect(planJob(after([entry('failed'), entry('done', { time: T + DAY })]), ACTIVE, NOW).earlier).toEqual([]);
+});
+
+describe('`catchUp` repeats', () => {
+  it.each<[string, number, string | undefined]>([
+    ['a call if a shutdown has handed its calling job over', 1, 'catchUp'],
+    ['no call if its calling job has used all attempts', 0, undefined],
+  ])('%s', (_, handovers, retry) => {
+    const job = called(entry('done', { executions: 3, handovers }), call('a', 'lost', { executions: 3 }));
+    const { incomplete } = planJob(job, ACTIVE, NOW);
+    expect([incomplete?.result, incomplete?.retry]).toEqual(['lost', retry]);
+  });
+
+  it('no run that has begun without the option', () => {
+    const job = after([entry('lost', { catchUpUntil: undefined })], { schedules: [schedule({ catchUpAttempts: 3 })] });
+    expect(planJob(job, ACTIVE, NOW).start).toBeUndefined();
+  });
 });

@@ -402,6 +402,7 @@ describe('Other facts', () => {
     expect(days(settled(before, T, NOW))).toEqual(['0 lost']);
     expect(forgotten(before, NOW)).toMatchObject({ schedules: [], times: [] });
     expect(forgotten(record(), T - DAY).schedules).toEqual([]);
+    expect(forgotten(record({ times: [entry('lost', { at: NOW + 5 })] }), NOW).forgottenAt).toBe(NOW + 6);
   });
 
   it('a record that the store has lost keeps its problems and runs, but catches nothing up', () => {

@@ -24,6 +24,7 @@ describe('A replaced schedule that is deployed again', () => {
     ['was down', REPLACED],
     ['was paused', observed({ ...REPLACED, pause: PAUSE }, OWN, { isOn: true, since: 0 }, PAUSE.until)],
     ['has not seen the end of a pause', { ...REPLACED, pause: PAUSE }],
+    ['has run later', record({ schedules: [IN_USE, later({ lastRun: TIME - 3 * DAY })] })],
     ['was registered first, and has not run yet', record({ schedules: [schedule(), later({ since: T - 3 * DAY })] })],
     [
       'has not run yet, but was the first to see the end of a pause',
@@ -41,8 +42,13 @@ describe('A replaced schedule that is deployed again', () => {
     expect(plan(reached(REPLACED, LATER, BACK_AT, BACK_AT)).start).toBeUndefined();
   });
 
-  it('catches up a time after its return', () => {
-    expect(plan(deploy(deploy(REPLACED, TIME - MINUTE))).start?.time).toBe(TIME);
+  it('catches up a time from its return on', () => {
+    expect(plan(deploy(deploy(REPLACED, TIME))).start?.time).toBe(TIME);
+  });
+
+  it('has been replaced by a run that starts at this moment', () => {
+    const before = record({ schedules: [schedule({ lastRun: BACK_AT }), later({ lastRun: TIME - DAY })] });
+    expect(deploy(before).schedules[0]!.returnedAt).toBe(BACK_AT);
   });
 
   it('is stored with the time of its return', () => {
