@@ -19,22 +19,22 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'daily jobs with a visitor in each night', hasVisitors: true },
 ];
 
-/** Changes one field of each item of this type that is written to a record. */
-const rewriteItems = (type: string, index: number, value: unknown) => (store: MemoryStore) => ({
+/** Changes fields, by their positions, of each item of this type that is written to a record. */
+const rewriteItems = (type: string, fields: Record<number, unknown>) => (store: MemoryStore) => ({
   appendToLog: (log: string, entry: string, keepForMs: number) => {
-    const rewrite = (item: unknown[]) => (item[0] === type ? Object.assign(item, { [index]: value }) : item);
+    const rewrite = (item: unknown[]) => (item[0] === type ? Object.assign(item, fields) : item);
     const changed = isRecordLog(log) ? JSON.stringify((JSON.parse(entry) as unknown[][]).map(rewrite)) : entry;
     return store.appendToLog(log, changed, keepForMs);
   },
 });
-const [ATTEMPTS, LAST_RUN] = [5, 7];
+const [ATTEMPTS, SINCE, LAST_RUN] = [5, 3, 7];
 
 export const MUTATIONS: readonly Scenario[] = [
-  { name: 'daily jobs, attempts are not counted', night: 'poison', mutate: rewriteItems('time', ATTEMPTS, 1) },
+  { name: 'daily jobs, attempts are not counted', night: 'poison', mutate: rewriteItems('time', { [ATTEMPTS]: 1 }) },
   {
-    name: 'daily jobs, runs of other schedules are unknown',
+    name: 'daily jobs, each schedule is in charge',
     night: 'visit',
-    mutate: rewriteItems('schedule', LAST_RUN, null),
+    mutate: rewriteItems('schedule', { [SINCE]: 1, [LAST_RUN]: null }),
   },
   { name: 'daily jobs, a crashed run counts as running', mutate: () => ({ inspect: async () => ({ locked: true }) }) },
   { name: 'daily jobs, `catchUp` does not wait for the startup', night: 'slow start', ignoresStartup: true },
