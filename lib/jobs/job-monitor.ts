@@ -3,7 +3,7 @@ import { DeadlineTimer } from '../common/deadline-timer.js';
 import { withAbandonedRun } from './abandoned-run.js';
 import type { JobInspector } from './job-inspector.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
-import { IDLE_CHECK_MS, planJob, URGENT_CHECK_MS, type Plan } from './job-planner.js';
+import { CHECK_ROUND_MS, IDLE_CHECK_MS, planJob, URGENT_CHECK_MS, type Plan } from './job-planner.js';
 import { recordIdOf, type JobLabel, type JobRecord, type TimeEntry } from './job-record.js';
 import { LONGEST_DEPLOYMENT_MS, settled } from './job-transitions.js';
 import { JobWarnings } from './job-warnings.js';
@@ -132,7 +132,7 @@ export class JobMonitor {
   async #checkAllJobs(): Promise<void> {
     const { overview, records } = this.jobs;
     this.#readAllAt = this.#now + IDLE_CHECK_MS;
-    await this.#inspect([...this.#agendas.keys()], () => overview.readAll(IDLE_CHECK_MS + 2 * URGENT_CHECK_MS));
+    await this.#inspect([...this.#agendas.keys()], () => overview.readAll(CHECK_ROUND_MS));
     for (const id of this.#agendas.keys()) if (!records.find(id)) this.#agendas.delete(id);
     this.#alignWithForeignJobs();
   }

@@ -10,14 +10,17 @@ import {
   type JobRecord,
   type TimeEntry,
 } from './job-record.js';
-import { hasCommonTimes } from './job-transitions.js';
+import { hasCommonTimes, isFrequent } from './job-transitions.js';
 import type { JobSchedule, TimedTick } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
+import { findRival } from './replaced-schedules.js';
 
 /** How often all jobs are read. */
 export const IDLE_CHECK_MS = 60_000;
 /** How often a record is read while its job may have to start at any moment. */
 export const URGENT_CHECK_MS = 3000;
+/** Within this time, each running instance has read all jobs and stored what it has found. */
+export const CHECK_ROUND_MS = IDLE_CHECK_MS + 2 * URGENT_CHECK_MS;
 /** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
 const RECONSIDER_MS = 900_000;
 
@@ -144,10 +147,21 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
     ? !record.times.some((other) => other.time < time && other.state === 'running')
     : now < nextTime;
   if (!isInTurn || now < retryAt) return undefined;
+  // A frequent job does not wait, because its later times would have to wait too.
+  if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsRival(record, now)) return undefined;
   const previous = JOB_KINDS[record.label.kind].hasOneRun
     ? { afterToken: token, ...((state === 'failed' || entry.hasFailed) && { hasFailed: true }) }
     : { afterToken: (findTime(record, time) ?? entry).executions, recordId: recordIdOf(record.label) };
   return { time, nextTime, schedule, repeat: { reason, ...previous } };
+}
+
+/**
+ * Whether an instance with the schedule in charge can still be running without having confirmed it. Its confirmation
+ * shows that the current schedule is that of a canary, whose run would do the work of the period a second time.
+ */
+function awaitsRival(record: JobRecord, now: number): boolean {
+  const { since, returnedAt = 0 } = record.schedules[0]!;
+  return findRival(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
 }
 
 /** Only a time with a run settles earlier ones, because a time without one can be that of a visitor. */
@@ -165,8 +179,8 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
   if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return Infinity;
   if (active) return Math.max(current.nextAt, active.doneBefore) + START_GRACE_MS + active.lagMs;
   // Instances without the job don't read the record for each time of a frequent one.
-  const isFrequent = current.lastRun !== undefined && current.nextAt - current.lastRun < IDLE_CHECK_MS;
-  return isFrequent ? Infinity : current.nextAt + START_GRACE_MS;
+  const runsBetweenChecks = current.lastRun !== undefined && current.nextAt - current.lastRun < IDLE_CHECK_MS;
+  return runsBetweenChecks ? Infinity : current.nextAt + START_GRACE_MS;
 }
 
 /** Whether an operator is likely to ask for another execution. */

@@ -75,6 +75,36 @@ describe('A job runs only for times of its own schedule', () => {
     expect([starts, reports()]).toEqual([[DUE], []]);
   });
 
+  describe('if a new schedule misses its time just after it was registered:', () => {
+    const CHANGED = { schedule: '0 2 1 * *' };
+
+    /** The server has just checked its jobs, so its next check is 55 s after the missed time. */
+    async function registerBesideServer() {
+      jest.setSystemTime(Number(hour(-1)) - 8000);
+      const server = await start(billing());
+      await pass(2000);
+      await visit(billing(CHANGED));
+      return server;
+    }
+
+    it.each([1, 10, 50, 58])('not for a canary that returns %i s after that time', async (seconds) => {
+      await registerBesideServer();
+      await passUntil(hour(-1), seconds * 1000);
+      await start(billing(CHANGED));
+      await passUntil(hour(1));
+      expect(starts).toEqual([DUE]);
+    });
+
+    it('for the new schedule, if no instance has the previous one any more', async () => {
+      const server = await registerBesideServer();
+      await server.stop();
+      await passUntil(hour(-1), 10_000);
+      await start(billing(CHANGED));
+      await passUntil(hour(-1), 70_000);
+      expect(starts).toEqual([hour(-1)]);
+    });
+  });
+
   it('and reports no time of a schedule that was replaced', async () => {
     await visit(billing());
     await start(billing({ schedule: '0 4 1 * *' }));

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../lib/jobs/job-planner.js';
-import type { JobRecord, RecordedSchedule } from '../../../lib/jobs/job-record.js';
+import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../lib/jobs/job-record.js';
 import { observed, reached } from '../../../lib/jobs/job-transitions.js';
 import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
@@ -77,6 +77,38 @@ describe('A schedule is not replaced, and catches up,', () => {
     ['if the other run comes from a wrong clock', [schedule({ lastRun: T + 9 * DAY }), later()]],
   ])('%s', (_, schedules) => {
     expect(plan(deploy(record({ schedules }))).start?.time).toBe(TIME);
+  });
+});
+
+describe('`catchUp` gives running instances time to confirm the schedule in charge, so it', () => {
+  const ROUND = 66_000;
+  const startAt = (now: number, own: Partial<RecordedSchedule>, changes: Partial<JobRecord> = {}) => {
+    const schedules = [later({ seenAt: TIME - 1000, ...own }), IN_USE];
+    return plan(deploy(record({ schedules, ...changes }), now), now).start?.time;
+  };
+
+  it.each<[string, Partial<RecordedSchedule>]>([
+    ['its registration', { since: TIME - 1000 }],
+    ['its return', { returnedAt: TIME - 1000 }],
+    ['a registration that follows its return', { since: TIME - 1000, returnedAt: T }],
+  ])('starts a time of another schedule only a round of checks after %s', (_, own) => {
+    expect([startAt(TIME - 1001 + ROUND, own), startAt(TIME - 1000 + ROUND, own)]).toEqual([undefined, TIME]);
+  });
+
+  it('does not wait if its own schedule is in charge', () => {
+    expect(startAt(TIME + 5000, { returnedAt: TIME - 1000, lastRun: TIME - DAY })).toBe(TIME);
+  });
+
+  it('does not wait with a run that has begun', () => {
+    const times = [entry('lost', { time: TIME, schedule: scheduleIdOf(LATER.schedule) })];
+    expect(startAt(TIME + 5000, { since: TIME - 1000 }, { times })).toBe(TIME);
+  });
+
+  it('does not wait with a frequent job', () => {
+    const frequent = { job: JOB, schedule: every(MINUTE, 'later'), lagMs: 0, doneBefore: 0 };
+    const before = record({ schedules: [later({ since: TIME - 1000, seenAt: TIME - 1000 }), IN_USE] });
+    const now = TIME + 5000;
+    expect(planJob(observed(before, frequent, { isOn: true, since: now }, now), frequent, now).start?.time).toBe(TIME);
   });
 });
 
