@@ -7,12 +7,11 @@ import {
   scheduleIdOf,
   START_GRACE_MS,
   type JobRecord,
-  type ScheduleName,
   type TimeEntry,
 } from './job-record.js';
 import { DATE_SCHEDULE } from './job.js';
 import { JOB_KINDS } from './kinds/job-kind.js';
-import { findRival } from './replaced-schedules.js';
+import { describeDifference, findRival } from './replaced-schedules.js';
 
 /** The latest scheduled time of a job, if it has no completed run. */
 export interface IncompleteRun {
@@ -28,8 +27,9 @@ export interface IncompleteRun {
    */
   readonly cause?: 'absent' | 'busy' | 'unavailable';
   /**
-   * Set for a missed time if the job has had another schedule, whose run may do the work of the same period. It is the
-   * expression, followed by the time zone if that differs.
+   * Set if the job has had two schedules that can each do the work of this period: the time has had no run, and another
+   * schedule is in charge, or the run was one of another schedule. It is the expression of that other schedule, followed
+   * by the time zone if that differs.
    */
   readonly otherSchedule?: string;
   /** How often the job has started for this time. */
@@ -83,12 +83,12 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
   if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
   // What a lost calling job leaves behind are missing calls.
   const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
-  const rival = state === 'missed' ? findRival(record, now) : undefined;
+  const otherSchedule = describeOtherSchedule(record, entry, now);
   const run = {
     scheduledAt: new Date(time),
     result,
     ...(cause && state === 'missed' && { cause }),
-    ...(rival && { otherSchedule: describeRival(rival, record.schedules[0]!) }),
+    ...(otherSchedule && { otherSchedule }),
     attempts: executions,
   };
   const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
@@ -97,8 +97,11 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
   return isRequested(record, entry) ? { ...run, retry: 'requested' } : { ...run, ...catchUp };
 }
 
-function describeRival({ text, zone }: ScheduleName, current: ScheduleName): string {
-  return zone === undefined || zone === current.zone ? text : `${text} in ${zone}`;
+function describeOtherSchedule(record: JobRecord, { state, schedule }: TimeEntry, now: number): string | undefined {
+  const [current] = record.schedules;
+  const hasNoRun = state === 'missed' || state === 'skipped';
+  const other = hasNoRun ? findRival(record, now) : record.schedules.find((each) => scheduleIdOf(each) === schedule);
+  return other && describeDifference(other, current!);
 }
 
 /** Whether an operator has asked for another execution after this one. */

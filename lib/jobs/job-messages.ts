@@ -35,10 +35,12 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
   const cause = explainCause(runs, incomplete!);
   if (retry === 'catchUp' && result === 'failed')
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
+  if (retry === 'catchUp' && otherSchedule)
+    return `${cause} An instance that has the job starts it (\`catchUp\`), unless one with the other schedule (${otherSchedule}) is still running. It can take a minute to find that out.`;
   if (retry)
     return `${cause} An instance that has the job starts it when its key is free (${retry === 'catchUp' ? '`catchUp`' : 'on request'}).`;
   if (otherSchedule)
-    return `${cause} The job has also had another schedule (${otherSchedule}). If that one runs or has run for the same period, a retry does the work twice.`;
+    return `${cause} The job has also had another schedule (${otherSchedule}). If both schedules get a run for the same period, as a retry can cause, the work is done twice.`;
   return attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
 }
 
@@ -204,10 +206,21 @@ export function describeZones(name: string, text: string, zone: string, otherZon
   );
 }
 
-export function describeOtherRun(name: string, own: string, other: string, time: number, flags: string): string {
+/** A run of another schedule, and the time that follows it on this instance. */
+export interface TwoRuns {
+  readonly otherSchedule: string;
+  readonly otherTime: number;
+  readonly ownSchedule: string;
+  readonly ownTime: number;
+}
+
+export function describeTwoRuns(name: string, runs: TwoRuns, flags: string): string {
+  const [otherTime, ownTime] = [runs.otherTime, runs.ownTime].map((time) => formatTime(new Date(time)));
+  const command = commandFor(name, flags);
   return (
-    `Another instance has started ${name} for ${formatTime(new Date(time))} with another schedule (${other}) than this one has (${own}). Each of them runs the job at its own times. ` +
-    `If that run covers the period of the next one here, run \`${commandFor(name, flags)} --pause\` now, and \`--resume\` after that time.`
+    `${name} has started for ${otherTime} with another schedule (${runs.otherSchedule}) than this instance has (${runs.ownSchedule}), and starts here at ${ownTime}. ` +
+    'If both times stand for the same period, its work is done twice. ' +
+    `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\`, and \`--resume\` after the second time.`
   );
 }
 

@@ -5,15 +5,16 @@ import {
   describeEarlierRun,
   describeLeftBacklog,
   describeMissedJobs,
-  describeOtherRun,
   describeProblem,
   describeRecovery,
+  describeTwoRuns,
   describeZones,
   isUnattended,
 } from './job-messages.js';
-import type { JobRecord } from './job-record.js';
+import { isPaused, isSameSchedule, type JobRecord, type ScheduleName } from './job-record.js';
 import { isFrequent } from './job-transitions.js';
 import type { JobContext, JobSchedule } from './job.js';
+import { describeDifference } from './replaced-schedules.js';
 
 /** A frequent job that keeps failing is logged only this often. */
 export const QUIET_MS = 3_600_000;
@@ -42,8 +43,8 @@ interface Logged {
   overdue: { readonly lastSuccess: number } | undefined;
   hasZones: boolean;
   hasLeftBacklog: boolean;
-  /** The expression of this instance at the last check, and the time of the last run that another one had then. */
-  lastCheck: { readonly text: string; readonly otherRun: number } | undefined;
+  /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
+  lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
   /** The last report for each scheduled time. */
   readonly times: Map<number, string>;
   /** For each kind of report, the scheduled time that was logged last. */
@@ -93,18 +94,24 @@ export class JobWarnings {
     this.context.log.warn(describeZones(label.name, text, zone!, other.zone!));
   }
 
-  /** Warns if the job has run with another expression while this instance has had its own, as beside a canary. */
-  compareRuns(id: string, { label, schedules }: JobRecord, { text, timeAfter }: JobSchedule): void {
+  /** Warns if the job has run with another schedule beside this instance, or shortly before the next time of its own. */
+  compareRuns(id: string, record: JobRecord, own: JobSchedule): void {
     const logged = this.#loggedOf(id);
-    const others = schedules.filter((each) => each.text !== text);
-    const otherRun = Math.max(0, ...others.map(({ lastRun = 0 }) => lastRun));
-    const isNewRun = logged.lastCheck?.text === text && otherRun > logged.lastCheck.otherRun;
-    logged.lastCheck = { text, otherRun };
-    if (!isNewRun) return;
-    const nextTime = timeAfter!(otherRun);
-    if (isFrequent(nextTime, timeAfter!(nextTime))) return;
-    const other = others.find(({ lastRun }) => lastRun === otherRun)!;
-    this.context.log.warn(describeOtherRun(label.name, text, other.text, otherRun, this.context.warnings.commandFlags));
+    const others = record.schedules.filter((each) => describeDifference(each, own));
+    const otherTime = Math.max(0, ...others.map(({ lastRun = 0 }) => lastRun));
+    const previous = logged.lastCheck && isSameSchedule(logged.lastCheck.own, own) ? logged.lastCheck : undefined;
+    logged.lastCheck = { own, otherTime };
+    const other = others.find(({ lastRun }) => lastRun === otherTime);
+    const ownTime = record.schedules.find((each) => isSameSchedule(each, own))?.nextAt;
+    if (!other || ownTime === undefined || ownTime <= otherTime || isPaused(record)) return;
+    const followingTime = own.timeAfter!(ownTime);
+    if (otherTime <= (previous?.otherTime ?? 0) || isFrequent(ownTime, followingTime)) return;
+    // Two names of a zone can have the same times. If they don't, `compareZones` warns.
+    const isSideBySide = previous !== undefined && other.text !== own.text;
+    const isClose = ownTime - otherTime < (followingTime - ownTime) / 2;
+    if (!isSideBySide && !isClose) return;
+    const runs = { otherSchedule: describeDifference(other, own)!, otherTime, ownSchedule: own.text, ownTime };
+    this.context.log.warn(describeTwoRuns(record.label.name, runs, this.context.warnings.commandFlags));
   }
 
   /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */
@@ -141,7 +148,7 @@ export class JobWarnings {
       incomplete !== undefined &&
       incomplete.retry !== 'requested' &&
       !hasOtherReport(job, incomplete) &&
-      isNews(logged, incomplete, `latest ${incomplete.result}`, JSON.stringify({ ...incomplete, cause: undefined }));
+      isNews(logged, incomplete, `latest ${incomplete.result}`, stateOf(incomplete));
     // The warning about the incomplete run of a rare job has had all advice already.
     const isExplained = incomplete && !incomplete.retry && !job.isFrequent && job.runs[0]?.result !== 'running';
     const isNewlyOverdue = overdue && !wasOverdue && !isExplained;
@@ -163,6 +170,11 @@ export class JobWarnings {
     this.#jobs.set(id, logged);
     return logged;
   }
+}
+
+/** Leaves out what depends on which instance has written the record last. */
+function stateOf(run: IncompleteRun): string {
+  return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined });
 }
 
 function isMissed({ result, attempts }: IncompleteRun): boolean {

@@ -22,6 +22,12 @@ export function findRival(record: JobRecord, now: number): RecordedSchedule | un
   return inCharge === record.schedules[0] ? undefined : inCharge;
 }
 
+/** Returns the name of `other`, or undefined if it is not known to differ. Earlier releases have not always stored a zone. */
+export function describeDifference(other: ScheduleName, own: ScheduleName): string | undefined {
+  if (other.zone !== undefined && other.zone !== own.zone) return `${other.text} in ${other.zone}`;
+  return other.text === own.text ? undefined : other.text;
+}
+
 /**
  * Returns the other schedules that go off together with this one, so that none owes a time of those days if it returns.
  * A schedule that was not on can be that of a visitor, and says nothing about them.

@@ -172,9 +172,26 @@ describe('The report of a missed time', () => {
     const { incomplete } = plan(deploy(record({ schedules })));
     expect([incomplete!.result, incomplete!.otherSchedule]).toEqual(['missed', otherSchedule]);
   });
+});
 
-  it('differs from that of a failed run, which names no other schedule', () => {
-    const failed = record({ schedules: [later({ seenAt: T }), IN_USE], times: [entry('failed')] });
-    expect(plan(failed).incomplete).toEqual({ scheduledAt: new Date(T), result: 'failed', attempts: 1 });
+describe('The report of another incomplete time', () => {
+  const schedules = [later({ seenAt: T }), IN_USE];
+  const own = { time: TIME, schedule: scheduleIdOf(LATER.schedule) };
+
+  it.each([
+    ['names the schedule in charge, if it was skipped', entry('skipped', own), 'daily'],
+    ['names the schedule of the run, if that is another one', entry('lost'), 'daily'],
+    ['names none for a run of the current schedule', entry('failed', own), undefined],
+    ['names none that the record does not have any more', entry('failed', { schedule: 'gone' }), undefined],
+  ])('%s', (_, time, otherSchedule) => {
+    const { incomplete } = plan(record({ schedules, times: [time] }));
+    expect([incomplete!.result, incomplete!.otherSchedule]).toEqual([time.state, otherSchedule]);
+  });
+
+  it('names none that only lacks the zone', () => {
+    const withoutZone = later({ zone: undefined });
+    const times = [entry('failed', { schedule: scheduleIdOf(withoutZone) })];
+    const { incomplete } = plan(record({ schedules: [later({ seenAt: T }), withoutZone], times }));
+    expect(incomplete).toEqual({ scheduledAt: new Date(T), result: 'failed', attempts: 1 });
   });
 });
