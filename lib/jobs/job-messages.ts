@@ -206,19 +206,25 @@ export function describeZones(name: string, text: string, zone: string, otherZon
   );
 }
 
-/** A run of another schedule, and the time that follows it on this instance. */
-export interface TwoRuns {
-  readonly otherSchedule: string;
-  readonly otherTime: number;
+/** The last run of a schedule that this instance does not have. */
+export interface OtherRun {
+  readonly time: number;
+  readonly schedule: string;
   readonly ownSchedule: string;
-  readonly ownTime: number;
 }
 
-export function describeTwoRuns(name: string, runs: TwoRuns, flags: string): string {
-  const [otherTime, ownTime] = [runs.otherTime, runs.ownTime].map((time) => formatTime(new Date(time)));
+function describeOtherRun(name: string, { time, schedule, ownSchedule }: OtherRun): string {
+  return `${name} has started for ${formatTime(new Date(time))} with another schedule (${schedule}) than this instance has (${ownSchedule})`;
+}
+
+export function describeTwoSchedules(name: string, run: OtherRun): string {
+  return `${describeOtherRun(name, run)}. Each schedule gets its own runs, so the work of a period can be done twice. Give all instances the same schedule.`;
+}
+
+export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, flags: string): string {
   const command = commandFor(name, flags);
   return (
-    `${name} has started for ${otherTime} with another schedule (${runs.otherSchedule}) than this instance has (${runs.ownSchedule}), and starts here at ${ownTime}. ` +
+    `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
     'If both times stand for the same period, its work is done twice. ' +
     `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\`, and \`--resume\` after the second time.`
   );

@@ -2,12 +2,13 @@ import type { IncompleteRun } from './incomplete-run.js';
 import type { WatchedJob } from './job-attention.js';
 import { findLeftBacklog } from './job-backlog.js';
 import {
+  describeCloseRuns,
   describeEarlierRun,
   describeLeftBacklog,
   describeMissedJobs,
   describeProblem,
   describeRecovery,
-  describeTwoRuns,
+  describeTwoSchedules,
   describeZones,
   isUnattended,
 } from './job-messages.js';
@@ -106,12 +107,13 @@ export class JobWarnings {
     if (!other || ownTime === undefined || ownTime <= otherTime || isPaused(record)) return;
     const followingTime = own.timeAfter!(ownTime);
     if (otherTime <= (previous?.otherTime ?? 0) || isFrequent(ownTime, followingTime)) return;
-    // Two names of a zone can have the same times. If they don't, `compareZones` warns.
-    const isSideBySide = previous !== undefined && other.text !== own.text;
+    const { log, warnings } = this.context;
+    const { name } = record.label;
+    const run = { time: otherTime, schedule: describeDifference(other, own)!, ownSchedule: own.text };
     const isClose = ownTime - otherTime < (followingTime - ownTime) / 2;
-    if (!isSideBySide && !isClose) return;
-    const runs = { otherSchedule: describeDifference(other, own)!, otherTime, ownSchedule: own.text, ownTime };
-    this.context.log.warn(describeTwoRuns(record.label.name, runs, this.context.warnings.commandFlags));
+    if (isClose) log.warn(describeCloseRuns(name, run, ownTime, warnings.commandFlags));
+    // Two names of a zone can have the same times. If they don't, `compareZones` warns.
+    else if (previous && other.text !== own.text) log.warn(describeTwoSchedules(name, run));
   }
 
   /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */

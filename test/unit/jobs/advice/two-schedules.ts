@@ -35,6 +35,16 @@ export function twoSchedules(): void {
       await pauseSecondRun(report, server);
     });
 
+    it('one schedule for all, if the next time is far away', async () => {
+      const server = await startWith('0 20 * * *');
+      const canary = await startWith(CANARY);
+      await passUntil(7 * MINUTE);
+      expect(readLog('Give all instances the same schedule')).not.toContain('--pause');
+      await stopAll(server);
+      await expectEnd(canary);
+      expect(work.done).toEqual(['5']);
+    });
+
     it('--retry, and then --pause, if it has crashed in its run', async () => {
       const server = await startWith(USUAL);
       await crashDuringRun(await startWith(CANARY), 5 * MINUTE);
