@@ -189,8 +189,8 @@ export interface LockStore {
 
   /**
    * Optional. Returns what to add to the wall clock of this process to get the time of the servers, in ms. 0 if that is
-   * unknown, or too little to matter. The manager corrects the times that it stores, and reports the difference in its
-   * health.
+   * unknown, or too little to matter. The corrected time decides whether a ticket has expired and whether a job has
+   * missed a run. The manager also stores it in owners and job records, and reports the difference in its health.
    */
   clockCorrection?(): number;
 
