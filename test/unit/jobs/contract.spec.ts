@@ -105,6 +105,20 @@ describe('A job runs only for times of its own schedule', () => {
     });
   });
 
+  it('and an instance without the job reports a failure once, whichever schedule was confirmed last', async () => {
+    errors = 1;
+    await start([]);
+    await visit(billing());
+    const server = await start(billing());
+    await pass(90_000);
+    await server.stop();
+    expect(linesWith('has failed')).toHaveLength(2);
+    await visit(billing({ schedule: '0 3 20 * *' }));
+    world.lines.length = 0;
+    await pass(90_000);
+    expect(linesWith('has failed')).toEqual([]);
+  });
+
   it('and reports no time of a schedule that was replaced', async () => {
     await visit(billing());
     await start(billing({ schedule: '0 4 1 * *' }));

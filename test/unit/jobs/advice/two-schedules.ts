@@ -13,6 +13,13 @@ const MINUTE = 60_000;
 const TWO_RUNS = `for 2030-01-01 03:05:00 UTC with another schedule (${CANARY}) than this instance has (${USUAL}), and starts here at 2030-01-01 03:10:00 UTC`;
 const startWith = (schedule: string) => start(cronJob(schedule, { catchUp: '3d' }));
 
+/** Registers the schedule of the canary, and leaves before its time. */
+async function visitWithCanary(): Promise<void> {
+  const canary = await startWith(CANARY);
+  await pass(2000);
+  await stopAll(canary);
+}
+
 /** Follows the warning about two runs, and expects that only the first time has had one. */
 async function pauseSecondRun(report: string, instance: Instance): Promise<void> {
   expect(await run('jobs')).toMatch(/ done /);
@@ -70,9 +77,7 @@ export function twoSchedules(): void {
     it('--resolve, if it returns after its time', async () => {
       const server = await startWith(USUAL);
       await pass(2000);
-      const firstCanary = await startWith(CANARY);
-      await pass(2000);
-      await stopAll(firstCanary);
+      await visitWithCanary();
       await passUntil(6 * MINUTE);
       const canary = await startWith(CANARY);
       await pass(10_000);
@@ -117,9 +122,7 @@ export function twoSchedules(): void {
       const before = await startWith(USUAL);
       await passUntil(4.5 * MINUTE);
       await stopAll(before);
-      const first = await startWith(CANARY);
-      await pass(2000);
-      await stopAll(first);
+      await visitWithCanary();
       await passUntil(5.1 * MINUTE);
       const server = await startWith(CANARY);
       await pass(5000);
