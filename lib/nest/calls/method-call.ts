@@ -2,22 +2,16 @@ import { Logger } from '@nestjs/common';
 import { isObservable } from 'rxjs';
 import { toMs } from '../../common/duration.js';
 import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
-import { parallelOption, toKeys } from '../../common/lock-key.js';
 import { queueMicrotask } from '../../common/runtime.js';
-import { currentTick, type JobKeys, type Tick, type TickScope } from '../../jobs/job.js';
-import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
-import { LockManager } from '../../locks/lock-manager.js';
-import { findScope } from '../../locks/holding/lock-scope.js';
-import type { HeldLock } from '../../locks/holding/held-lock.js';
+import type { LockManager } from '../../locks/lock-manager.js';
 import type { Lock } from '../../locks/lock.js';
-import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
 import { importOf, testingImportOf } from '../decorators/inject-lock-manager.decorator.js';
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isRouteHandler } from '../internals/handler-metadata.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
-import { takeTick, toJob } from '../method-job.js';
 import { roleOf } from '../method-role.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
+import { JobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
 import { canPostpone, postpone } from './postponed-job.js';
 
@@ -51,18 +45,13 @@ export class MethodCall {
     const waitingRequest = this.response && toMs('wait', wait) > 0 ? this.response : undefined;
     const abort = controller ?? (waitingRequest && new AbortController());
     const stopWatchingClient = abort && waitingRequest?.abortOnDisconnect(abort);
-    const jobs = this.#jobs;
-    const scope = currentTick.getStore();
-    const tick = jobs && scope && takeTick(scope, this.method);
-    const runsOnEachInstance = scope && !tick && !scope.isInRun && !scope.takenBy && this.#mayBeMeantToRunOnce;
-    if (runsOnEachInstance) jobs?.warnOfEveryInstance(this.#instanceName);
-    if (scope?.isRepeatable && this.method.oncePerTick && !this.method.workNameOf)
-      jobs?.warnOfRepeatedCall(this.#instanceName);
+    const job = new JobCall(this.method, this.instance as object, manager);
+    job.warnOfMistakes();
     let isAcquired = false;
     const run = (lock: Lock): Promise<unknown> => {
       isAcquired = true;
       stopWatchingClient?.();
-      jobs?.outages.responded();
+      job.storeResponded();
       return callback(lock);
     };
     try {
@@ -71,47 +60,25 @@ export class MethodCall {
         ? { ...this.method.options, once: workNameOf(this.instance, this.args) }
         : this.method.options;
       const keys = keysOf(this.instance, this.args);
-      const result = await (tick
-        ? this.#runJob(tick, toKeys(keys), options, run)
+      const result = await (job.isRun
+        ? job.run(keys, options, run)
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
       if (isAcquired) return result;
       if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
-      jobs?.outages.responded();
-      logger.debug(`Skipped ${this.#instanceName}, because ${explainSkip(tick, scope)}.`);
+      job.storeResponded();
+      job.reportSkip();
       onSkip?.();
       return result;
     } catch (error) {
       // Errors of the method itself are never skipped.
       if (isAcquired) throw error;
       if (this.method.onBusy === 'postpone') throw await this.#postpone(error);
-      this.#skipOrThrow(runsOnEachInstance ? removeAdvice(error) : error, tick);
+      if (job.isJob) job.skipOrThrow(error);
+      else this.#skipOrThrow(job.withSafeAdvice(error), job);
       return void onSkip?.();
     } finally {
       stopWatchingClient?.();
     }
-  }
-
-  #runJob(
-    tick: Tick,
-    keys: JobKeys,
-    options: WithLockOptions,
-    run: (lock: Lock) => Promise<unknown>,
-  ): Promise<unknown> {
-    const { scheduledJobs: jobs, context } = this.#manager;
-    const settings = toLockSettings(options, context.defaults);
-    const job = toJob(jobs, this.method, this.instance as object, keys, tick);
-    return jobs.run(job, tick, keys, settings, (lock) => run(lock as HeldLock));
-  }
-
-  get #mayBeMeantToRunOnce(): boolean {
-    const { oncePerTick, workNameOf, options } = this.method;
-    return (
-      oncePerTick === undefined &&
-      !workNameOf &&
-      !parallelOption(options) &&
-      !roleOf(this.method).isBackground &&
-      !findScope(() => true)
-    );
   }
 
   /** Returns the error for the worker. That is `error` itself if the job can't be postponed. */
@@ -125,22 +92,15 @@ export class MethodCall {
   }
 
   /** Logs that this call is skipped, or throws `error` if the caller must know about it. */
-  #skipOrThrow(error: unknown, tick: Tick | undefined): void {
-    const isJob = tick !== undefined || roleOf(this.method).isScheduled;
-    const isBackground = isJob || roleOf(this.method).isBackground;
+  #skipOrThrow(error: unknown, job: JobCall): void {
+    const { isBackground } = roleOf(this.method);
     const { onBusy = isBackground ? 'skip' : 'throw' } = this.method;
-    if (onBusy === 'throw') throw isJob ? removeAdvice(error) : error;
-    const [name, jobs] = [this.#instanceName, this.#jobs];
+    if (onBusy === 'throw') throw error;
     if (error instanceof LockBusyError) {
-      jobs?.outages.responded();
-      if (tick && jobs?.overlappingRuns.warnOf(name, tick, error)) return;
-      logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
+      job.storeResponded();
+      logger.debug(`Skipped ${this.#instanceName}, because its lock is taken. ${error.situation}`);
     } else if (isBackground && error instanceof LockShutdownError) {
-      // Other instances continue to run the scheduled methods, but an event is lost.
-      logger[isJob ? 'debug' : 'warn'](`Skipped ${name}, because this application is shutting down.`);
-    } else if (isJob && error instanceof LockUnavailableError) {
-      if (jobs?.hasStarted) jobs.outages.skipped(name, error);
-      else logger.error(`Skipped ${name}. ${error.message}`);
+      logger.warn(`Skipped ${this.#instanceName}, because this application is shutting down.`);
     } else {
       throw error;
     }
@@ -210,11 +170,6 @@ export class MethodCall {
     return describeMethod(this.method.prototype, this.method.name);
   }
 
-  /** Undefined if a test has replaced the manager. */
-  get #jobs(): ScheduledJobs | undefined {
-    return this.#manager instanceof LockManager ? this.#manager.scheduledJobs : undefined;
-  }
-
   /** @throws LockOptionsError if the instance has no lock manager. */
   get #manager(): LockManager {
     const { manager } = this.method;
@@ -233,20 +188,4 @@ export class MethodCall {
             'call the method after the start.',
     );
   }
-}
-
-function explainSkip(tick: Tick | undefined, scope: TickScope | undefined): string {
-  if (tick?.isFalseStart) return 'no run is due when the clocks change';
-  if (scope?.isPaused) return 'it is paused';
-  if (!tick) return 'its work is done';
-  return scope?.waitsForEarlierTime ? '`catchUp` runs an earlier time first' : 'another instance has already run it';
-}
-
-/** Removes the advice to wait for the key: the next instances would run the job again. */
-function removeAdvice(error: unknown): unknown {
-  if (!(error instanceof LockBusyError)) return error;
-  error.message = error.situation;
-  // Loggers print the stack, which contains the message.
-  Error.captureStackTrace(error);
-  return error;
 }

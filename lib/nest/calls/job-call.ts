@@ -1,0 +1,128 @@
+import { Logger } from '@nestjs/common';
+import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { parallelOption, toKeys } from '../../common/lock-key.js';
+import { currentTick, type Tick, type TickScope } from '../../jobs/job.js';
+import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
+import type { HeldLock } from '../../locks/holding/held-lock.js';
+import { findScope } from '../../locks/holding/lock-scope.js';
+import { LockManager } from '../../locks/lock-manager.js';
+import type { Lock } from '../../locks/lock.js';
+import { toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
+import { describeMethod, type LockedMethod } from '../locked-method.js';
+import { takeTick, toJob } from '../method-job.js';
+import { roleOf } from '../method-role.js';
+
+const logger = new Logger('WithLock');
+
+/** The part of a call of a `@WithLock` method that depends on the scheduler. */
+export class JobCall {
+  /** Undefined if a test has replaced the manager. */
+  readonly #jobs: ScheduledJobs | undefined;
+  readonly #scope: TickScope | undefined = currentTick.getStore();
+  readonly #tick: Tick | undefined;
+  readonly #runsOnEachInstance: boolean;
+
+  constructor(
+    private readonly method: LockedMethod,
+    private readonly instance: object,
+    private readonly manager: LockManager,
+  ) {
+    const scope = this.#scope;
+    this.#jobs = manager instanceof LockManager ? manager.scheduledJobs : undefined;
+    this.#tick = this.#jobs && scope && takeTick(scope, method);
+    this.#runsOnEachInstance = !!scope && !this.#tick && !scope.isInRun && !scope.takenBy && this.#mayBeMeantToRunOnce;
+  }
+
+  /** The call is the run of a job for a scheduled time, so `run` acquires its lock. */
+  get isRun(): boolean {
+    return this.#tick !== undefined;
+  }
+
+  /** The call is a run, or its method has a schedule. Then `skipOrThrow` handles a refusal. */
+  get isJob(): boolean {
+    return this.isRun || roleOf(this.method).isScheduled;
+  }
+
+  warnOfMistakes(): void {
+    const { oncePerTick, workNameOf } = this.method;
+    if (this.#runsOnEachInstance) this.#jobs?.warnOfEveryInstance(this.#name);
+    if (this.#scope?.isRepeatable && oncePerTick && !workNameOf) this.#jobs?.warnOfRepeatedCall(this.#name);
+  }
+
+  run(
+    keyOrKeys: string | readonly string[],
+    options: WithLockOptions,
+    callback: (lock: Lock) => Promise<unknown>,
+  ): Promise<unknown> {
+    const { scheduledJobs: jobs, context } = this.manager;
+    const keys = toKeys(keyOrKeys);
+    const settings = toLockSettings(options, context.defaults);
+    const job = toJob(jobs, this.method, this.instance, keys, this.#tick!);
+    return jobs.run(job, this.#tick!, keys, settings, (lock) => callback(lock as HeldLock));
+  }
+
+  /** Each answer of the lock store ends an outage in which jobs were skipped. */
+  storeResponded(): void {
+    this.#jobs?.outages.responded();
+  }
+
+  /** Logs why the method was not called, although the lock was not refused. */
+  reportSkip(): void {
+    logger.debug(`Skipped ${this.#name}, because ${explainSkip(this.#tick, this.#scope)}.`);
+  }
+
+  /** Logs that the refused call of a job is skipped, or throws `error` if the caller must know about it. */
+  skipOrThrow(error: unknown): void {
+    const [name, jobs, tick] = [this.#name, this.#jobs, this.#tick];
+    if (this.method.onBusy === 'throw') throw removeAdvice(error);
+    if (error instanceof LockBusyError) {
+      this.storeResponded();
+      if (tick && jobs?.overlappingRuns.warnOf(name, tick, error)) return;
+      logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
+    } else if (error instanceof LockShutdownError) {
+      // Other instances continue to run the scheduled methods.
+      logger.debug(`Skipped ${name}, because this application is shutting down.`);
+    } else if (error instanceof LockUnavailableError) {
+      if (jobs?.hasStarted) jobs.outages.skipped(name, error);
+      else logger.error(`Skipped ${name}. ${error.message}`);
+    } else {
+      throw error;
+    }
+  }
+
+  /** Returns the refusal of a call that is no job, without advice that would make each instance repeat scheduled work. */
+  withSafeAdvice(error: unknown): unknown {
+    return this.#runsOnEachInstance ? removeAdvice(error) : error;
+  }
+
+  get #mayBeMeantToRunOnce(): boolean {
+    const { oncePerTick, workNameOf, options } = this.method;
+    return (
+      oncePerTick === undefined &&
+      !workNameOf &&
+      !parallelOption(options) &&
+      !roleOf(this.method).isBackground &&
+      !findScope(() => true)
+    );
+  }
+
+  get #name(): string {
+    return describeMethod(this.instance, this.method.name);
+  }
+}
+
+function explainSkip(tick: Tick | undefined, scope: TickScope | undefined): string {
+  if (tick?.isFalseStart) return 'no run is due when the clocks change';
+  if (scope?.isPaused) return 'it is paused';
+  if (!tick) return 'its work is done';
+  return scope?.waitsForEarlierTime ? '`catchUp` runs an earlier time first' : 'another instance has already run it';
+}
+
+/** Removes the advice to wait for the key: the next instances would run the job again. */
+function removeAdvice(error: unknown): unknown {
+  if (!(error instanceof LockBusyError)) return error;
+  error.message = error.situation;
+  // Loggers print the stack, which contains the message.
+  Error.captureStackTrace(error);
+  return error;
+}
