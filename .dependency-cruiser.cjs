@@ -28,6 +28,25 @@ const layers = Object.entries(MAY_IMPORT).map(([folder, allowed]) => ({
   to: { path: '^lib/', pathNot: `^lib/(${[folder, ...allowed].join('|')})(/|$)` },
 }));
 
+/** The folders of lib/jobs, and what each may import from the others. */
+const JOB_FOLDERS = {
+  record: [],
+  planning: ['record'],
+  storage: ['record'],
+  running: ['planning', 'storage', 'record'],
+  reporting: ['planning', 'storage', 'record'],
+};
+/** These files connect the folders. */
+const JOB_CONNECTORS = 'scheduled-jobs|job-monitor|job-inspector|job-overview|simulated-downtime';
+
+const jobLayers = Object.entries(JOB_FOLDERS).map(([folder, allowed]) => ({
+  name: `jobs-${folder}`,
+  comment: `Of the folders in lib/jobs, ${folder} may import only from ${allowed.join(', ') || 'itself'}. The monitor connects them.`,
+  severity: 'error',
+  from: { path: `^lib/jobs/${folder}/` },
+  to: { path: `^lib/jobs/([^/]+/|${JOB_CONNECTORS})`, pathNot: `^lib/jobs/(${[folder, ...allowed].join('|')})/` },
+}));
+
 /** @param {string} names */
 const modules = (names) => `(^|node_modules/)(${names})(/|$)`;
 
@@ -41,6 +60,7 @@ module.exports = {
       to: { circular: true },
     },
     ...layers,
+    ...jobLayers,
     {
       name: 'only-the-manager-knows-jobs',
       comment: 'Locks work without jobs. `LockManager` connects the two.',

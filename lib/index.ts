@@ -24,9 +24,9 @@ export type {
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from './locks/leader-election.js';
-export type { JobRun, JobStatus, MissedTimes } from './jobs/job-status.js';
+export type { JobRun, JobStatus, MissedTimes } from './jobs/reporting/job-status.js';
 export type { CatchUpOptions } from './jobs/catch-up.options.js';
-export type { IncompleteRun } from './jobs/incomplete-run.js';
+export type { IncompleteRun } from './jobs/planning/incomplete-run.js';
 export type { LockEntry, LockHealth, LockInfo, LockPage, LockQuery } from './locks/lock-info.js';
 export type {
   LockDefaults,

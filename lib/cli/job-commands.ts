@@ -1,6 +1,6 @@
 import { formatCompactDuration } from '../common/format-duration.js';
-import type { JobRun, JobStatus, MissedTimes } from '../jobs/job-status.js';
-import { describePause, describeProblem, isUnattended } from '../jobs/job-messages.js';
+import { describePause, describeProblem, isUnattended } from '../jobs/reporting/job-messages.js';
+import type { JobRun, JobStatus, MissedTimes } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
 import {

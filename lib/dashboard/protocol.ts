@@ -1,5 +1,5 @@
 import type { LossReason } from '../common/errors.js';
-import type { JobRun, MissedTimes } from '../jobs/job-status.js';
+import type { JobRun, MissedTimes } from '../jobs/reporting/job-status.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 
 /** The header that a release request needs. HTML forms can't send it, and browsers send it to another site only if that site allows it. */

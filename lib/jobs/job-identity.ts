@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { JobKind } from './job-kind.js';
 
 /** What the code of an application says about a job. */
 export interface JobDescription {
@@ -11,6 +12,21 @@ export interface JobDescription {
   readonly schedule: string | undefined;
 }
 
+export interface JobLabel {
+  /** The id in marks and events. */
+  readonly id: string;
+  /** Separates the records of one id: the result of a key function, or the name of the cron job that runs the loop. */
+  readonly variant?: string | undefined;
+  readonly name: string;
+  readonly kind: JobKind;
+  /** The first key of its lock. Undefined if only a call reveals it. */
+  readonly key?: string | undefined;
+  /** The key function returns other keys over time. All of them have this record, and each has its own entries in it. */
+  readonly hasChangingKey?: boolean | undefined;
+  /** The `name` in `@Cron`. Stored only with a changing key, which can't tell two jobs apart in a list. */
+  readonly givenName?: string | undefined;
+}
+
 export interface JobIdentity {
   /** Stays the same if a deployment renames the class or the method. */
   readonly id: string;
@@ -21,7 +37,7 @@ export interface JobIdentity {
 export class JobIdentities {
   readonly #byKeys = new Map<string, Map<string, JobDescription>>();
 
-  add(job: JobDescription): void {
+  #add(job: JobDescription): void {
     const keys = JSON.stringify(job.keys);
     this.#byKeys.set(keys, (this.#byKeys.get(keys) ?? new Map<string, JobDescription>()).set(JSON.stringify(job), job));
   }
@@ -35,7 +51,7 @@ export class JobIdentities {
 
   /** Also adds the job, because a lazy module can bring further ones. */
   identify(job: JobDescription): JobIdentity {
-    this.add(job);
+    this.#add(job);
     const { method, givenName, keys, schedule } = job;
     const withSameKeys = [...this.#byKeys.get(JSON.stringify(keys))!.values()];
     const isShared = (field: keyof JobDescription): boolean =>

@@ -1,18 +1,27 @@
 import { readOwner } from '../stores/support/owner.js';
-import { owedEntries } from './incomplete-run.js';
 import { holderOf, markName } from './job-identity.js';
-import { isSettled, type JobRecord, type TimeEntry } from './job-record.js';
-import type { JobState } from './job-status.js';
-import { lost, marked, observed, presumed } from './job-transitions.js';
+import { JOB_KINDS } from './job-kind.js';
 import { hasMark, type JobContext } from './job.js';
-import { JOB_KINDS } from './kinds/job-kind.js';
 import type { OwnJobs } from './own-jobs.js';
-import { keyOf, runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
+import { owedEntries } from './planning/incomplete-run.js';
+import { isSettled, type JobRecord } from './record/job-record.js';
+import { lost, marked, observed, presumed } from './record/job-transitions.js';
+import {
+  hasFailure,
+  isLostExecution,
+  lockKeyOf,
+  tokenOf,
+  type MethodEntry,
+  type TimeEntry,
+} from './record/time-entry.js';
+import type { JobState } from './reporting/job-status.js';
+import { toNoteEvent } from './storage/compatibility.js';
+import { runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
 /** An execution that holds a key, by the record or by the history. */
-type Holding = Pick<TimeEntry, 'token' | 'key' | 'holder' | 'at'>;
+type Holding = Pick<MethodEntry, 'token' | 'key' | 'holder' | 'at'>;
 
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
 export class JobInspector {
@@ -62,7 +71,7 @@ export class JobInspector {
     const own = this.ownJobs.find(id);
     if (!own?.switch) return record;
     // Only a call shows that a job still calls the method.
-    const atStart = own.job.kind === 'called' ? 0 : record.forgottenAt;
+    const atStart = JOB_KINDS[own.job.kind].isLoop ? 0 : record.forgottenAt;
     const { forgottenAt = atStart } = this.ownJobs.activityOf(own.job);
     const isForgotten = record.schedules.length === 0 && record.forgottenAt > forgottenAt;
     return isForgotten ? record : observed(record, own, own.switch, readAt);
@@ -70,7 +79,9 @@ export class JobInspector {
 
   async #findGoneTokens(job: KnownJob): Promise<Set<number>> {
     const runs = runsOf(withRecordedEnds(job)).filter(({ type }) => type === 'running');
-    const entries = job.record.times.filter(({ state, aliveUntil }) => state === 'running' && aliveUntil === undefined);
+    const entries = job.record.times
+      .filter((entry) => entry.type === 'method')
+      .filter(({ state }) => state === 'running');
     const holdings = new Map([...runs.map(toHolding), ...entries].map((holding) => [holding.token, holding]));
     const gone = [...holdings.values()].map(async (each) => ((await this.hasLostKey(job, each)) ? each.token : []));
     return new Set((await Promise.all(gone)).flat());
@@ -80,8 +91,7 @@ export class JobInspector {
     const { label, times } = job.record;
     const now = job.readAt;
     for (const entry of times) {
-      const isGone = entry.aliveUntil === undefined ? gone.has(entry.token) : entry.aliveUntil <= now;
-      if (entry.state === 'running' && isGone) this.records.change(label, (record, at) => lost(record, entry, at));
+      if (isLostExecution(entry, gone, now)) this.records.change(label, (record, at) => lost(record, entry, at));
     }
     this.records.change(label, () => this.#observed(job));
     const view = this.view(job);
@@ -89,7 +99,7 @@ export class JobInspector {
     const notes = await Promise.all(unsettled.map((entry) => this.#addMark(job, entry)));
     // New times can have pushed the end of a run out of the record.
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
-      gone.has(token) ? 'lost' : times.find((entry) => entry.token === token)?.state,
+      gone.has(token) ? 'lost' : times.find((entry) => tokenOf(entry) === token)?.state,
     );
     return { record: this.view(job), events, now };
   }
@@ -97,7 +107,7 @@ export class JobInspector {
   /** A run only seems to be incomplete if its process could not record its end. Returns the note for the history. */
   async #addMark(job: KnownJob, entry: TimeEntry): Promise<JobEvents> {
     const { label } = job.record;
-    const key = entry.key ?? label.key;
+    const key = lockKeyOf(entry) ?? label.key;
     const found =
       key === undefined ? [] : marksOf(job, entry).map((mark) => hasMark(this.context, key, mark).catch(() => false));
     if (!(await Promise.all(found)).includes(true)) return [];
@@ -105,11 +115,11 @@ export class JobInspector {
     // A mark expires long before the record and the history.
     await this.history.inBackground(() => this.records.save(label));
     const last = job.events.at(-1);
-    if (!last || (entry.token === 0 && !entry.isCall)) return [];
+    if (!last || (tokenOf(entry) === 0 && entry.type !== 'call')) return [];
     const note: JobNote = {
       kind: 'marked',
       scheduledAt: entry.time,
-      ...(entry.isCall ? { mark: entry.mark } : { afterToken: entry.token }),
+      ...(entry.type === 'call' ? { mark: entry.mark } : { afterToken: tokenOf(entry) }),
     };
     const event = toNoteEvent(last, note, this.history.now, key);
     const { name, type, ...stored } = event;
@@ -118,27 +128,12 @@ export class JobInspector {
   }
 }
 
-/** Repeats the fields of the last event, because earlier releases take the schedule from it. */
-export function toNoteEvent(last: JobEvents[number], note: JobNote, now: number, key = keyOf(last)): JobEvents[number] {
-  return {
-    ...last,
-    type: 'note',
-    at: Math.max(last.at, now),
-    key,
-    recorded: true,
-    wasOff: undefined,
-    afterPause: undefined,
-    run: undefined,
-    note,
-  };
-}
-
 /** Returns the marks of which each shows that the work of the entry is done. A failed run leaves them too. */
-function marksOf({ record: { label }, events }: KnownJob, { time, state, hasFailed, mark }: TimeEntry): string[] {
-  if (mark !== undefined) return [mark];
-  if (!JOB_KINDS[label.kind].hasOneRun || state === 'failed' || hasFailed) return [];
+function marksOf({ record: { label }, events }: KnownJob, entry: TimeEntry): string[] {
+  if (entry.type === 'call') return entry.mark === undefined ? [] : [entry.mark];
+  if (!JOB_KINDS[label.kind].hasOneRun || hasFailure(entry)) return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
-  return [...names].map((name) => markName(name, time));
+  return [...names].map((name) => markName(name, entry.time));
 }
 
 function toHolding({ run }: RunEvent): Holding {
@@ -146,7 +141,7 @@ function toHolding({ run }: RunEvent): Holding {
 }
 
 function withRecordedEnds({ record, events }: KnownJob): JobEvents {
-  return withEnds(events, (token) => record.times.find((entry) => entry.token === token)?.state);
+  return withEnds(events, (token) => record.times.find((entry) => tokenOf(entry) === token)?.state);
 }
 
 /** Adds the end of runs whose process could not write it to the history. */

@@ -1,22 +1,32 @@
 import { AsyncResource } from 'node:async_hooks';
 import { DeadlineTimer } from '../common/deadline-timer.js';
-import { withAbandonedRun } from './abandoned-run.js';
+import type { JobLabel } from './job-identity.js';
 import type { JobInspector } from './job-inspector.js';
+import { JOB_KINDS } from './job-kind.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
-import { CHECK_ROUND_MS, IDLE_CHECK_MS, planJob, URGENT_CHECK_MS, type Plan } from './job-planner.js';
-import { recordIdOf, type JobLabel, type JobRecord, type TimeEntry } from './job-record.js';
-import { LONGEST_DEPLOYMENT_MS, settled } from './job-transitions.js';
-import { JobWarnings } from './job-warnings.js';
 import type { JobContext } from './job.js';
 import type { OwnJob, OwnJobs } from './own-jobs.js';
+import {
+  CHECK_ROUND_MS,
+  IDLE_CHECK_MS,
+  planJob,
+  URGENT_CHECK_MS,
+  WATCH_MS,
+  type Plan,
+} from './planning/job-planner.js';
+import { withAbandonedRun } from './record/abandoned-run.js';
+import { recordIdOf, type JobRecord } from './record/job-record.js';
+import { settled } from './record/job-transitions.js';
+import { isLostExecution, type MethodEntry, type TimeEntry } from './record/time-entry.js';
+import { JobWarnings } from './reporting/job-warnings.js';
+import type { RunObserver } from './running/run-observer.js';
+import { toAnnouncement } from './storage/compatibility.js';
 import type { JobEvents } from './storage/job-events.js';
-import { toEvent, type JobHistory } from './storage/job-history.js';
+import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
 /** Several changes that follow each other, as at the start of an application, share one check. */
 const SOON_MS = 1000;
-/** While another instance runs a job. This asks only for its key. */
-export const WATCH_MS = 2000;
 /** The end of a run is recorded before its key is released, which usually takes less than this. */
 const RELEASE_MS = 100;
 /** A timer can be slightly early. */
@@ -34,13 +44,13 @@ export interface MonitorContext {
 
 /** When to look at a job again, by the monotonic clock. Each step costs more than the one before. */
 interface Agenda {
-  /** The keys of the executions on other instances. */
+  /** When to ask for the keys of the executions on other instances. */
   watchAt: number;
-  /** The record. */
+  /** When to read the record. */
   readAt: number;
-  /** The record, the history and the marks. */
+  /** When to read the record, the history and the marks. */
   inspectAt: number;
-  running: readonly TimeEntry[];
+  running: readonly MethodEntry[];
   /** What the last inspection has found. */
   incomplete: Plan['incomplete'];
   registeredAt: number | undefined;
@@ -49,7 +59,7 @@ interface Agenda {
 }
 
 /** Reads the records, plans, and acts: reports incomplete runs, and starts those that are to be repeated. */
-export class JobMonitor {
+export class JobMonitor implements RunObserver {
   readonly #warnings: JobWarnings;
   readonly #agendas = new Map<string, Agenda>();
   readonly #timer: DeadlineTimer;
@@ -85,7 +95,7 @@ export class JobMonitor {
     if (!this.isRunning) return;
     const job = this.jobs.records.of(label);
     // Only its first call has revealed that this instance has the job.
-    if (label.kind === 'called' && !this.jobs.ownJobs.find(job.id)) this.jobs.ownJobs.refresh();
+    if (JOB_KINDS[label.kind].isLoop && !this.jobs.ownJobs.find(job.id)) this.jobs.ownJobs.refresh();
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
     if (plan.start) this.check(label, RELEASE_MS);
@@ -184,8 +194,7 @@ export class JobMonitor {
   #needsInspection(job: KnownJob, goneTokens: readonly number[]): boolean {
     const view = this.jobs.inspector.view(job);
     const { incomplete, earlier } = this.#plan(job, view);
-    const isLost = ({ state, token, aliveUntil = Infinity }: TimeEntry): boolean =>
-      state === 'running' && (goneTokens.includes(token) || aliveUntil <= job.readAt);
+    const isLost = (entry: TimeEntry): boolean => isLostExecution(entry, new Set(goneTokens), job.readAt);
     return (
       JSON.stringify(incomplete) !== JSON.stringify(this.#agendaOf(job.id).incomplete) ||
       earlier.length > 0 ||
@@ -230,7 +239,7 @@ export class JobMonitor {
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
     // Nobody may read the log of a script.
     if (plan.earlier.length > 0 && ownJobs.host!.isReady()) {
-      records.change(own.job, (current, now) => withAbandonedRun(current, plan.earlier, own.schedule, now));
+      records.change(own.job, (current, now) => withAbandonedRun(current, plan.earlierEntries, own.schedule, now));
       records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
       if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);
     }
@@ -239,29 +248,20 @@ export class JobMonitor {
     if (own.switch?.isOn) this.#warnings.reportLeftBacklog(id, record, own.schedule);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
-      own.switch?.isOn && own.job.kind !== 'called' && this.#announce(own, record, events),
+      own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, events),
     ]);
     if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
   }
 
-  /** Writes the schedule to the history if it is new there. Otherwise each restart would postpone `overdueAt` in earlier releases. */
-  async #announce(own: OwnJob, { schedules, pause }: JobRecord, events: JobEvents): Promise<void> {
+  async #announce(own: OwnJob, record: JobRecord, events: JobEvents): Promise<void> {
     const { context, history } = this.jobs;
     const agenda = this.#agendaOf(recordIdOf(own.job));
     const isFirst = !agenda.hasAnnounced;
-    const last = events.findLast(({ type }) => type === 'scheduled') ?? events.findLast(({ note }) => !note);
-    // The later of both clocks: a time that has passed for other instances must not look missed.
-    const event = toEvent(own, Math.max(context.runtime.clock.wall(), history.now));
-    const isSame = (['id', 'schedule', 'zone', 'catchUpMs'] as const).every((field) => last?.[field] === event[field]);
-    const wasOff = isSame && schedules[0]!.since > last!.at;
-    // Another version may have announced its own schedule since, which counts until its deployment turns out to be undone.
-    const mayReplace = !last || isFirst || event.at - last.at > LONGEST_DEPLOYMENT_MS;
-    const isRenamed = isFirst && last?.name !== own.job.name;
     agenda.hasAnnounced = true;
-    if (!wasOff && !isRenamed && (isSame || !mayReplace)) return;
-    const resumedAt = pause?.until ?? pause?.earlierUntil ?? 0;
-    const afterPause = wasOff && resumedAt > last!.at ? own.schedule.timeAfter!(resumedAt) : undefined;
-    await history.record(own.job.name, 'scheduled', { ...event, wasOff: wasOff || undefined, afterPause });
+    // The later of both clocks counts, so that a time that has passed for other instances does not look missed.
+    const event = toAnnouncement(own, record, events, isFirst, Math.max(context.runtime.clock.wall(), history.now));
+    if (!event) return;
+    await history.record(own.job.name, 'scheduled', event);
     // Another instance may have started at the same moment, with another schedule or a job of the same name.
     if (isFirst) this.checkAll();
   }
@@ -272,9 +272,9 @@ export class JobMonitor {
     const own = ownJobs.find(job.id);
     if (!own || !plan.start || !ownJobs.host!.isReady()) return;
     const activity = ownJobs.activityOf(own.job);
-    if (activity.tokens.size > 0 || this.#now < activity.pausedUntil) return;
-    // A calling job has other keys in each call.
-    const key = own.job.kind === 'called' ? undefined : own.job.key;
+    if (activity.locks.size > 0 || this.#now < activity.pausedUntil) return;
+    // A loop has other keys in each call.
+    const key = JOB_KINDS[own.job.kind].isLoop ? undefined : own.job.key;
     const isLocked = key !== undefined && (await context.store.inspect?.(key))?.locked;
     if (isLocked || stopped.aborted || !own.trigger.switch()?.isOn) return;
     // Another decorator may keep the tick from the method, and must not be called every few seconds.
@@ -293,7 +293,8 @@ export class JobMonitor {
 
   #follow({ id, record }: KnownJob, { running, checkAt }: Plan): void {
     const agenda = this.#agendaOf(id);
-    const { tokens } = this.jobs.ownJobs.activityOf(record.label);
+    const { locks } = this.jobs.ownJobs.activityOf(record.label);
+    const tokens = new Set([...locks].map(({ fencingToken }) => fencingToken));
     agenda.running = running.filter(({ token }) => !tokens.has(token));
     agenda.watchAt = agenda.running.length > 0 ? Math.min(agenda.watchAt, this.#now + WATCH_MS) : Infinity;
     agenda.readAt = this.#now + checkAt - this.jobs.history.now + TIMER_SLACK_MS;

@@ -1,14 +1,17 @@
 import { LockOptionsError } from '../common/errors.js';
-import { withResolvedRun } from './abandoned-run.js';
-import { latestEntry, toIncompleteRun } from './incomplete-run.js';
-import { toAttention, type Attention, type WatchedJob } from './job-attention.js';
-import { toNoteEvent, type JobInspector } from './job-inspector.js';
-import { describeIgnoredPause, RETRY_REMEDY } from './job-messages.js';
-import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './job-record.js';
-import { toStatus, toUniqueNames, type JobState, type JobStatus } from './job-status.js';
-import { decided, forgotten, paused, resumed, withEntry, type Transition } from './job-transitions.js';
+import type { JobInspector } from './job-inspector.js';
+import { JOB_KINDS } from './job-kind.js';
 import type { JobContext } from './job.js';
 import type { OwnJobs } from './own-jobs.js';
+import { latestEntry, toIncompleteRun } from './planning/incomplete-run.js';
+import { withResolvedRun } from './record/abandoned-run.js';
+import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './record/job-record.js';
+import { decided, forgotten, paused, resumed, withEntry, type Transition } from './record/job-transitions.js';
+import { tokenOf } from './record/time-entry.js';
+import { toAttention, type Attention, type WatchedJob } from './reporting/job-attention.js';
+import { describeIgnoredPause, RETRY_REMEDY } from './reporting/job-messages.js';
+import { toStatus, toUniqueNames, type JobState, type JobStatus } from './reporting/job-status.js';
+import { isPauseIgnored, toNoteEvent } from './storage/compatibility.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
 
@@ -99,7 +102,7 @@ export class JobOverview {
     const incomplete = entry && toIncompleteRun(undecided, entry, job.now);
     if (!incomplete || entry.time !== Number(expected ?? entry.time)) return undefined;
     if (kind === 'retry' && incomplete.resolveOnly) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
-    const { time, token: afterToken } = entry;
+    const [{ time }, afterToken] = [entry, tokenOf(entry)];
     const last = job.events.at(-1);
     if (last) {
       const {
@@ -125,8 +128,7 @@ export class JobOverview {
       by === undefined ? resumed(current, now) : paused(current, by.slice(0, LONGEST_REQUESTER), now);
     const record = this.records.change(job.record.label, change);
     await this.#save(job);
-    const lastRun = job.events.findLast(({ run }) => run);
-    if (by !== undefined && lastRun && !lastRun.recorded) this.context.log.warn(describeIgnoredPause(name));
+    if (by !== undefined && isPauseIgnored(job.events)) this.context.log.warn(describeIgnoredPause(name));
     return record;
   }
 
@@ -158,10 +160,11 @@ export class JobOverview {
   }
 }
 
-/** Whether a calling job has another name now: another caller with its schedule has first appeared at its next time. */
+/** Whether a loop has another name now: another cron job with its schedule has first appeared at its next time. */
 function hasSuccessor({ label, schedules: [current], times }: JobRecord, others: readonly JobRecord[]): boolean {
   const { text, nextAt = Infinity } = current!;
-  if (label.kind !== 'called' || times.some(({ time, executions }) => executions > 0 && time >= nextAt)) return false;
+  if (!JOB_KINDS[label.kind].isLoop || times.some(({ time, executions }) => executions > 0 && time >= nextAt))
+    return false;
   return others.some(
     ({ label: { id, variant }, schedules: [other] }) =>
       id === label.id &&

@@ -4,7 +4,8 @@ import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { CatchUp } from './catch-up.options.js';
-import type { JobLabel } from './job-record.js';
+import type { JobLabel } from './job-identity.js';
+import type { JobKind } from './job-kind.js';
 import type { JobSettings } from './job.options.js';
 
 /** When a job runs. All times of jobs are in ms since 1970. */
@@ -44,10 +45,10 @@ export interface Tick {
 export interface Repeat {
   /** `decorator`: a decorator above `@WithLock` calls the method again after an error. */
   readonly reason: 'catchUp' | 'requested' | 'decorator' | 'test';
-  /** The token of the previous execution. A calling job holds no lock, so the number of its executions stands for it. */
+  /** The fencing token of the previous execution, or 0 if that has held no lock. */
   readonly afterToken: number;
-  /** The record that asks for the execution. A calling job has one for each method that it calls. */
-  readonly recordId?: string;
+  /** Set if a loop is repeated. It has a record for each method that it calls, and one of them asks for the execution. */
+  readonly loop?: { readonly recordId: string; readonly execution: number };
   /** Whether that execution has left the marks of the scheduled time. */
   readonly hasFailed?: boolean;
 }
@@ -55,32 +56,43 @@ export interface Repeat {
 export type TimedTick = Tick & { readonly time: number };
 
 /** A tick, as the code that the scheduler has started sees it. */
-export interface TickScope {
+export interface SchedulerScope {
+  readonly type: 'scheduler';
   readonly tick: Tick;
-  /** How often each job has been called with each key. */
-  readonly calls: Map<string, number>;
-  /** The scheduled method, once it has been called. */
-  takenBy?: object;
-  /** The tick for its next call, if the last one has thrown. */
-  retryTick?: Tick | undefined;
-  /** Whether this instance has started work for the tick. Then a shutdown does not skip its further calls. */
-  hasWorked?: boolean;
-  /** Resolves when the scheduled code has ended. Undefined if it has returned no promise. */
-  ended?: Promise<unknown>;
-  /** Whether a call was skipped because an operator has paused its job. */
-  isPaused?: boolean;
-  /** Whether a call was skipped because `catchUp` has to run an earlier time first. */
-  waitsForEarlierTime?: boolean;
-  /** Whether only one instance runs this code for the tick. */
-  readonly isInRun?: boolean;
-  /** Whether `catchUp` or an operator can start that run again. */
-  readonly isRepeatable?: boolean;
+  /** The scheduled method once it has been called, and the tick for its next call if the last one has thrown. */
+  owner?: { readonly method: object; retryTick?: Tick | undefined };
+  /** Resolves with the outcome of the scheduled code. Undefined if that code has returned no promise. */
+  ended?: Promise<PromiseSettledResult<unknown>>;
 }
+
+/** A tick, as the code inside of a run sees it. Only one instance runs this code. */
+export interface RunScope {
+  readonly type: 'run';
+  readonly tick: Tick;
+  readonly kind: JobKind;
+}
+
+export type TickScope = SchedulerScope | RunScope;
 
 export const currentTick = new AsyncLocalStorage<TickScope | undefined>();
 
 export function runWithTick<T>(tick: Tick | undefined, callback: () => T): T {
-  return currentTick.run(tick && { tick, calls: new Map() }, callback);
+  return currentTick.run(tick && { type: 'scheduler', tick }, callback);
+}
+
+/** Returns undefined outside of a tick, and inside of a run. */
+export function findSchedulerScope(): SchedulerScope | undefined {
+  const scope = currentTick.getStore();
+  return scope?.type === 'scheduler' ? scope : undefined;
+}
+
+/** Makes the promise a part of the scheduled code, which has failed if any of its parts rejects. */
+export function addScheduledWork(scope: SchedulerScope, work: PromiseLike<unknown>): void {
+  const earlier = scope.ended;
+  scope.ended = Promise.allSettled([work]).then(async ([result]) => {
+    const first = await earlier;
+    return first?.status === 'rejected' ? first : result;
+  });
 }
 
 /** What the decorators of a method say about its runs. */
@@ -190,6 +202,22 @@ export interface RunOutcome {
   /** What the method has returned or thrown. */
   readonly settled?: PromiseSettledResult<unknown>;
 }
+
+/**
+ * Why the method of a job was not called, although its lock was not refused.
+ * - `done`: a mark or the record shows that another instance has had the run.
+ * - `waiting`: `catchUp` has to run an earlier time first.
+ * - `not repeated`: `catchUp` repeats the loop for another method.
+ */
+export type SkipReason = 'done' | 'paused' | 'waiting' | 'false start' | 'not repeated';
+
+/** What has become of one call of the method of a job. */
+export type CallOutcome =
+  | { readonly type: 'returned'; readonly value: unknown }
+  | { readonly type: 'threw'; readonly error: unknown }
+  | { readonly type: 'skipped'; readonly reason: SkipReason }
+  /** The call has not got its lock, or could not record its start. */
+  | { readonly type: 'refused'; readonly error: unknown };
 
 export type JobExecution = (lock: JobLock) => Promise<RunOutcome>;
 

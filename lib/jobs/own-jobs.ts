@@ -1,7 +1,9 @@
-import type { JobIdentities } from './job-identity.js';
-import { recordIdOf, type JobLabel } from './job-record.js';
-import type { ScheduledJob } from './job-transitions.js';
-import type { Job, JobContext, JobHost, JobTrigger, Switch } from './job.js';
+import type { JobIdentities, JobLabel } from './job-identity.js';
+import { JOB_KINDS } from './job-kind.js';
+import type { Job, JobContext, JobHost, JobLock, JobSchedule, JobTrigger, Switch } from './job.js';
+import { recordIdOf } from './record/job-record.js';
+import type { ScheduledJob } from './record/job-transitions.js';
+import { findFormerNames } from './storage/compatibility.js';
 import type { JobRecords } from './storage/job-records.js';
 
 /** A job that the scheduler of this instance has, or a method that such a job calls. */
@@ -15,8 +17,8 @@ export interface OwnJob extends ScheduledJob {
 
 /** What this instance does with a job. */
 export interface Activity {
-  /** The tokens of its running executions. */
-  readonly tokens: Set<number>;
+  /** The locks of its running executions. An execution can outlast its lock. */
+  readonly locks: Set<JobLock>;
   /** A tick has found the times before this one done. */
   doneBefore: number;
   /** No further execution is started until this time of the monotonic clock, unless the last one reaches the method. */
@@ -53,12 +55,13 @@ export class OwnJobs {
   refresh(): void {
     const { host } = this;
     if (!host) return;
-    const labels = this.records.all.map(({ record }) => record.label).filter(({ kind }) => kind === 'called');
+    const labels = this.records.all.map(({ record }) => record.label).filter(({ kind }) => JOB_KINDS[kind].isLoop);
     const ids = labels.length > 0 ? this.identities.ids : undefined;
     const called = labels.flatMap((label) => {
       const trigger = label.variant !== undefined && ids!.has(label.id) && host.findCaller(label.variant);
-      const { catchUpMs, catchUpRules } = this.calledMethods.get(label.id) ?? {};
-      return trigger ? this.#toOwnJob({ ...label, catchUpMs, catchUpRules }, trigger, true) : [];
+      // The method has the options, and the record has what only a call reveals.
+      const job = { catchUpMs: undefined, ...this.calledMethods.get(label.id), ...label };
+      return trigger ? this.#toOwnJob(job, trigger, true) : [];
     });
     const scheduled = host.jobs.flatMap((each) =>
       this.#toOwnJob(this.place(each.describe()), each.trigger, each.hasOwnZone),
@@ -76,17 +79,23 @@ export class OwnJobs {
     return hasChangingKey ? { ...job, variant: undefined, hasChangingKey } : job;
   }
 
+  /** Returns the job with the schedule of a tick, as transitions and events take it. */
+  scheduled(job: Job, schedule: JobSchedule): ScheduledJob {
+    return { job, schedule };
+  }
+
   activityOf(job: JobLabel): Activity {
     const id = recordIdOf(job);
-    const activity = this.#activities.get(id) ?? { tokens: new Set(), doneBefore: 0, pausedUntil: 0, wasOn: false };
+    const activity = this.#activities.get(id) ?? { locks: new Set(), doneBefore: 0, pausedUntil: 0, wasOn: false };
     this.#activities.set(id, activity);
     return activity;
   }
 
-  /** Returns the other names under which the release f471796 has run the job. Its marks have only the name. */
+  /** Returns the other names under which the job can have marks. */
   formerNames(id: string): string[] {
-    const names = new Set(this.records.find(id)?.events.flatMap((event) => (event.id ? [] : event.name)));
-    return [...names].filter((name) => !this.all.some(({ job }) => job.name === name));
+    return findFormerNames(this.records.find(id)?.events ?? []).filter(
+      (name) => !this.all.some(({ job }) => job.name === name),
+    );
   }
 
   #toOwnJob(job: Job, trigger: JobTrigger, hasOwnZone: boolean): OwnJob[] {

@@ -1,57 +1,82 @@
 import { setMaxListeners } from 'node:events';
+import type { LockBusyError, LockUnavailableError } from '../common/errors.js';
 import { toPrintable } from '../common/printable.js';
-import { JobIdentities } from './job-identity.js';
+import { JobIdentities, type JobDescription, type JobIdentity } from './job-identity.js';
 import { JobInspector } from './job-inspector.js';
-import {
-  describeDoubleRegistration,
-  describeEveryInstance,
-  describeRepeatedCall,
-  describeSharedState,
-} from './job-messages.js';
-import { JobMonitor } from './job-monitor.js';
-import { JobOutages } from './job-outages.js';
+import { JOB_KINDS } from './job-kind.js';
+import { JobMonitor, type MonitorContext } from './job-monitor.js';
 import { JobOverview } from './job-overview.js';
-import { recordIdOf, type Decision } from './job-record.js';
-import type { Job, JobCallback, JobContext, JobHost, JobKeys, RunSettings, Tick } from './job.js';
-import { CallingJobs } from './kinds/calling-jobs.js';
-import { OverlappingRuns } from './overlapping-runs.js';
+import {
+  findSchedulerScope,
+  type CallOutcome,
+  type Job,
+  type JobCallback,
+  type JobContext,
+  type JobHost,
+  type JobKeys,
+  type RunSettings,
+  type SchedulerScope,
+  type Tick,
+} from './job.js';
 import { OwnJobs } from './own-jobs.js';
-import { ScheduledRun } from './scheduled-run.js';
-import { SkippedCalls } from './skipped-calls.js';
+import { recordIdOf, type Decision } from './record/job-record.js';
+import type { WatchedJob } from './reporting/job-attention.js';
+import type { JobStatus } from './reporting/job-status.js';
+import { CallSteps } from './running/call-steps.js';
+import { JobOutages } from './running/job-outages.js';
+import { Loops } from './running/loops.js';
+import { MethodSteps } from './running/method-steps.js';
+import { OverlappingRuns } from './running/overlapping-runs.js';
+import { describeDoubleRegistration, describeEveryInstance, describeRepeatedCall } from './running/run-messages.js';
+import { isFromMonitor, type JobInvocation, type RunContext } from './running/run-steps.js';
+import { ScheduledRun } from './running/scheduled-run.js';
+import { SkippedCalls } from './running/skipped-calls.js';
+import { catchUpAtOnce, findOwnJob } from './simulated-downtime.js';
 import { JobHistory } from './storage/job-history.js';
 import { JobRecords } from './storage/job-records.js';
 
 /** The scheduled jobs of one lock manager. */
 export class ScheduledJobs {
-  readonly identities = new JobIdentities();
-  readonly history: JobHistory;
-  readonly records: JobRecords;
-  readonly ownJobs: OwnJobs;
-  readonly inspector: JobInspector;
-  readonly overview: JobOverview;
-  readonly monitor: JobMonitor;
-  readonly skippedCalls: SkippedCalls;
-  readonly callers: CallingJobs;
-  readonly outages: JobOutages;
-  readonly overlappingRuns: OverlappingRuns;
+  readonly #identities = new JobIdentities();
+  readonly #parts: MonitorContext;
+  readonly #monitor: JobMonitor;
+  readonly #runs: RunContext;
+  readonly #loops: Loops;
   readonly #warnings = new Set<string>();
   readonly #stopping = new AbortController();
-  readonly stopped: AbortSignal = this.#stopping.signal;
 
-  constructor(readonly context: JobContext) {
-    setMaxListeners(0, this.stopped);
-    this.history = new JobHistory(context);
-    this.records = new JobRecords(this.history, () =>
-      this.ownJobs.all.map(({ job, schedule }) => ({ label: job, schedule })),
+  constructor(private readonly context: JobContext) {
+    const stopped = this.#stopping.signal;
+    setMaxListeners(0, stopped);
+    const history = new JobHistory(context);
+    const records: JobRecords = new JobRecords(history, () =>
+      ownJobs.all.map(({ job, schedule }) => ({ label: job, schedule })),
     );
-    this.ownJobs = new OwnJobs(context, this.identities, this.records);
-    this.inspector = new JobInspector(context, this.history, this.records, this.ownJobs);
-    this.overview = new JobOverview(context, this.history, this.records, this.inspector, this.ownJobs);
-    this.monitor = new JobMonitor(this);
-    this.skippedCalls = new SkippedCalls(context, this.monitor, this.stopped);
-    this.callers = new CallingJobs(this);
-    this.outages = new JobOutages(context);
-    this.overlappingRuns = new OverlappingRuns(context, this.monitor);
+    const ownJobs = new OwnJobs(context, this.#identities, records);
+    const inspector = new JobInspector(context, history, records, ownJobs);
+    const overview = new JobOverview(context, history, records, inspector, ownJobs);
+    this.#parts = { context, history, records, ownJobs, inspector, overview, stopped };
+    const monitor = (this.#monitor = new JobMonitor(this.#parts));
+    this.#runs = {
+      ...{ context, history, records, ownJobs, monitor, stopped },
+      outages: new JobOutages(context),
+      overlappingRuns: new OverlappingRuns(context, monitor),
+      skippedCalls: new SkippedCalls(context, monitor, stopped),
+      workingTicks: new WeakSet(),
+      inspect: (jobs) => inspector.inspect(jobs),
+      warnOnce: (message, topic) => this.#warnOnce(message, topic),
+    };
+    this.#loops = new Loops(this.#runs);
+  }
+
+  /** Returns the id and the name of a job. They depend on the other jobs, so identify all of them before `start`. */
+  identify(job: JobDescription): JobIdentity {
+    return this.#identities.identify(job);
+  }
+
+  /** Makes a method with `oncePerTick` known, so that `catchUp` can repeat its loop before this instance has called it. */
+  addCalledMethod(job: Job): void {
+    this.#parts.ownJobs.calledMethods.set(job.id, job);
   }
 
   /** Registers the jobs of the application, and begins to report the problems of all jobs. */
@@ -63,22 +88,63 @@ export class ScheduledJobs {
     const ids = jobs.map(recordIdOf);
     const doubled = new Set(jobs.filter((_, index) => ids.indexOf(ids[index]!) < index).map(({ name }) => name));
     if (doubled.size > 0) this.context.log.warn(describeDoubleRegistration([...doubled]));
-    this.ownJobs.host = host;
-    this.monitor.checkAll();
+    this.#parts.ownJobs.host = host;
+    this.#monitor.checkAll();
   }
 
   get hasStarted(): boolean {
-    return this.ownJobs.host !== undefined;
+    return this.#parts.ownJobs.host !== undefined;
   }
 
-  /** Resolves with undefined if another instance has done the run. Rejects if the call does not get its lock. */
-  run(described: Job, tick: Tick, keys: JobKeys, settings: RunSettings, callback: JobCallback): Promise<unknown> {
-    const job = this.ownJobs.place(described);
-    const isRepeatedCall = job.kind === 'called' && tick.repeat?.reason === 'catchUp';
-    if (isRepeatedCall && !this.callers.takesPart(job, tick)) return Promise.resolve(undefined);
-    // The calling job is repeated, but each of its calls is made as in the first execution.
-    const ownTick = isRepeatedCall ? { ...tick, repeat: undefined } : tick;
-    return new ScheduledRun(this, job, ownTick, keys, settings, callback).start();
+  /** Runs one call of the method of a job. Never rejects. */
+  async run(
+    described: Job,
+    tick: Tick,
+    keys: JobKeys,
+    settings: RunSettings,
+    callback: JobCallback,
+  ): Promise<CallOutcome> {
+    if (tick.isFalseStart) return { type: 'skipped', reason: 'false start' };
+    const job = this.#parts.ownJobs.place(described);
+    const scope = findSchedulerScope();
+    const call: JobInvocation = { job, tick, scope, keys, settings, callback };
+    if (!JOB_KINDS[job.kind].isLoop)
+      return new ScheduledRun(this.#runs, call, new MethodSteps(this.#runs, call)).start();
+    const loop = this.#loops.join(job, scope!);
+    if (!loop) return { type: 'skipped', reason: 'not repeated' };
+    // If `catchUp` repeats the loop, each of its calls is made as in the first execution.
+    const loopCall = isFromMonitor(tick) ? { ...call, tick: { ...tick, repeat: undefined } } : call;
+    return new ScheduledRun(this.#runs, loopCall, new CallSteps(this.#runs, loopCall, loop)).start();
+  }
+
+  /** Must be called when the scheduler has started the code of a cron job. */
+  ticked(scope: SchedulerScope): void {
+    this.#loops.ticked(scope);
+  }
+
+  /** Must be called when the application has started or stopped a job in the scheduler. */
+  schedulerChanged(): void {
+    this.#monitor.schedulerChanged();
+  }
+
+  /** Must be called when a node of the store is back, because it may have lost its data. */
+  storeReturned(): void {
+    this.#monitor.checkAll();
+  }
+
+  /** Must be called when the manager has acquired a lock, or has found it taken. */
+  storeResponded(): void {
+    this.#runs.outages.responded();
+  }
+
+  /** Logs a run that is skipped because the store is unavailable. */
+  reportOutage(method: string, error: LockUnavailableError): void {
+    this.#runs.outages.skipped(method, error);
+  }
+
+  /** Warns if a run is skipped because an earlier one has not ended. Returns whether it did. */
+  reportOverlap(method: string, tick: Tick, error: LockBusyError): boolean {
+    return this.#runs.overlappingRuns.warnOf(method, tick, error);
   }
 
   /** Must be called if a scheduled job without a lock calls a locked method that does not run once for each tick. */
@@ -91,28 +157,50 @@ export class ScheduledJobs {
     this.#warnOnce(describeRepeatedCall(method));
   }
 
-  /** Must be called if the record has a run for the same scheduled time with another key. */
-  warnOfSharedState(name: string, key: string, otherKey: string): void {
-    this.#warnOnce(describeSharedState(name, key, otherKey), `keys of ${name}`);
-  }
-
   #warnOnce(message: string, topic = message): void {
     if (!this.#warnings.has(topic)) this.context.log.warn(message);
     this.#warnings.add(topic);
   }
 
+  /** Reads all jobs. */
+  async list(): Promise<JobStatus[]> {
+    return (await this.#parts.overview.readAll()).map(({ status }) => status);
+  }
+
+  /** Returns the jobs as they were up to a minute ago. Never rejects. */
+  recent(): Promise<readonly WatchedJob[]> {
+    return this.#parts.overview.recent();
+  }
+
+  /** Removes a job until it runs again. Returns false if there is no job with this name. */
+  forget(name: string): Promise<boolean> {
+    return this.#parts.overview.forget(name);
+  }
+
   /** Records the decision of an operator about the incomplete run of a job. */
   async decide(name: string, decision: Decision['kind'], scheduledAt: Date | undefined): Promise<boolean> {
-    const record = await this.overview.decide(name, decision, scheduledAt);
-    if (record) this.monitor.check(record.label, 0);
+    const record = await this.#parts.overview.decide(name, decision, scheduledAt);
+    if (record) this.#monitor.check(record.label, 0);
     return record !== undefined;
   }
 
   /** @param by undefined resumes the job. Returns false if there is no job with this name. */
   async setPause(name: string, by: string | undefined): Promise<boolean> {
-    const record = await this.overview.setPause(name, by);
-    if (record) this.monitor.check(record.label, 0);
+    const record = await this.#parts.overview.setPause(name, by);
+    if (record) this.#monitor.check(record.label, 0);
     return record !== undefined;
+  }
+
+  /**
+   * Acts as if no instance had run for `downtimeMs`, and makes all attempts of `catchUp` at once. Tests of applications use
+   * this. Returns false if the scheduler does not run the job.
+   */
+  async simulateDowntime(name: string, caller: string | undefined, downtimeMs: number): Promise<boolean> {
+    const parts = { ...this.#parts, loops: this.#loops };
+    const own = await findOwnJob(parts, name, caller);
+    if (!own?.switch?.isOn) return false;
+    await catchUpAtOnce(parts, own, downtimeMs);
+    return true;
   }
 
   /** Starts no more runs, because other instances take over the schedule. */

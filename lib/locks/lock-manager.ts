@@ -3,9 +3,9 @@ import { checkWorkName, toKeys } from '../common/lock-key.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { withAuthority, withObserverAliases } from '../deprecated/fields.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
-import type { WatchedJob } from '../jobs/job-attention.js';
-import type { JobStatus } from '../jobs/job-status.js';
 import type { JobExecution } from '../jobs/job.js';
+import type { WatchedJob } from '../jobs/reporting/job-attention.js';
+import type { JobStatus } from '../jobs/reporting/job-status.js';
 import { ScheduledJobs } from '../jobs/scheduled-jobs.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { Keys } from './acquiring/acquirer.js';
@@ -93,7 +93,7 @@ export class LockManager {
     });
     this.context.shutdown.services.add(this.scheduledJobs);
     // The store may have lost the history while it was away.
-    this.events.on('nodeUp', () => this.scheduledJobs.monitor.checkAll());
+    this.events.on('nodeUp', () => this.scheduledJobs.storeReturned());
     store.observe?.(withObserverAliases(reporter));
   }
 
@@ -261,7 +261,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store can't tell.
    */
   async jobs(): Promise<readonly JobStatus[]> {
-    return (await this.scheduledJobs.overview.readAll()).map(({ status }) => status);
+    return this.scheduledJobs.list();
   }
 
   /**
@@ -307,7 +307,7 @@ export class LockManager {
    * @throws LockUnavailableError if the store doesn't answer.
    */
   async forgetJob(name: string): Promise<boolean> {
-    return this.scheduledJobs.overview.forget(name);
+    return this.scheduledJobs.forget(name);
   }
 
   /**
@@ -322,7 +322,7 @@ export class LockManager {
 
   /** @internal Returns `jobs()` as it was up to a minute ago. Never rejects. */
   async recentJobs(): Promise<readonly WatchedJob[]> {
-    return this.scheduledJobs.overview.recent();
+    return this.scheduledJobs.recent();
   }
 
   /** Returns the health of the store, of the locks that this process holds, and of scheduled jobs. Never rejects. */

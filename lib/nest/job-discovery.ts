@@ -19,14 +19,11 @@ export function findJobs(
   const instances = [...instancesOf(modules), ...scheduled.map((each) => each.instance)];
   // The id of a job depends on the other jobs with its key, also on those that this instance does not run.
   for (const instance of instances) {
-    for (const method of methodsOf(instance))
-      if (roleOf(method).kind) jobs.identities.add(describeJob(method, instance));
+    for (const method of methodsOf(instance)) if (roleOf(method).kind) jobs.identify(describeJob(method, instance));
   }
   for (const instance of instances) {
-    for (const method of methodsOf(instance).filter((each) => roleOf(each).kind === 'called')) {
-      const job = toJob(jobs, method, instance);
-      jobs.ownJobs.calledMethods.set(job.id, job);
-    }
+    for (const method of methodsOf(instance))
+      if (roleOf(method).isCalledByLoop) jobs.addCalledMethod(toJob(jobs, method, instance));
   }
   return scheduled.flatMap(({ instance, method: name, trigger }) => {
     const method = methodsOf(instance).find((each) => each.name === name);

@@ -13,16 +13,16 @@ const functionKeys = new WeakMap<object, Map<LockedMethod, string | null>>();
  * with `oncePerTick` gets it in each call. Other calls, and those inside of a run that only one instance makes, have none.
  */
 export function takeTick(scope: TickScope, method: LockedMethod): Tick | undefined {
-  const { kind } = roleOf(method);
-  const { tick, retryTick, takenBy } = scope;
-  if (scope.isInRun || kind === undefined) return undefined;
-  if (takenBy === method && retryTick) {
-    scope.retryTick = undefined;
-    return retryTick;
+  const { kind, isCalledByLoop } = roleOf(method);
+  if (scope.type === 'run' || kind === undefined) return undefined;
+  const { tick, owner } = scope;
+  if (owner?.method === method && owner.retryTick) {
+    scope.owner = { method };
+    return owner.retryTick;
   }
-  const isOwnTick = kind !== 'called' && (kind === 'interval') === (tick.schedule.intervalMs !== undefined);
-  if (!isOwnTick || takenBy) return method.oncePerTick ? tick : undefined;
-  scope.takenBy = method;
+  const isOwnTick = !isCalledByLoop && (kind === 'interval') === (tick.schedule.intervalMs !== undefined);
+  if (!isOwnTick || owner) return method.oncePerTick ? tick : undefined;
+  scope.owner = { method };
   return tick;
 }
 
@@ -44,9 +44,9 @@ export function toJob(
   keys = keysWithoutArguments(method, instance),
   tick?: Tick,
 ): Job {
-  const { kind, isWrapped, givenName } = roleOf(method);
+  const { kind, isCalledByLoop, isWrapped, givenName } = roleOf(method);
   const job = {
-    ...jobs.identities.identify(describeJob(method, instance)),
+    ...jobs.identify(describeJob(method, instance)),
     key: keys?.[0],
     ...(method.catchUp ?? { catchUpMs: undefined }),
     kind: kind!,
@@ -56,7 +56,7 @@ export function toJob(
     hasOwnRememberFor: method.options.rememberFor !== undefined,
     isWrapped,
   };
-  if (kind === 'called') return { ...job, variant: tick?.caller && toVariant(tick.caller) };
+  if (isCalledByLoop) return { ...job, variant: tick?.caller && toVariant(tick.caller) };
   if (typeof method.key !== 'function') return job;
   const key = fixedResult(method, instance, keys?.join(' + '));
   return key === null ? { ...job, hasChangingKey: true } : { ...job, variant: toVariant(key) };

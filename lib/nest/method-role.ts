@@ -1,4 +1,4 @@
-import type { JobKind } from '../jobs/kinds/job-kind.js';
+import { JOB_KINDS, type JobKind } from '../jobs/job-kind.js';
 import {
   cronOptionsOf,
   intervalOf,
@@ -12,6 +12,8 @@ import { decoratedMethod, type LockedMethod } from './locked-method.js';
 export interface MethodRole {
   /** Undefined if the method is no job. */
   readonly kind: JobKind | undefined;
+  /** The method has `oncePerTick` and no schedule of its own. */
+  readonly isCalledByLoop: boolean;
   /** The expression or the date of `@Cron`, or the time of `@Interval`. */
   readonly schedule: string | Date | number | undefined;
   /** The `name` in `@Cron` or `@Interval`. */
@@ -37,8 +39,10 @@ export function roleOf(method: LockedMethod): MethodRole {
 function findRole(method: LockedMethod): MethodRole {
   const handler = decoratedMethod(method.prototype, method.name);
   const [cron, intervalMs] = [cronOptionsOf(handler), intervalOf(handler)];
+  const kind = intervalMs === undefined ? kindOf(method, cron !== undefined) : 'interval';
   return {
-    kind: intervalMs === undefined ? kindOf(method, cron !== undefined) : 'interval',
+    kind,
+    isCalledByLoop: kind !== undefined && JOB_KINDS[kind].isLoop,
     schedule: cron?.cronTime ?? intervalMs,
     givenName: schedulerNameOf(handler),
     hasOwnZone: (cron?.timeZone ?? cron?.utcOffset) !== undefined,

@@ -1,6 +1,6 @@
 import type { LockUnavailableError, LossReason } from '../common/errors.js';
 import type { Clock } from '../common/runtime.js';
-import type { WatchedJob } from '../jobs/job-attention.js';
+import type { WatchedJob } from '../jobs/reporting/job-attention.js';
 import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
 import type { Attributes, Counter, Meter, ObservableGauge } from './opentelemetry-api.js';
 

@@ -9,7 +9,6 @@ import { managerProperty } from '../nest/decorators/inject-lock-manager.decorato
 import type { LockStore } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { KeyedListeners } from '../stores/support/keyed-listeners.js';
-import { catchUpAtOnce, findOwnJob } from './simulated-downtime.js';
 
 /** A memory store that can take a lock from its holder, as PostgreSQL does when its connection breaks. */
 export class RevocableStore extends MemoryStore {
@@ -92,15 +91,12 @@ export class TestLocks {
    */
   async catchUp(job: string, downtime: Duration, { caller }: { readonly caller?: string } = {}): Promise<void> {
     const downtimeMs = toMs('downtime', downtime);
-    const { scheduledJobs } = this.setup.locks;
-    const own = await findOwnJob(scheduledJobs, job, caller);
-    if (!own?.switch?.isOn) {
+    if (!(await this.setup.locks.scheduledJobs.simulateDowntime(job, caller, downtimeMs))) {
       throw failure(
         `The scheduler runs no job ${JSON.stringify(job)}. Import ScheduleModule.forRoot(), call app.init(), and give the class and the method, ` +
           "such as 'BillingService.bill'. For a method with `oncePerTick`, also give the name of its cron job as `caller`.",
       );
     }
-    await catchUpAtOnce(scheduledJobs, own, downtimeMs);
   }
 
   /**

@@ -1,5 +1,6 @@
 import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
 import { holderOf } from '../job-identity.js';
+import { JOB_KINDS, LOOP_LEASE_MS } from '../job-kind.js';
 import {
   CLOCK_TOLERANCE_MS,
   scheduleIdOf,
@@ -7,9 +8,8 @@ import {
   type RecordedSchedule,
   type RecordPart,
   type ScheduleName,
-  type TimeEntry,
-} from '../job-record.js';
-import { CALLER_LEASE_MS } from '../kinds/job-kind.js';
+} from '../record/job-record.js';
+import { lockKeyOf } from '../record/time-entry.js';
 import {
   keyOf,
   runsOf,
@@ -20,13 +20,20 @@ import {
   type RunEvent,
   type StoredEvent,
 } from './job-events.js';
+import { fromStoredEntry, type StoredEntry } from './stored-entry.js';
 
-/* The releases f471796 and f16ca6f have no record. They can also run beside this one, or again after a rollback. */
+/*
+ * Earlier releases can run beside this one, or again after a rollback. They are named by what they store about jobs:
+ * - The unversioned format has nothing. Its jobs rely on `minHold`.
+ * - The name format (protocol 1) has marks and a history, both by the name of the job.
+ * - The id format adds the ids of jobs, notes, and a mark for each attempt.
+ * - The record format adds the record, and is the current one.
+ */
 
 /**
  * Returns what these events add to the record: the schedules, the last decision, the latest time, and the times that the
  * record has.
- * @param known schedules with their time zones, which f471796 does not record
+ * @param known schedules with their time zones, which the name format does not record
  */
 export function importHistory(
   all: JobEvents,
@@ -43,15 +50,16 @@ export function importHistory(
     }));
   const forgottenAt = all[0]?.type === 'forgotten' ? Math.min(all[0].at + 1, events[0]?.at ?? Infinity) : 0;
   if (events.length === 0) return { forgottenAt };
+  const { kind } = record.label;
   const times = new Set([...findLatestTime(events), ...record.times.map(({ time }) => time)]);
   const success = events.findLast(({ type, note }) => type === 'done' || note?.kind === 'unneeded');
   const decision = events.findLast(({ note }) => note?.kind === 'retry' || note?.kind === 'resolved');
   return {
     forgottenAt,
     schedules: importSchedules(events),
-    times: [...times].flatMap((time) =>
-      record.label.kind === 'called' ? importCalls(events, time, record) : importRun(events, time),
-    ),
+    times: [...times]
+      .flatMap((time) => (JOB_KINDS[kind].isLoop ? importCalls(events, time, record) : importRun(events, time)))
+      .map((entry) => fromStoredEntry(entry, kind)),
     success: success && { at: success.at, overdueAt: success.overdueAt },
     decision: decision && {
       kind: decision.note!.kind as 'retry' | 'resolved',
@@ -108,7 +116,7 @@ function notesOf(events: JobEvents, time: number, ...kinds: JobNote['kind'][]): 
   return events.filter(({ note }) => note?.scheduledAt === time && kinds.includes(note.kind));
 }
 
-function importRun(events: JobEvents, time: number): TimeEntry[] {
+function importRun(events: JobEvents, time: number): StoredEntry[] {
   const runs = runsOf(events).filter(({ run }) => timeOf(run) === time);
   const last = runs.find(({ type }) => type === 'done') ?? runs.at(-1);
   if (!last) return importTimeWithoutRun(events, time);
@@ -121,11 +129,11 @@ function importRun(events: JobEvents, time: number): TimeEntry[] {
   return [{ ...entry, executions, hasFailed, firstKey }];
 }
 
-function toEntry(event: RunEvent): TimeEntry {
+function toEntry(event: RunEvent): StoredEntry {
   const { type, at, run, catchUpMs } = event;
   return {
     time: timeOf(run),
-    state: type as TimeEntry['state'],
+    state: type as StoredEntry['state'],
     at,
     schedule: scheduleOf(event),
     executions: run.attempt ?? 1,
@@ -137,7 +145,7 @@ function toEntry(event: RunEvent): TimeEntry {
   };
 }
 
-function importTimeWithoutRun(events: JobEvents, time: number): TimeEntry[] {
+function importTimeWithoutRun(events: JobEvents, time: number): StoredEntry[] {
   const note = events.findLast((event) => event.note?.scheduledAt === time);
   const source = note ?? events.findLast((event) => event.nextAt === time && event.at < time);
   // The schedule still has this time as its next one, or an instance of this release has taken over since.
@@ -152,14 +160,14 @@ function importTimeWithoutRun(events: JobEvents, time: number): TimeEntry[] {
   return [{ ...entry, state: overlaps ? 'skipped' : 'missed', catchUpUntil: catchUpMs && time + catchUpMs }];
 }
 
-/** Returns the entry of the calling job, and those of its calls that have, or have had, a problem. */
-function importCalls(events: JobEvents, time: number, record: JobRecord): TimeEntry[] {
+/** Returns the entry of the loop, and those of its calls that have, or have had, a problem. */
+function importCalls(events: JobEvents, time: number, record: JobRecord): StoredEntry[] {
   const runs = runsOf(events).filter(({ run }) => timeOf(run) === time);
   const [gaps, closings] = [notesOf(events, time, 'omitted'), notesOf(events, time, 'marked')];
   const source = runs.at(-1) ?? gaps.at(-1);
   if (!source) return importTimeWithoutRun(events, time);
   const base = { time, at: source.at, schedule: scheduleOf(source), executions: 1, handovers: 0, token: 0 };
-  const omitted = gaps.map((gap): TimeEntry => {
+  const omitted = gaps.map((gap): StoredEntry => {
     const { mark } = gap.note!;
     const isClosed = closings.some((each) => each.note!.mark === mark && keyOf(each) === keyOf(gap));
     return { ...base, at: gap.at, state: isClosed ? 'done' : 'missed', isCall: true, key: keyOf(gap), mark };
@@ -169,9 +177,11 @@ function importCalls(events: JobEvents, time: number, record: JobRecord): TimeEn
   const isDone = (key: string | undefined): boolean => calls.some((call) => call.key === key && call.state === 'done');
   const problems = [...omitted, ...calls.filter(({ state }) => state !== 'done')].filter(({ key }) => !isDone(key));
   const lastSign = notesOf(events, time, 'heartbeat', 'interrupted').at(-1);
-  const ends = calls.filter(({ key, state }) => state === 'done' && record.times.some((entry) => entry.key === key));
+  const ends = calls.filter(
+    ({ key, state }) => state === 'done' && record.times.some((entry) => lockKeyOf(entry) === key),
+  );
   if (!lastSign || notesOf(events, time, 'finished').length > 0)
     return [{ ...base, state: 'done' }, ...problems, ...ends];
-  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? CALLER_LEASE_MS : 0);
+  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? LOOP_LEASE_MS : 0);
   return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems, ...ends];
 }

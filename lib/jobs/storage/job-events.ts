@@ -1,5 +1,5 @@
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
-import type { JobKind } from '../kinds/job-kind.js';
+import type { JobKind } from '../job-kind.js';
 
 /*
  * The stored history of jobs, for people and for instances of earlier releases. Each job has one log for each type of
@@ -11,7 +11,7 @@ import type { JobKind } from '../kinds/job-kind.js';
 export interface JobEvent {
   readonly at: number;
   readonly schedule: string;
-  /** The release f471796 writes none. */
+  /** The name format has none. */
   readonly id?: string | undefined;
   readonly variant?: string | undefined;
   /** The record of the job has this fact too. Otherwise, an earlier release has written the event. */
@@ -57,7 +57,7 @@ export interface JobNote {
    * - `unclear`: a process held the key that may have run the job without a record.
    * - `retry`, `resolved`: the decision of an operator.
    *
-   * Only the release f16ca6f writes these:
+   * Only the id format has these:
    * - `due`, `called`: the time has passed, or a job has called the method for it.
    * - `exhausted`: all automatic attempts are used.
    */

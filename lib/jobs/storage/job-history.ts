@@ -1,9 +1,9 @@
 import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
-import { describeUnrecorded } from '../job-messages.js';
-import { recordIdOf } from '../job-record.js';
-import { OVERDUE_GRACE_MS, type ScheduledJob } from '../job-transitions.js';
+import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { JobContext } from '../job.js';
+import { recordIdOf } from '../record/job-record.js';
+import type { ScheduledJob } from '../record/job-transitions.js';
 import {
   EVENT_TYPES,
   LONGEST_ENTRY,
@@ -94,7 +94,12 @@ export class JobHistory {
   #pauseIfPermanent(error: unknown): void {
     if (!(error instanceof LockUnavailableError) || !isPermanent(error)) return;
     this.#pausedUntil = this.context.runtime.clock.monotonic() + PAUSE_AFTER_ERROR_MS;
-    if (!this.#hasWarned) this.context.log.warn(describeUnrecorded(error));
+    if (!this.#hasWarned) {
+      this.context.log.warn(
+        `The runs of scheduled jobs are not recorded. ${error.message} Jobs still run, but missed runs are neither reported nor caught up. ` +
+          'Fix that cause, and then restart the application, or wait for an hour.',
+      );
+    }
     this.#hasWarned = true;
   }
 }

@@ -1,6 +1,8 @@
 import { LONGEST_MS } from '../../common/duration.js';
-import { emptyRecord, isPaused, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
-import { emptied, type Transition } from '../job-transitions.js';
+import type { JobLabel } from '../job-identity.js';
+import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { emptied, type Transition } from '../record/job-transitions.js';
+import { merge } from '../record/record-merge.js';
 import type { JobEvents, StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
 import { encodeRecord, recordLogOf } from './record-format.js';
@@ -152,7 +154,7 @@ export class JobRecords {
     slot.record = merge(isLost ? emptied(slot.record) : slot.record, read ? [read] : [], this.history.now);
     if (isLost && slot.lastEnd) {
       const { name, type, ...event } = slot.lastEnd;
-      // With `catchUpMs`, the release f16ca6f would take the event as proof that no later time has run.
+      // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
       void this.history.record(name, type, { ...event, catchUpMs: undefined });
     }
     slot.readAt = Math.max(slot.readAt, readAt);

@@ -1,17 +1,9 @@
-import {
-  MISS_CAUSES,
-  RUN_STATES,
-  type AbandonedRun,
-  type Decision,
-  type JobLabel,
-  type JobRecord,
-  type Pause,
-  type RecordedSchedule,
-  type RecordPart,
-  type TimeEntry,
-} from '../job-record.js';
-import { isJobKind } from '../kinds/job-kind.js';
+import type { JobLabel } from '../job-identity.js';
+import { isJobKind, type JobKind } from '../job-kind.js';
+import type { AbandonedRun, Decision, JobRecord, Pause, RecordedSchedule, RecordPart } from '../record/job-record.js';
+import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
+import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
 
 /*
  * A record is stored in the log `<record id> record`, which earlier releases skip. An entry is a JSON array of items, and
@@ -59,7 +51,7 @@ const ITEMS = {
     retryAt: optional(isTime),
     backlog: optional(isTime),
     firstKey: optional(isText),
-  } satisfies Fields<TimeEntry>,
+  } satisfies Fields<StoredEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',
     time: isTime,
@@ -126,9 +118,11 @@ export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, abandoned, success, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
-    ...times.map(({ key, mark, firstKey, ...entry }) =>
-      encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
-    ),
+    ...times
+      .map(toStoredEntry)
+      .map(({ key, mark, firstKey, ...entry }) =>
+        encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
+      ),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
@@ -147,10 +141,14 @@ export function encodeRecord(record: JobRecord): string[] {
 
 /** Skips what is not an item, because other programs can use the logs too. */
 export function decodeRecord(entries: readonly string[]): RecordPart[] {
-  return [...new Set(entries)].flatMap(parseArray).flatMap((item) => (Array.isArray(item) && decodeItem(item)) || []);
+  const items = [...new Set(entries)]
+    .flatMap(parseArray)
+    .flatMap((item) => (Array.isArray(item) && decodeItem(item)) || []);
+  const label = items.find(({ type }) => type === 'job')?.fields as JobLabel | undefined;
+  return items.map(({ type, fields }) => toPart(type, fields, label?.kind ?? 'cron'));
 }
 
-function decodeItem(item: readonly unknown[]): RecordPart | undefined {
+function decodeItem(item: readonly unknown[]): { type: ItemType; fields: object } | undefined {
   const checks = CHECKS.get(item[0]);
   if (!checks) return undefined;
   const fields: Record<string, unknown> = {};
@@ -158,15 +156,15 @@ function decodeItem(item: readonly unknown[]): RecordPart | undefined {
     fields[name] = item[index + 1] ?? undefined;
     if (!check(fields[name])) return undefined;
   }
-  return toPart(item[0] as ItemType, fields);
+  return { type: item[0] as ItemType, fields };
 }
 
-function toPart(type: ItemType, fields: object): RecordPart {
+function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
   switch (type) {
     case 'job':
       return { label: fields as JobRecord['label'] };
     case 'time':
-      return { times: [fields as TimeEntry] };
+      return { times: [fromStoredEntry(fields as StoredEntry, kind)] };
     case 'schedule':
       return { schedules: [fields as RecordedSchedule] };
     case 'decision':

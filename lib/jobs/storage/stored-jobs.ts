@@ -1,7 +1,8 @@
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
-import { shortHash } from '../job-identity.js';
-import { emptyRecord, merge, recordIdOf, type JobLabel, type JobRecord } from '../job-record.js';
-import { isJobKind } from '../kinds/job-kind.js';
+import { shortHash, type JobLabel } from '../job-identity.js';
+import { isJobKind } from '../job-kind.js';
+import { emptyRecord, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
 import { decodeRecord, isRecordLog } from './record-format.js';

@@ -1,7 +1,8 @@
 import { Logger } from '@nestjs/common';
 import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
 import { parallelOption, toKeys } from '../../common/lock-key.js';
-import { currentTick, type Tick, type TickScope } from '../../jobs/job.js';
+import { JOB_KINDS } from '../../jobs/job-kind.js';
+import { currentTick, type SkipReason, type Tick, type TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import type { HeldLock } from '../../locks/holding/held-lock.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
@@ -14,6 +15,14 @@ import { roleOf } from '../method-role.js';
 
 const logger = new Logger('WithLock');
 
+const SKIP_REASONS: Record<SkipReason, string> = {
+  done: 'another instance has already run it',
+  paused: 'it is paused',
+  waiting: '`catchUp` runs an earlier time first',
+  'false start': 'no run is due when the clocks change',
+  'not repeated': '`catchUp` repeats its loop for another method',
+};
+
 /** The part of a call of a `@WithLock` method that depends on the scheduler. */
 export class JobCall {
   /** Undefined if a test has replaced the manager. */
@@ -21,6 +30,7 @@ export class JobCall {
   readonly #scope: TickScope | undefined = currentTick.getStore();
   readonly #tick: Tick | undefined;
   readonly #runsOnEachInstance: boolean;
+  #skipReason: SkipReason | undefined;
 
   constructor(
     private readonly method: LockedMethod,
@@ -30,7 +40,7 @@ export class JobCall {
     const scope = this.#scope;
     this.#jobs = manager instanceof LockManager ? manager.scheduledJobs : undefined;
     this.#tick = this.#jobs && scope && takeTick(scope, method);
-    this.#runsOnEachInstance = !!scope && !this.#tick && !scope.isInRun && !scope.takenBy && this.#mayBeMeantToRunOnce;
+    this.#runsOnEachInstance = scope?.type === 'scheduler' && !this.#tick && !scope.owner && this.#mayBeMeantToRunOnce;
   }
 
   /** The call is the run of a job for a scheduled time, so `run` acquires its lock. */
@@ -46,10 +56,12 @@ export class JobCall {
   warnOfMistakes(): void {
     const { oncePerTick, workNameOf } = this.method;
     if (this.#runsOnEachInstance) this.#jobs?.warnOfEveryInstance(this.#name);
-    if (this.#scope?.isRepeatable && oncePerTick && !workNameOf) this.#jobs?.warnOfRepeatedCall(this.#name);
+    const isRepeatable = this.#scope?.type === 'run' && JOB_KINDS[this.#scope.kind].hasOneRun;
+    if (isRepeatable && oncePerTick && !workNameOf) this.#jobs?.warnOfRepeatedCall(this.#name);
   }
 
-  run(
+  /** Resolves with undefined if the run is skipped. Rejects if the call does not get its lock. */
+  async run(
     keyOrKeys: string | readonly string[],
     options: WithLockOptions,
     callback: (lock: Lock) => Promise<unknown>,
@@ -58,17 +70,23 @@ export class JobCall {
     const keys = toKeys(keyOrKeys);
     const settings = toLockSettings(options, context.defaults);
     const job = toJob(jobs, this.method, this.instance, keys, this.#tick!);
-    return jobs.run(job, this.#tick!, keys, settings, (lock) => callback(lock as HeldLock));
+    const outcome = await jobs.run(job, this.#tick!, keys, settings, (lock) => callback(lock as HeldLock));
+    if (outcome.type === 'returned') return outcome.value;
+    if (outcome.type !== 'skipped') throw outcome.error;
+    this.#skipReason = outcome.reason;
+    return undefined;
   }
 
   /** Each answer of the lock store ends an outage in which jobs were skipped. */
   storeResponded(): void {
-    this.#jobs?.outages.responded();
+    this.#jobs?.storeResponded();
   }
 
   /** Logs why the method was not called, although the lock was not refused. */
   reportSkip(): void {
-    logger.debug(`Skipped ${this.#name}, because ${explainSkip(this.#tick, this.#scope)}.`);
+    logger.debug(
+      `Skipped ${this.#name}, because ${this.#skipReason ? SKIP_REASONS[this.#skipReason] : 'its work is done'}.`,
+    );
   }
 
   /** Logs that the refused call of a job is skipped, or throws `error` if the caller must know about it. */
@@ -77,13 +95,13 @@ export class JobCall {
     if (this.method.onBusy === 'throw') throw removeAdvice(error);
     if (error instanceof LockBusyError) {
       this.storeResponded();
-      if (tick && jobs?.overlappingRuns.warnOf(name, tick, error)) return;
+      if (tick && jobs?.reportOverlap(name, tick, error)) return;
       logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
     } else if (error instanceof LockShutdownError) {
       // Other instances continue to run the scheduled methods.
       logger.debug(`Skipped ${name}, because this application is shutting down.`);
     } else if (error instanceof LockUnavailableError) {
-      if (jobs?.hasStarted) jobs.outages.skipped(name, error);
+      if (jobs?.hasStarted) jobs.reportOutage(name, error);
       else logger.error(`Skipped ${name}. ${error.message}`);
     } else {
       throw error;
@@ -109,13 +127,6 @@ export class JobCall {
   get #name(): string {
     return describeMethod(this.instance, this.method.name);
   }
-}
-
-function explainSkip(tick: Tick | undefined, scope: TickScope | undefined): string {
-  if (tick?.isFalseStart) return 'no run is due when the clocks change';
-  if (scope?.isPaused) return 'it is paused';
-  if (!tick) return 'its work is done';
-  return scope?.waitsForEarlierTime ? '`catchUp` runs an earlier time first' : 'another instance has already run it';
 }
 
 /** Removes the advice to wait for the key: the next instances would run the job again. */

@@ -1,13 +1,14 @@
 import { types } from 'node:util';
 import {
-  currentTick,
+  addScheduledWork,
   DATE_SCHEDULE,
+  findSchedulerScope,
   runWithTick,
   type JobSchedule,
   type JobTrigger,
+  type SchedulerScope,
   type Switch,
   type Tick,
-  type TickScope,
 } from '../../jobs/job.js';
 import { latestTime, withMemory, ZonedSchedule, type TimeAfter } from '../../jobs/scheduled-times.js';
 
@@ -51,7 +52,7 @@ type CronSchedule = JobSchedule & { readonly zoned?: ZonedSchedule | undefined }
 
 export interface CronListener {
   /** Called when the code of a job has begun for a scheduled time. */
-  onTick(scope: TickScope): void;
+  onTick(scope: SchedulerScope): void;
   /** Called when the application has started or stopped a job. */
   onSwitch(): void;
 }
@@ -114,10 +115,10 @@ export function observeCronJob(
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
   // Jobs with a date often have a name that is used only once.
-  const fire = (tick: Tick | undefined, args: unknown[]): { result: unknown; ended: TickScope['ended'] } =>
+  const fire = (tick: Tick | undefined, args: unknown[]): { result: unknown; ended: SchedulerScope['ended'] } =>
     runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
       const result = fireOnTick(...args);
-      const scope = currentTick.getStore();
+      const scope = findSchedulerScope();
       if (scope) listener.onTick(scope);
       return { result, ended: scope?.ended };
     });
@@ -156,9 +157,9 @@ function observeEnd(callbacks: NonNullable<CronJob['_callbacks']>): void {
   for (const [index, callback] of callbacks.entries()) {
     callbacks[index] = function (...args) {
       const result = callback.apply(this, args);
-      const scope = currentTick.getStore();
+      const scope = findSchedulerScope();
       if (!scope || !types.isPromise(result)) return result;
-      scope.ended = Promise.allSettled([scope.ended, result]);
+      addScheduledWork(scope, result);
       // A new promise, so that a rejection stays unhandled if the scheduler does not handle it.
       return result.then();
     };

@@ -9,6 +9,7 @@ import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-
 import { contrastFaults } from './contrast.js';
 import { DashboardPage } from './dashboard-page.js';
 import { PodProcess } from './pod-process.js';
+import { historyOf } from '../../support/job-history.js';
 
 let nodes: RedisServer[];
 let browser: TestBrowser;
@@ -31,7 +32,7 @@ afterAll(async () => {
 describe('The dashboard', () => {
   it('shows the scheduled jobs of other instances, with the overdue one and the reason first', async () => {
     const other = new LockManager(await connectRedis({ nodes: [nodes[0]!.url], ttlMs: 30_000 }));
-    const history = other.scheduledJobs.history;
+    const history = historyOf(other);
     const now = Date.now();
     const record = (job: string, type: JobEventType, token: number, at: number, overdueAt: number): void => {
       const run = {

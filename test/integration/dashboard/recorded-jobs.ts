@@ -1,5 +1,6 @@
 import type { LockManager } from 'nestjs-fenced-lock';
 import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
+import { historyOf } from '../../support/job-history.js';
 
 const MINUTE_MS = 60_000;
 const PODS = ['billing-7c9f8d5b6-x2x9k', 'billing-7c9f8d5b6-qq7wn', 'billing-7c9f8d5b6-m4t2p'];
@@ -27,7 +28,7 @@ const PERIODS = 16;
 
 /** Fills the history of scheduled jobs, as if they had run for days. */
 export async function recordJobs(locks: LockManager): Promise<void> {
-  const history = locks.scheduledJobs.history;
+  const history = historyOf(locks);
   const now = Date.now();
   for (const { name, schedule, periodMinutes, lastRun = 0, results = {} } of JOBS) {
     const periodMs = periodMinutes * MINUTE_MS;

@@ -30,6 +30,8 @@ const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/stores/failover.ts': { imports: `await import('pg');`, breaks: 'optional-peers-stay-in-their-store' },
   'lib/fencing/fenced-set.ts': { imports: `export * from '../../test/helper.js';`, breaks: 'lib-imports-only-itself' },
   'lib/jobs/job.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-jobs' },
+  'lib/jobs/record/entry.ts': { imports: `export * from '../planning/plan.js';`, breaks: 'jobs-record' },
+  'lib/jobs/running/run.ts': { imports: `export * from '../job-monitor.js';`, breaks: 'jobs-running' },
   'lib/jobs/tick.ts': { imports: `import 'cron';`, breaks: 'nest-stays-in-its-layer' },
   'lib/locks/lease.ts': { imports: `export * from '../jobs/job.js';`, breaks: 'only-the-manager-knows-jobs' },
   'lib/dashboard/routes.ts': {
@@ -44,6 +46,8 @@ const ALLOWED: Record<string, string> = {
   'lib/locks/lock.ts': `export * from '../common/clock.js';`,
   'lib/locks/ring-b.ts': `export * from './ring-a.js';`,
   'lib/common/clock.ts': 'export {};',
+  'lib/jobs/planning/plan.ts': 'export {};',
+  'lib/jobs/job-monitor.ts': 'export {};',
   'lib/nest/lock.module.ts': `import '@nestjs/common';\nexport class Module {}`,
   'lib/stores/redis/client.ts': `export * from '../../common/clock.js';\nexport const load = () => import('ioredis');`,
   'lib/nest/internals/keys.ts': 'export {};',

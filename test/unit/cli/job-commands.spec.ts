@@ -5,6 +5,7 @@ import type { JobEvent } from '../../../lib/jobs/storage/job-events.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { eventually } from '../../support/eventually.js';
+import { historyOf } from '../../support/job-history.js';
 
 const HOUR_MS = 3_600_000;
 const OVERDUE =
@@ -13,7 +14,7 @@ const HINT = 'If the application has a namespace, give --namespace.\n';
 
 async function setUp(isMissed = false) {
   const locks = new LockManager(new MemoryStore());
-  const history = locks.scheduledJobs.history;
+  const history = historyOf(locks);
   const now = Date.now();
   const event = { at: now - 2.5 * HOUR_MS, schedule: '0 * * * *', nextAt: now + 0.5 * HOUR_MS } as const;
   const startedAt = Date.UTC(2020, 0, 1);

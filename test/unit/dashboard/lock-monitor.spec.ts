@@ -10,6 +10,7 @@ import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
 import type { JobRow, LockRow } from '../../../lib/dashboard/protocol.js';
 import { withMethods, manualLocks, steal } from '../../support/manual-locks.js';
 import { FakeResponse } from './fake-response.js';
+import { historyOf } from '../../support/job-history.js';
 
 let monitor: LockMonitor;
 let logged: string[];
@@ -214,7 +215,7 @@ describe('LockMonitor', () => {
     const at = world.runtime.clock.wall();
     const run = { token: 1, key: '', pod: 'pod', pid: 7, startedAt: at, scheduledAt: at };
     const event = { at, schedule: '* * * * *', nextAt: at + 60_000, overdueAt: at + 120_000, run };
-    const history = world.locks.scheduledJobs.history;
+    const history = historyOf(world.locks);
     void history.record('Jobs.report', 'running', event);
     void history.record('Jobs.report', 'done', event);
     await world.runtime.advance(50_000);

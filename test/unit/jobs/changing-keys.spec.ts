@@ -1,14 +1,16 @@
 import { describe, expect, it } from '@jest/globals';
-import { asRepeatSeesIt, withoutOtherKeys } from '../../../lib/jobs/changing-keys.js';
-import { planJob } from '../../../lib/jobs/job-planner.js';
-import { merge, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
-import { nextExecution, withEntry } from '../../../lib/jobs/job-transitions.js';
+import { planJob } from '../../../lib/jobs/planning/job-planner.js';
+import { asRepeatSeesIt, withoutOtherKeys } from '../../../lib/jobs/record/changing-keys.js';
+import type { JobRecord } from '../../../lib/jobs/record/job-record.js';
+import { nextExecution, withEntry } from '../../../lib/jobs/record/job-transitions.js';
+import { merge } from '../../../lib/jobs/record/record-merge.js';
+import { lockKeyOf, type MethodEntry, type TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, OWN, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
 const changing = (...times: TimeEntry[]) => after(times, {}, { hasChangingKey: true });
-const runs = ({ times }: JobRecord) => times.map(({ key, state }) => `${key} ${state}`).sort();
-const [EU, US] = [entry('done', { key: 'eu', token: 20 }), entry('lost', { key: 'us' })];
+const runs = ({ times }: JobRecord) => times.map((each) => `${lockKeyOf(each)} ${each.state}`).sort();
+const [EU, US] = [entry('done', { key: 'eu', token: 20 }), entry('lost', { key: 'us' })] as [MethodEntry, MethodEntry];
 const US_AGAIN = entry('running', { key: 'us 2', firstKey: 'us', executions: 2, token: 30 });
 
 describe('The record of a job whose key changes', () => {

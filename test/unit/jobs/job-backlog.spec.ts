@@ -1,11 +1,14 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { findAbandonedRun, withAbandonedRun, withResolvedRun } from '../../../lib/jobs/abandoned-run.js';
-import type { IncompleteRun } from '../../../lib/jobs/incomplete-run.js';
-import { advanceBacklog, findBacklogStart, findLeftBacklog } from '../../../lib/jobs/job-backlog.js';
-import { hasEarlierWork, planJob } from '../../../lib/jobs/job-planner.js';
-import { merge, scheduleIdOf, type JobRecord, type TimeEntry } from '../../../lib/jobs/job-record.js';
-import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/job-transitions.js';
 import type { JobSchedule } from '../../../lib/jobs/job.js';
+import { findAbandonedRun, type IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
+import { hasEarlierWork, planJob } from '../../../lib/jobs/planning/job-planner.js';
+import { withAbandonedRun, withResolvedRun } from '../../../lib/jobs/record/abandoned-run.js';
+import { advanceBacklog, findBacklogStart, findLeftBacklog } from '../../../lib/jobs/record/job-backlog.js';
+import { scheduleIdOf, type JobRecord } from '../../../lib/jobs/record/job-record.js';
+import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/record/job-transitions.js';
+import { merge } from '../../../lib/jobs/record/record-merge.js';
+import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
+import type { StoredEntry } from '../../../lib/jobs/storage/stored-entry.js';
 import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
 
 const SINCE = schedule().since;
@@ -15,7 +18,7 @@ const ALL = { catchUpMs: WINDOW_MS, catchUpAttempts: 3, catchesUpAll: true };
 const RULES = { attempts: 3, isForAllTimes: true, retriesError: undefined };
 const OWN = { job: { ...JOB, catchUpMs: WINDOW_MS, catchUpRules: RULES }, schedule: DAILY };
 
-const on = (day: number, state: TimeEntry['state'], changes: Partial<TimeEntry> = {}) =>
+const on = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
   entry(state, { time: T + day * DAY, backlog: SINCE, catchUpUntil: T + day * DAY + WINDOW_MS, ...changes });
 const withTimes = (times: TimeEntry[], changes = {}) =>
   record({ schedules: [schedule({ nextAt: T + DAY, ...ALL, ...changes })], times });
@@ -160,18 +163,18 @@ describe('A run that a backlog has given up', () => {
     attempts,
   });
 
-  it.each<[string, JobRecord, IncompleteRun[], JobSchedule, IncompleteRun | undefined]>([
+  it.each<[string, JobRecord, TimeEntry[], JobSchedule, IncompleteRun | undefined]>([
     [
       'is the last one that has started',
       withTimes([]),
-      [run(-3, 'lost'), run(-2, 'failed'), run(-1, 'missed', 0)],
+      [on(-3, 'lost'), on(-2, 'failed'), on(-1, 'missed')],
       DAILY,
       run(-2, 'failed'),
     ],
-    ['can be lost', withTimes([]), [run(-1, 'lost', 3)], DAILY, run(-1, 'lost', 3)],
-    ['is no missed time', withTimes([]), [run(-1, 'missed', 0)], DAILY, undefined],
-    ["needs `times: 'all'`", record(), [run(-1, 'lost')], DAILY, undefined],
-    ['is not kept for a frequent job', withTimes([]), [run(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
+    ['can be lost', withTimes([]), [on(-1, 'lost', { executions: 3 })], DAILY, run(-1, 'lost', 3)],
+    ['is no missed time', withTimes([]), [on(-1, 'missed')], DAILY, undefined],
+    ["needs `times: 'all'`", record(), [on(-1, 'lost')], DAILY, undefined],
+    ['is not kept for a frequent job', withTimes([]), [on(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
   ])('%s', (_, job, earlier, own, expected) => {
     const next = withAbandonedRun(job, earlier, own, NOW);
     expect(findAbandonedRun(next)).toEqual(expected && { ...expected, resolveOnly: true });

@@ -1,9 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import type { JobEvent } from '../../../lib/jobs/storage/job-events.js';
-import type { RecordedRun } from '../../../lib/jobs/storage/job-events.js';
+import type { JobEvent, RecordedRun } from '../../../lib/jobs/storage/job-events.js';
+import type { JobHistory } from '../../../lib/jobs/storage/job-history.js';
 import { podName } from '../../../lib/stores/support/owner.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
+import { historyOf } from '../../support/job-history.js';
+import { JOB } from './record-fixtures.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -18,8 +20,9 @@ function setUp(...args: Parameters<typeof manualLocks>) {
     const started = { token: 1, key: 'key', pod: 'pod', pid: 7, startedAt: at };
     return { ...times, schedule: '0 * * * *', ...(run ? { run: { ...started, ...run } } : {}), ...changes };
   };
-  const record = async (...args: Parameters<Awaited<typeof locks.scheduledJobs.history>['record']>): Promise<void> => {
-    void locks.scheduledJobs.history.record(...args);
+  const history = historyOf(locks);
+  const record = async (...args: Parameters<JobHistory['record']>): Promise<void> => {
+    void history.record(...args);
     await runtime.advance(0);
   };
   return { ...setup, event, record };
@@ -247,7 +250,7 @@ describe('The history of scheduled jobs', () => {
     for (const fault of ['late', undefined] as const) {
       const { runtime, locks, store, event } = setUp();
       if (fault) store.fail('appendToLog', fault);
-      const history = locks.scheduledJobs.history;
+      const history = historyOf(locks);
       void history.record('job', 'done', event({}));
       const shutdown = watch(locks.shutdown(5000));
       await runtime.advance(1000);
@@ -260,13 +263,19 @@ describe('The history of scheduled jobs', () => {
   it('pauses for an hour after an error that somebody has to fix, and says so once', async () => {
     const causes = [{ node: 'postgres', reason: 'no table', permanent: true as const }];
     const appendToLog = () => Promise.reject(new LockUnavailableError('', causes));
-    const { runtime, locks, store, warnings, event, record } = setUp((memory) => withMethods(memory, { appendToLog }));
-    for (let run = 0; run < 3; run++) await record('job', 'done', event({}));
+    const { runtime, locks, store, warnings } = setUp((memory) => withMethods(memory, { appendToLog }));
+    const tick = { time: undefined, nextTime: Infinity, schedule: { text: 'test' } };
+    const job = { ...JOB, kind: 'interval', catchUpMs: undefined } as const;
+    const run = () =>
+      Promise.all([locks.scheduledJobs.run(job, tick, ['key'], {}, async () => {}), runtime.advance(100_000)]);
+    await run();
+    const { appendToLog: writes, readLogs: reads } = store.calls;
+    for (let count = 0; count < 3; count++) await run();
     await locks.health();
-    expect([store.calls.appendToLog, store.calls.readLogs]).toEqual([1, 0]);
+    expect([store.calls.appendToLog, store.calls.readLogs]).toEqual([writes, reads]);
     await runtime.advance(HOUR_MS);
-    await record('job', 'done', event({}));
-    expect(store.calls.appendToLog).toBe(2);
+    await run();
+    expect(store.calls.appendToLog).toBeGreaterThan(writes);
     expect(warnings).toEqual([
       expect.stringContaining('are not recorded. The history of scheduled jobs is unavailable: postgres: no table.'),
     ]);

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Logger } from '@nestjs/common';
 import { LockUnavailableError, type NodeFailure } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { JobOutages } from '../../../lib/jobs/job-outages.js';
+import { JobOutages } from '../../../lib/jobs/running/job-outages.js';
 
 let outages: JobOutages;
 let levels: string[];

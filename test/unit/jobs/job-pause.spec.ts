@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { isHeldBack, planJob } from '../../../lib/jobs/job-planner.js';
-import { isInPause, isSuspended, type JobRecord, type Pause } from '../../../lib/jobs/job-record.js';
-import { paused, reached, resumed } from '../../../lib/jobs/job-transitions.js';
+import { isHeldBack, planJob } from '../../../lib/jobs/planning/job-planner.js';
+import { isInPause, isSuspended, type JobRecord, type Pause } from '../../../lib/jobs/record/job-record.js';
+import { paused, reached, resumed } from '../../../lib/jobs/record/job-transitions.js';
 import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
 import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from './record-fixtures.js';

@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
-import { findIncompleteRun } from '../../../lib/jobs/incomplete-run.js';
-import { mayStart, planJob } from '../../../lib/jobs/job-planner.js';
-import type { Decision, JobRecord, TimeEntry } from '../../../lib/jobs/job-record.js';
 import type { Repeat } from '../../../lib/jobs/job.js';
+import { findIncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
+import { mayStart, planJob } from '../../../lib/jobs/planning/job-planner.js';
+import type { Decision, JobRecord } from '../../../lib/jobs/record/job-record.js';
+import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, MINUTE, record, schedule, SECOND, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -117,7 +118,7 @@ describe('The plan for the latest time', () => {
   });
 
   it('says that no call has run if all were omitted', () => {
-    const job = called(entry('missed'), { ...call('missed'), executions: 1 });
+    const job = called(entry('missed'), entry('missed', { isCall: true, key: 'a', executions: 1 }));
     expect(planJob(job, ACTIVE, NOW).incomplete?.attempts).toBe(0);
   });
 
@@ -192,7 +193,7 @@ describe('The next check', () => {
   });
 
   it('watches only executions that hold a key', () => {
-    const times = [on(-2, 'lost'), on(-1, 'running'), entry('running', { aliveUntil: NOW + 5 })];
+    const times = [on(-2, 'lost'), on(-1, 'running'), ...called(entry('running', { aliveUntil: NOW + 5 })).times];
     expect(planJob(after(times), ACTIVE, NOW).running).toEqual([times[1]]);
   });
 });

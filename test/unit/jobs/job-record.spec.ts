@@ -2,21 +2,22 @@ import { describe, expect, it } from '@jest/globals';
 import {
   emptyRecord,
   findTime,
-  merge,
   recordIdOf,
   scheduleIdOf,
   type JobRecord,
   type RecordPart,
-  type TimeEntry,
-} from '../../../lib/jobs/job-record.js';
+} from '../../../lib/jobs/record/job-record.js';
+import { merge } from '../../../lib/jobs/record/record-merge.js';
+import type { CallEntry, TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { encodeRecord } from '../../../lib/jobs/storage/record-format.js';
+import type { StoredEntry } from '../../../lib/jobs/storage/stored-entry.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
 import { Prng } from '../../verification/simulation/prng.js';
 import { DAILY, DAY, days, EAST, entry, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
 const merged = (...parts: RecordPart[]) => merge(record({ schedules: [] }), parts, NOW);
-const on = (day: number, state: TimeEntry['state'], changes: Partial<TimeEntry> = {}) =>
+const on = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
   entry(state, { time: T + day * DAY, ...changes });
 const call = (key: string, state: TimeEntry['state'] = 'failed') => entry(state, { isCall: true, key, mark: 'mark' });
 const resolved = (day: number) => ({ kind: 'resolved' as const, time: T + day * DAY, afterToken: 0, at: T });
@@ -144,7 +145,7 @@ describe('A record keeps', () => {
 
   it('no mark for further calls, because it would settle all of them', () => {
     const result = merged({ times: [...'abcdef'].map((key) => call(key)) });
-    expect([result.times.at(-1)!.mark, findTime(result, T)]).toEqual([undefined, undefined]);
+    expect([(result.times.at(-1) as CallEntry).mark, findTime(result, T)]).toEqual([undefined, undefined]);
   });
 
   it('the last confirmation of each schedule, and its last run', () => {

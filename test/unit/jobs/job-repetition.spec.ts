@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { planJob } from '../../../lib/jobs/job-planner.js';
-import { merge, type TimeEntry } from '../../../lib/jobs/job-record.js';
-import { withEntry } from '../../../lib/jobs/job-transitions.js';
+import { planJob } from '../../../lib/jobs/planning/job-planner.js';
+import { withEntry } from '../../../lib/jobs/record/job-transitions.js';
+import { merge } from '../../../lib/jobs/record/record-merge.js';
+import { tokenOf, type TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, days, entry, HOUR, schedule, SECOND, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -17,7 +18,7 @@ describe('The next execution', () => {
     ['waits for the end of its backoff', entry('failed', { retryAt: NOW + 1 }), undefined],
   ])('%s', (_, last, fields) => {
     const { start } = planJob(after([last]), ACTIVE, NOW);
-    expect(start?.repeat).toEqual(fields && { reason: 'catchUp', afterToken: last.token, ...fields });
+    expect(start?.repeat).toEqual(fields && { reason: 'catchUp', afterToken: tokenOf(last), ...fields });
   });
 
   it('is planned for the end of its backoff', () => {
@@ -26,7 +27,7 @@ describe('The next execution', () => {
 
   it('of a calling job follows the executions of that job, not those of a call', () => {
     const job = called(entry('done', { executions: 2 }), call('a', 'lost'));
-    expect(planJob(job, ACTIVE, NOW).start?.repeat?.afterToken).toBe(2);
+    expect(planJob(job, ACTIVE, NOW).start?.repeat?.loop?.execution).toBe(3);
   });
 
   it('of a calling job can follow a completed one', () => {

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { SchedulerObserver } from '../../../lib/nest/internals/scheduler.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -102,7 +103,7 @@ describe('Healthy operation causes no alert, and at most one warning for each in
     durationMs = 2500;
     const Poll = jobClass('Poll.run', [Interval(3000), WithLock('job:poll')], work);
     const { app } = await start(Poll);
-    const [registered] = app.get(LockManager).scheduledJobs.ownJobs.host!.jobs;
+    const [registered] = app.get(SchedulerObserver).methods!;
     await pass(2000);
     for (let tick = 0; tick < 5; tick++) {
       await pass(3000);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../lib/jobs/job-record.js';
+import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../lib/jobs/record/job-record.js';
 import {
   decided,
   emptied,
@@ -16,7 +16,8 @@ import {
   started,
   succeeded,
   withEntry,
-} from '../../../lib/jobs/job-transitions.js';
+} from '../../../lib/jobs/record/job-transitions.js';
+import type { MethodEntry } from '../../../lib/jobs/record/time-entry.js';
 import {
   after,
   DAILY,
@@ -240,7 +241,7 @@ describe('An instance without the job presumes', () => {
 
 describe('An execution', () => {
   const execution = { time: T, token: 20, key: 'billing', holder: 'me' };
-  const running = entry('running', execution);
+  const running = entry('running', execution) as MethodEntry;
 
   it.each([
     ['is the first one', [], { executions: 1, handovers: 0, hasFailed: undefined }],

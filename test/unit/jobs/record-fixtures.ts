@@ -1,12 +1,13 @@
+import type { Job } from '../../../lib/jobs/job.js';
 import {
   emptyRecord,
   scheduleIdOf,
   type JobRecord,
   type RecordedSchedule,
-  type TimeEntry,
-} from '../../../lib/jobs/job-record.js';
-import type { ScheduledJob } from '../../../lib/jobs/job-transitions.js';
-import type { Job } from '../../../lib/jobs/job.js';
+} from '../../../lib/jobs/record/job-record.js';
+import type { ScheduledJob } from '../../../lib/jobs/record/job-transitions.js';
+import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
+import { fromStoredEntry, toStoredEntry, type StoredEntry } from '../../../lib/jobs/storage/stored-entry.js';
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1000, 60_000, 3_600_000, 86_400_000];
 /** A scheduled time of `DAILY`. */
@@ -33,7 +34,7 @@ export function schedule(changes: Partial<RecordedSchedule> = {}): RecordedSched
 }
 
 /** The first execution for `T`, or none if the state says so. */
-export function entry(state: TimeEntry['state'], changes: Partial<TimeEntry> = {}): TimeEntry {
+export function entry(state: TimeEntry['state'], changes: Partial<StoredEntry> = {}): TimeEntry {
   const { time = T } = changes;
   const executions = state === 'missed' || state === 'skipped' ? 0 : 1;
   const base = {
@@ -45,7 +46,8 @@ export function entry(state: TimeEntry['state'], changes: Partial<TimeEntry> = {
     handovers: 0,
     token: 10 * executions,
   };
-  return { ...base, catchUpUntil: time + 3 * DAY, ...changes };
+  const stored = fromStoredEntry({ ...base, catchUpUntil: time + 3 * DAY, ...changes }, 'cron');
+  return Object.fromEntries(Object.entries(stored).filter(([, value]) => value !== undefined)) as unknown as TimeEntry;
 }
 
 export function record(changes: Partial<JobRecord> = {}, job: Partial<Job> = {}): JobRecord {
@@ -54,10 +56,12 @@ export function record(changes: Partial<JobRecord> = {}, job: Partial<Job> = {})
 
 /** A record whose schedule has passed `T`. */
 export function after(times: TimeEntry[], changes: Partial<JobRecord> = {}, job: Partial<Job> = {}): JobRecord {
-  return record({ schedules: [schedule({ nextAt: T + DAY, seenAt: T })], times, ...changes }, job);
+  const ofKind = (each: TimeEntry) =>
+    each.type === 'method' && job.kind === 'called' ? fromStoredEntry(toStoredEntry(each), 'called') : each;
+  return record({ schedules: [schedule({ nextAt: T + DAY, seenAt: T })], times: times.map(ofKind), ...changes }, job);
 }
 
 /** Returns each entry as its day after `T` and its state, such as `-1 done`. */
 export function days({ times }: JobRecord): string[] {
-  return times.map(({ time, state, key, isCall }) => `${(time - T) / DAY} ${state}${isCall ? ` ${key}` : ''}`);
+  return times.map((each) => `${(each.time - T) / DAY} ${each.state}${each.type === 'call' ? ` ${each.key}` : ''}`);
 }

@@ -14,6 +14,7 @@ import { FaultyStore } from '../../../lib/testing/faulty-store.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { withMethods, steal } from '../../support/manual-locks.js';
+import { historyOf } from '../../support/job-history.js';
 
 type Points = DataPoint<number | Histogram>[];
 
@@ -119,7 +120,7 @@ describe('LockMetrics', () => {
 
   it('reports 0 for a job that was forgotten, so that its alerts end', async () => {
     const at = runtime.clock.wall() - 60_000;
-    await locks.scheduledJobs.history.record('Old.run', 'scheduled', {
+    await historyOf(locks).record('Old.run', 'scheduled', {
       at,
       schedule: '0 3 1 * *',
       nextAt: at + 1,
@@ -216,7 +217,7 @@ describe('LockMetrics', () => {
   });
 
   it('reports when each scheduled job has last succeeded, and whether it is overdue, until stop()', async () => {
-    const history = locks.scheduledJobs.history;
+    const history = historyOf(locks);
     const at = runtime.clock.wall();
     const event = { at, schedule: '* * * * *', overdueAt: at + 60_000 };
     void history.record('Jobs.done', 'done', event);

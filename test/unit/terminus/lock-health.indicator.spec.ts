@@ -7,6 +7,7 @@ import { LockHealthIndicator, type LockHealthResult } from 'nestjs-fenced-lock/t
 import type { StoreHealth } from '../../../lib/stores/lock-store.js';
 import { eventually } from '../../support/eventually.js';
 import { withMethods } from '../../support/manual-locks.js';
+import { historyOf } from '../../support/job-history.js';
 
 /** What a health check may return in terminus 11, which has no status `degraded`. */
 type ResultOfTerminus11 = Record<string, { status: 'up' | 'down' } & Record<string, any>>;
@@ -87,7 +88,7 @@ describe('LockHealthIndicator', () => {
 
   it('names overdue jobs, and does not fail the check because of them', async () => {
     const { status, body } = await ask({ status: 'up', nodes: [] }, async (locks) => {
-      void locks.scheduledJobs.history.record('Jobs.report', 'scheduled', {
+      void historyOf(locks).record('Jobs.report', 'scheduled', {
         at: 0,
         schedule: '* * * * *',
         overdueAt: 1,

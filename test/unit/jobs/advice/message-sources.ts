@@ -15,7 +15,7 @@ export interface MessageSource {
   readonly texts: readonly string[];
 }
 
-/** Returns all of job-messages.ts, and each warning or error that lib/jobs or lib/nest logs with a text of its own. */
+/** Returns all of the files with messages, and each warning or error that lib/jobs or lib/nest logs with a text of its own. */
 export function findMessageSources(): MessageSource[] {
   const files = ['jobs', 'nest'].flatMap((folder) =>
     readdirSync(join(lib, folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
@@ -25,7 +25,7 @@ export function findMessageSources(): MessageSource[] {
 
 function findInFile(file: string): MessageSource[] {
   const content = readFileSync(join(lib, file), 'utf8');
-  const hasOnlyMessages = file.endsWith('job-messages.ts');
+  const hasOnlyMessages = file.endsWith('-messages.ts');
   if (!hasOnlyMessages && !/\blog(ger)?\b/i.test(content)) return [];
   const source = ts.createSourceFile(file, content, ts.ScriptTarget.Latest, true);
   const isLogCall = (node: ts.Node): boolean => ts.isCallExpression(node) && LOG_CALL.test(node.expression.getText());

@@ -273,7 +273,7 @@ class Simulation {
     const { timeAfter } = schedule;
     // Deployments rename the class.
     const method = `${this.prng.pick(['Jobs', 'Tasks'])}.${key}`;
-    const identity = locks.scheduledJobs.identities.identify({
+    const identity = locks.scheduledJobs.identify({
       method,
       keys: [key],
       givenName: undefined,

@@ -1,23 +1,22 @@
+import type { JobSchedule } from '../job.js';
+import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import {
   isInPause,
   isSameSchedule,
-  isWaiting,
-  merge,
   scheduleIdOf,
   START_GRACE_MS,
   type JobRecord,
   type ScheduleName,
-  type TimeEntry,
 } from './job-record.js';
-import type { JobSchedule } from './job.js';
-import { latestTime, type TimeAfter } from './scheduled-times.js';
+import { merge } from './record-merge.js';
+import { isWaiting, type TimeEntry } from './time-entry.js';
 
 /*
  * With `times: 'all'`, the missed times of a job are its backlog. The record has only the first and the last of them, so
  * that it stays small. When the first one has started or is left out, the next one gets an entry.
  */
 
-/** Of one downtime. */
+/** The most times that are caught up after one downtime. */
 export const LONGEST_BACKLOG = 100;
 
 /** Returns the oldest of the missed times from `first` to `last` that is caught up, and the time before it. */
@@ -38,7 +37,7 @@ export function findBacklogStart(timeAfter: TimeAfter, first: number, last: numb
 export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: number): JobRecord | undefined {
   const { timeAfter } = schedule;
   if (!timeAfter) return undefined;
-  const all = record.times.filter(({ backlog, isCall }) => backlog !== undefined && !isCall);
+  const all = record.times.filter(({ backlog, type }) => backlog !== undefined && type !== 'call');
   const expired = all.filter((entry) => isWaiting(entry) && entry.catchUpUntil! <= now);
   if (expired.length > 0) return merge(record, [{ times: expired.map(leftOut) }], now);
   // Only an instance with the schedule of a backlog knows its times.
@@ -65,7 +64,7 @@ export function findLeftBacklog(record: JobRecord, own: ScheduleName): { text: s
   return time + START_GRACE_MS <= tookOverAt && !isInPause(record, time) ? { text, time } : undefined;
 }
 
-/** The time is only reported. */
+/** Returns the entry without its window, so that the time is reported and not caught up. */
 export function leftOut(entry: TimeEntry): TimeEntry {
   return { ...entry, at: entry.at + 1, catchUpUntil: undefined };
 }

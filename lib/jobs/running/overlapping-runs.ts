@@ -1,9 +1,8 @@
-import type { LockBusyError, LockHolder } from '../common/errors.js';
-import { describeOverlap } from './job-messages.js';
-import type { JobMonitor } from './job-monitor.js';
-import { isFrequent } from './job-transitions.js';
-import { QUIET_MS } from './job-warnings.js';
-import type { JobContext, Tick } from './job.js';
+import type { LockBusyError, LockHolder } from '../../common/errors.js';
+import { isFrequent, QUIET_MS } from '../job-periods.js';
+import type { JobContext, Tick } from '../job.js';
+import { describeOverlap } from './run-messages.js';
+import type { RunObserver } from './run-observer.js';
 
 /** The run that holds the key of a job. */
 interface FoundRun {
@@ -21,14 +20,14 @@ const PERIOD_SHARE = 0.9;
 
 /** Remembers which runs of scheduled jobs held the key when a run of this process was skipped. */
 export class OverlappingRuns {
-  /** By job and key. */
+  /** The runs that were found, by job and key. */
   readonly #runs = new Map<string, FoundRun>();
-  /** By job, on the monotonic clock. */
+  /** The last warning about each job, on the monotonic clock. */
   readonly #warnedAt = new Map<string, number>();
 
   constructor(
     private readonly context: JobContext,
-    private readonly monitor: JobMonitor,
+    private readonly monitor: RunObserver,
   ) {}
 
   /** Must be called when this process has got the key. */

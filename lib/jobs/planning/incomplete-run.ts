@@ -1,17 +1,9 @@
-import { DEFAULT_ATTEMPTS } from './catch-up.options.js';
-import {
-  findTime,
-  isInPause,
-  isSettled,
-  RUN_STATES,
-  scheduleIdOf,
-  START_GRACE_MS,
-  type JobRecord,
-  type TimeEntry,
-} from './job-record.js';
-import { DATE_SCHEDULE } from './job.js';
-import { JOB_KINDS } from './kinds/job-kind.js';
-import { describeDifference, findRival } from './replaced-schedules.js';
+import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
+import { JOB_KINDS } from '../job-kind.js';
+import { DATE_SCHEDULE } from '../job.js';
+import { findTime, isInPause, isSettled, scheduleIdOf, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
+import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEntry } from '../record/time-entry.js';
 
 /** The latest scheduled time of a job, if it has no completed run. */
 export interface IncompleteRun {
@@ -54,9 +46,9 @@ export function owedEntries(record: JobRecord, now: number): TimeEntry[] {
 
 /** Returns the entry that says most about a time: one that still runs, otherwise the worst problem. */
 export function decidingEntry(entries: readonly TimeEntry[], time: number): TimeEntry {
-  const rank = ({ state, isCall }: TimeEntry): number => {
+  const rank = ({ state, type }: TimeEntry): number => {
     if (state === 'done') return -1;
-    return state === 'running' ? Infinity : RUN_STATES.indexOf(state) + (isCall && state === 'lost' ? 0.5 : 0);
+    return state === 'running' ? Infinity : RUN_STATES.indexOf(state) + (type === 'call' && state === 'lost' ? 0.5 : 0);
   };
   return entries.filter((entry) => entry.time === time).reduce((one, other) => (rank(other) > rank(one) ? other : one));
 }
@@ -79,15 +71,15 @@ export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun
 
 /** Returns undefined if the time is completed, resolved, or still running. */
 export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun | undefined {
-  const { time, state, executions, cause, aliveUntil = 0 } = entry;
+  const { time, state, executions, aliveUntil = 0 } = entry;
   if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
-  // What a lost calling job leaves behind are missing calls.
-  const result = state === 'lost' && aliveUntil > 0 ? 'missed' : state;
+  // What a lost loop leaves behind are missing calls.
+  const result = entry.type === 'loop' && state === 'lost' ? 'missed' : state;
   const otherSchedule = describeOtherSchedule(record, entry, now);
   const run = {
     scheduledAt: new Date(time),
     result,
-    ...(cause && state === 'missed' && { cause }),
+    ...(entry.type === 'unstarted' && entry.cause && state === 'missed' && { cause: entry.cause }),
     ...(otherSchedule && { otherSchedule }),
     attempts: executions,
   };
@@ -100,24 +92,32 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
 function describeOtherSchedule(record: JobRecord, { state, schedule }: TimeEntry, now: number): string | undefined {
   const [current] = record.schedules;
   const hasNoRun = state === 'missed' || state === 'skipped';
-  const other = hasNoRun ? findRival(record, now) : record.schedules.find((each) => scheduleIdOf(each) === schedule);
+  const other = hasNoRun
+    ? findOtherInCharge(record, now)
+    : record.schedules.find((each) => scheduleIdOf(each) === schedule);
   return other && describeDifference(other, current!);
 }
 
 /** Whether an operator has asked for another execution after this one. */
-function isRequested({ decision }: JobRecord, { time, token }: TimeEntry): boolean {
-  return decision?.time === time && decision.afterToken === token;
+function isRequested({ decision }: JobRecord, entry: TimeEntry): boolean {
+  return decision?.time === entry.time && decision.afterToken === tokenOf(entry);
 }
 
 function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
-  const { time, state, hasFailed, retryAt, catchUpUntil } = entry;
+  const { time, catchUpUntil } = entry;
   const [current] = record.schedules;
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
-  if ((state === 'failed' || hasFailed) && retryAt === undefined) return false;
-  // The executions of a call are those of the job that makes it.
-  const { executions, handovers } = (entry.isCall && findTime(record, time)) || entry;
-  if (executions - handovers >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
-  const outlastsWindow = executions > 0 && current.catchUpAttempts !== undefined;
+  if (hasFailure(entry) && retryTimeOf(entry) === undefined) return false;
+  // The executions of a call are those of its loop.
+  const run = (entry.type === 'call' && findTime(record, time)) || entry;
+  if (run.executions - handoversOf(run) >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
+  const outlastsWindow = run.executions > 0 && current.catchUpAttempts !== undefined;
   return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);
+}
+
+export function findAbandonedRun({ abandoned }: JobRecord): IncompleteRun | undefined {
+  if (!abandoned || abandoned.isResolved) return undefined;
+  const { time, state, executions } = abandoned;
+  return { scheduledAt: new Date(time), result: state, attempts: executions, resolveOnly: true };
 }

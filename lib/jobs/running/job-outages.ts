@@ -1,6 +1,6 @@
-import type { LockUnavailableError, NodeFailure } from '../common/errors.js';
-import { formatDuration } from '../common/format-duration.js';
-import type { JobContext } from './job.js';
+import type { LockUnavailableError, NodeFailure } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
+import type { JobContext } from '../job.js';
 
 const NO_RESPONSE = 'no response';
 

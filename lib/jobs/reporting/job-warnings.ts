@@ -1,6 +1,10 @@
-import type { IncompleteRun } from './incomplete-run.js';
+import { isFrequent, QUIET_MS } from '../job-periods.js';
+import type { JobContext, JobSchedule } from '../job.js';
+import type { IncompleteRun } from '../planning/incomplete-run.js';
+import { findLeftBacklog } from '../record/job-backlog.js';
+import { isPaused, isSameSchedule, type JobRecord, type ScheduleName } from '../record/job-record.js';
+import { describeDifference } from '../record/replaced-schedules.js';
 import type { WatchedJob } from './job-attention.js';
-import { findLeftBacklog } from './job-backlog.js';
 import {
   describeCloseRuns,
   describeEarlierRun,
@@ -12,14 +16,8 @@ import {
   describeZones,
   isUnattended,
 } from './job-messages.js';
-import { isPaused, isSameSchedule, type JobRecord, type ScheduleName } from './job-record.js';
-import { isFrequent } from './job-transitions.js';
-import type { JobContext, JobSchedule } from './job.js';
-import { describeDifference } from './replaced-schedules.js';
 
-/** A frequent job that keeps failing is logged only this often. */
-export const QUIET_MS = 3_600_000;
-/** More than a record has. */
+/** A record has fewer times than this. */
 const REMEMBERED_TIMES = 10;
 
 /** What one check has found out about a job. */

@@ -1,10 +1,9 @@
-import { formatTime } from '../common/errors.js';
-import { toShellWord } from '../common/printable.js';
-import { messageOf, quote } from '../common/redact.js';
-import type { IncompleteRun } from './incomplete-run.js';
+import { formatTime } from '../../common/errors.js';
+import { toShellWord } from '../../common/printable.js';
+import { quote } from '../../common/redact.js';
+import type { IncompleteRun } from '../planning/incomplete-run.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
-import type { Job } from './job.js';
 
 /* What operators read about jobs, in the log, on the command line and on the dashboard. */
 
@@ -172,31 +171,12 @@ export function describeLeftBacklog(name: string, schedule: string, time: number
   );
 }
 
-export function describeCompletion(name: string, time: number): string {
-  return `The run of ${name} for ${formatTime(new Date(time))} is now completed.`;
-}
-
-export function describeBrokenRetryRule(name: string, error: unknown): string {
-  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated. Correct it, so that it returns true or false for each error. Its own error: ${messageOf(error)}`;
-}
-
 export function describePause({ name, paused }: JobStatus): string {
   return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}. To let it run again, use \`--resume\`.`;
 }
 
 export function describeIgnoredPause(name: string): string {
   return `An earlier release of nestjs-fenced-lock has run ${name} last. Its instances ignore the pause, so update or stop them.`;
-}
-
-export function describeHandover(name: string, time: number): string {
-  return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. Within \`catchUp\`, another instance starts it again.`;
-}
-
-export function describeOverlap(name: string, situation: string): string {
-  return (
-    `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
-    'If that process still runs and the run hangs, restart it, and set `maxHold` to limit such runs. For an hour, further skipped runs of this job are logged at debug level.'
-  );
 }
 
 export function describeZones(name: string, text: string, zone: string, otherZone: string): string {
@@ -227,58 +207,6 @@ export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, 
     `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
     'If both times stand for the same period, its work is done twice. ' +
     `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\`, and \`--resume\` after the second time.`
-  );
-}
-
-export function describeSharedState(name: string, key: string, otherKey: string): string {
-  return (
-    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both count as one job: a time that only one of them misses is not reported, and a run is repeated only while its key is the same. ` +
-    'If they do different work, give each its own `name` in @Cron. The shared job is then reported as missed, with the command that removes it. If they do the same work, take the date out of the key.'
-  );
-}
-
-export function describeDoubleRegistration(names: readonly string[]): string {
-  return (
-    `The scheduler has registered these jobs more than once: ${names.join(', ')}. Their locks skip the additional calls, but scheduled methods without a lock run several times. ` +
-    'Import ScheduleModule.forRoot() only in the root module, and list each class in the `providers` of only one module.'
-  );
-}
-
-export function describeEveryInstance(method: string): string {
-  return (
-    `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +
-    'To run it on only one, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.'
-  );
-}
-
-export function describeRepeatedCall(method: string): string {
-  return (
-    `\`oncePerTick\` has no effect on ${method} in a job that has a lock: \`catchUp\` or a retry makes completed calls again. ` +
-    'Pass the @ScheduledTime() of the job to the method, and name its work with `once` instead, with a `rememberFor` that lasts until the next scheduled time.'
-  );
-}
-
-export function describeInterruptedCaller(name: string, time: number): string {
-  return (
-    `The shutdown interrupts the job that calls ${name} for ${formatTime(new Date(time))}. ` +
-    'If no other instance makes its remaining calls, the run is reported. A longer `shutdownTimeout` lets it finish.'
-  );
-}
-
-export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time: number): string {
-  const fact = `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped here because its key was taken, and no other instance has completed it so far. `;
-  if (catchUpMs)
-    return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
-  return (
-    fact +
-    'To outlast other work with this key, or a crashed holder, give its @WithLock a `wait` longer than that work and the `ttl`. A call that has crashed then starts again.'
-  );
-}
-
-export function describeUnrecorded({ message }: Error): string {
-  return (
-    `The runs of scheduled jobs are not recorded. ${message} Jobs still run, but missed runs are neither reported nor caught up. ` +
-    'Fix that cause, and then restart the application, or wait for an hour.'
   );
 }
 

@@ -1,4 +1,5 @@
-import type { JobRecord, TimeEntry } from './job-record.js';
+import type { JobRecord } from './job-record.js';
+import type { MethodEntry } from './time-entry.js';
 
 /*
  * A key function can return another key each day, and also another one in each region. Nothing says which of the two a
@@ -7,7 +8,7 @@ import type { JobRecord, TimeEntry } from './job-record.js';
  */
 
 /** Returns the entries of the runs for this time that are other work than a first execution with `key`. */
-export function findRunsWithOtherKeys(record: JobRecord, time: number, key: string | undefined): TimeEntry[] {
+export function findRunsWithOtherKeys(record: JobRecord, time: number, key: string | undefined): MethodEntry[] {
   if (!record.label.hasChangingKey || key === undefined) return [];
   return findRuns(record, time).filter((entry) => entry.key !== key && entry.firstKey !== key);
 }
@@ -15,7 +16,7 @@ export function findRunsWithOtherKeys(record: JobRecord, time: number, key: stri
 /** Returns the record as a first execution with this key sees it. */
 export function withoutOtherKeys(record: JobRecord, time: number, key: string | undefined): JobRecord {
   const others = findRunsWithOtherKeys(record, time, key);
-  return { ...record, times: record.times.filter((entry) => !others.includes(entry)) };
+  return { ...record, times: record.times.filter((entry) => !others.some((other) => other === entry)) };
 }
 
 /** Returns the record as a repeated execution sees it. If the time has only one run, the key may have changed since. */
@@ -23,6 +24,8 @@ export function asRepeatSeesIt(record: JobRecord, time: number, key: string | un
   return findRuns(record, time).length > 1 ? withoutOtherKeys(record, time, key) : record;
 }
 
-function findRuns({ times }: JobRecord, time: number): TimeEntry[] {
-  return times.filter((entry) => entry.time === time && entry.key !== undefined);
+function findRuns({ times }: JobRecord, time: number): MethodEntry[] {
+  return times
+    .filter((entry) => entry.type === 'method')
+    .filter((entry) => entry.time === time && entry.key !== undefined);
 }

@@ -1,5 +1,7 @@
-import { asRepeatSeesIt } from './changing-keys.js';
-import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
+import { JOB_KINDS } from '../job-kind.js';
+import { isFrequent } from '../job-periods.js';
+import type { JobSchedule, TimedTick } from '../job.js';
+import { asRepeatSeesIt } from '../record/changing-keys.js';
 import {
   findTime,
   isInPause,
@@ -8,17 +10,26 @@ import {
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
+} from '../record/job-record.js';
+import { hasCommonTimes } from '../record/job-transitions.js';
+import { findOtherInCharge } from '../record/replaced-schedules.js';
+import {
+  asLost,
+  handoversOf,
+  hasFailure,
+  retryTimeOf,
+  tokenOf,
+  type MethodEntry,
   type TimeEntry,
-} from './job-record.js';
-import { hasCommonTimes, isFrequent } from './job-transitions.js';
-import type { JobSchedule, TimedTick } from './job.js';
-import { JOB_KINDS } from './kinds/job-kind.js';
-import { findRival } from './replaced-schedules.js';
+} from '../record/time-entry.js';
+import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
 
 /** How often all jobs are read. */
 export const IDLE_CHECK_MS = 60_000;
 /** How often a record is read while its job may have to start at any moment. */
 export const URGENT_CHECK_MS = 3000;
+/** How often an instance asks for a key that another instance holds for a job. */
+export const WATCH_MS = 2000;
 /** Within this time, each running instance has read all jobs and stored what it has found. */
 export const CHECK_ROUND_MS = IDLE_CHECK_MS + 2 * URGENT_CHECK_MS;
 /** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
@@ -41,9 +52,10 @@ export interface Plan {
   readonly incomplete: IncompleteRun | undefined;
   /** The problems of earlier times. After their report, the times before `settledBefore` are settled. */
   readonly earlier: readonly IncompleteRun[];
+  readonly earlierEntries: readonly TimeEntry[];
   readonly settledBefore: number;
   /** The executions that are lost if their lock ends. */
-  readonly running: readonly TimeEntry[];
+  readonly running: readonly MethodEntry[];
   /** When to read the record again. Infinity if the next read of all jobs is enough. */
   readonly checkAt: number;
 }
@@ -53,10 +65,12 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const entries = owedEntries(record, now);
   const latest = latestEntry(record, now);
   const incomplete = latest && toIncompleteRun(record, latest, now);
-  const running = entries.filter(({ state }) => state === 'running');
   const next = findNextCatchUp(record, now);
   const settledBefore = Math.min(findSettledTime(entries, now), next?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
+  const earlierEntries = [...earlierTimes]
+    .map((time) => decidingEntry(entries, time))
+    .filter((entry) => toIncompleteRun(record, entry, now));
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
@@ -65,15 +79,16 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     active && !isPaused(record) && (next || (latest && awaitsOperator(record, latest, now)))
       ? now + URGENT_CHECK_MS
       : Infinity,
-    next?.retryAt ?? Infinity,
+    (next && retryTimeOf(next)) ?? Infinity,
   ];
   const toStart = findOwnRepeat(record, active?.key, now);
   return {
     start: active && toStart && !isPaused(record) ? toRepeat(record, toStart, active.schedule, now) : undefined,
     incomplete,
-    earlier: [...earlierTimes].flatMap((time) => toIncompleteRun(record, decidingEntry(entries, time), now) ?? []),
+    earlier: earlierEntries.map((entry) => toIncompleteRun(record, entry, now)!),
+    earlierEntries,
     settledBefore,
-    running: running.filter(({ aliveUntil }) => aliveUntil === undefined),
+    running: entries.filter((entry) => entry.type === 'method').filter(({ state }) => state === 'running'),
     checkAt: Math.min(...checks.filter((at) => at > now)),
   };
 }
@@ -85,9 +100,7 @@ export function isHeldBack(record: JobRecord, time: number): boolean {
 
 /** Whether `catchUp` has to run an earlier time first. The caller holds the key, so no execution is still running. */
 export function hasEarlierWork(record: JobRecord, time: number, now: number): boolean {
-  const times = record.times.map((entry): TimeEntry =>
-    entry.state === 'running' ? { ...entry, state: 'lost' } : entry,
-  );
+  const times = record.times.map(asLost);
   const next = findNextCatchUp({ ...record, times }, now);
   return next !== undefined && next.time < time && isInBacklog(record, next);
 }
@@ -102,16 +115,16 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   const reason = tick.repeat?.reason;
   if (!JOB_KINDS[record.label.kind].hasOneRun || tick.isSimulated) return true;
   if (!found) return reason === undefined || reason === 'decorator';
-  const entry: TimeEntry = found.state === 'running' ? { ...found, state: 'lost' } : found;
+  const entry = asLost(found);
   const incomplete = toIncompleteRun(record, entry, now);
   if (reason === 'decorator') return !isSettled(record, entry);
   if (!incomplete) return false;
   // A run for a later time may have covered the work, for example in another time zone.
   if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
-  if (reason !== undefined) return incomplete.retry === reason && entry.token === tick.repeat!.afterToken;
+  if (reason !== undefined) return incomplete.retry === reason && tokenOf(entry) === tick.repeat!.afterToken;
   if (entry.executions === 0 || incomplete.retry === 'catchUp') return true;
   // Without `catchUp`, an execution is handed over only if its method was not called.
-  const hasNotStarted = entry.handovers === entry.executions;
+  const hasNotStarted = handoversOf(entry) === entry.executions;
   return (mayRerun || hasNotStarted) && entry.state === 'lost' && entry.catchUpUntil === undefined;
 }
 
@@ -137,34 +150,34 @@ function findOwnRepeat(record: JobRecord, key: string | undefined, now: number):
 }
 
 function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, now: number): TimedTick | undefined {
-  const { time, token, state, retryAt = 0 } = entry;
+  const [{ time }, afterToken, retryAt = 0] = [entry, tokenOf(entry), retryTimeOf(entry)];
   const reason = toIncompleteRun(record, entry, now)?.retry;
   if (!reason || !schedule.timeAfter || now < time) return undefined;
   const nextTime = schedule.timeAfter(time);
   // A request can be for a run of an earlier schedule, whose next time says nothing.
-  if (reason === 'requested') return { time, nextTime, schedule, repeat: { reason, afterToken: token } };
+  if (reason === 'requested') return { time, nextTime, schedule, repeat: { reason, afterToken } };
   const isInTurn = isInBacklog(record, entry)
     ? !record.times.some((other) => other.time < time && other.state === 'running')
     : now < nextTime;
   if (!isInTurn || now < retryAt) return undefined;
   // A frequent job does not wait, because its later times would have to wait too.
-  if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsRival(record, now)) return undefined;
-  const previous = JOB_KINDS[record.label.kind].hasOneRun
-    ? { afterToken: token, ...((state === 'failed' || entry.hasFailed) && { hasFailed: true }) }
-    : { afterToken: (findTime(record, time) ?? entry).executions, recordId: recordIdOf(record.label) };
-  return { time, nextTime, schedule, repeat: { reason, ...previous } };
+  if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsOtherSchedule(record, now)) return undefined;
+  if (!JOB_KINDS[record.label.kind].isLoop)
+    return { time, nextTime, schedule, repeat: { reason, afterToken, ...(hasFailure(entry) && { hasFailed: true }) } };
+  const loop = { recordId: recordIdOf(record.label), execution: (findTime(record, time) ?? entry).executions + 1 };
+  return { time, nextTime, schedule, repeat: { reason, afterToken: 0, loop } };
 }
 
 /**
  * Whether an instance with the schedule in charge can still be running without having confirmed it. Its confirmation
  * shows that the current schedule is that of a canary, whose run would do the work of the period a second time.
  */
-function awaitsRival(record: JobRecord, now: number): boolean {
+function awaitsOtherSchedule(record: JobRecord, now: number): boolean {
   const { since, returnedAt = 0 } = record.schedules[0]!;
-  return findRival(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
+  return findOtherInCharge(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
 }
 
-/** Only a time with a run settles earlier ones, because a time without one can be that of a visitor. */
+/** Only a time with a run settles earlier ones, because a time without one can be that of a canary that has left. */
 function findSettledTime(entries: readonly TimeEntry[], now: number): number {
   const past = entries.filter(({ time }) => time <= now);
   const lastStart = past.findLast(({ executions }) => executions > 0);

@@ -1,44 +1,45 @@
+import { JOB_KINDS } from '../job-kind.js';
+import { isFrequent, LONGEST_DEPLOYMENT_MS, OVERDUE_GRACE_MS } from '../job-periods.js';
+import type { Job, JobSchedule, Switch } from '../job.js';
+import { latestTime } from '../scheduled-times.js';
+import { withoutOtherKeys } from './changing-keys.js';
 import { advanceBacklog, findBacklogStart, leftOut, LONGEST_BACKLOG } from './job-backlog.js';
 import {
   CLOCK_TOLERANCE_MS,
   emptyRecord,
   findSuspensions,
   findTime,
-  firstKeyOf,
   isPaused,
   isSameSchedule,
   isSuspended,
-  isWaiting,
-  merge,
   scheduleIdOf,
   START_GRACE_MS,
   type Decision,
   type JobRecord,
-  type MissCause,
   type RecordedSchedule,
   type RecordPart,
   type ScheduleName,
-  type TimeEntry,
 } from './job-record.js';
-import { withoutOtherKeys } from './changing-keys.js';
-import type { Job, JobSchedule, Switch } from './job.js';
-import { JOB_KINDS } from './kinds/job-kind.js';
+import { merge } from './record-merge.js';
 import { findOffSchedules, isReplaced } from './replaced-schedules.js';
-import { latestTime } from './scheduled-times.js';
+import {
+  asLost,
+  firstKeyOf,
+  handoversOf,
+  hasFailure,
+  isWaiting,
+  lockKeyOf,
+  retryTimeOf,
+  tokenOf,
+  type EndState,
+  type LoopEntry,
+  type MethodEntry,
+  type MissCause,
+  type TimeEntry,
+  type UnstartedEntry,
+} from './time-entry.js';
 
 /* Each function takes a record and a fact, and returns the next record. `now` is the time of the store. */
-
-/** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
-export const OVERDUE_GRACE_MS = 60_000;
-/** Until then, an instance that still runs a job may be one that the deployment is about to replace. */
-export const LONGEST_DEPLOYMENT_MS = 900_000;
-
-/** If the next run of a job follows within this time, a run that is not completed needs no person. */
-const LONGEST_FREQUENT_PERIOD_MS = 900_000;
-
-export function isFrequent(time: number, nextTime: number): boolean {
-  return nextTime - time <= LONGEST_FREQUENT_PERIOD_MS;
-}
 
 export type Transition = (record: JobRecord, now: number) => JobRecord;
 
@@ -84,9 +85,9 @@ export function presumed(record: JobRecord, now: number): JobRecord {
   const [current, ...others] = record.schedules;
   if (current?.nextAt === undefined || !hasCommonTimes(record, current) || isSuspended(record, current)) return record;
   const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
-  // Until a run decides between two schedules, either of them can be that of a visitor.
-  const rivals = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
-  if (![current, ...rivals].every(isDue)) return record;
+  // Until a run decides between two schedules, either of them can be that of a canary that has left.
+  const undecided = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
+  if (![current, ...undecided].every(isDue)) return record;
   return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, () => 'absent') }], now);
 }
 
@@ -99,34 +100,33 @@ export interface Execution {
 }
 
 /** Returns the entry of the execution that follows those in the record. */
-export function nextExecution(record: JobRecord, own: ScheduledJob, execution: Execution, now: number): TimeEntry {
+export function nextExecution(record: JobRecord, own: ScheduledJob, execution: Execution, now: number): MethodEntry {
   const last = findTime(record, execution.time);
-  const hasFailed = last?.state === 'failed' || last?.hasFailed;
   const firstKey = last && firstKeyOf(last);
   return {
     ...newEntry(record, own, execution.time, now),
     ...execution,
+    type: 'method',
     state: 'running',
     executions: (last?.executions ?? 0) + 1,
-    handovers: last?.handovers ?? 0,
-    hasFailed,
-    retryAt: last?.retryAt,
+    handovers: last ? handoversOf(last) : 0,
+    hasFailed: (last && hasFailure(last)) || undefined,
+    retryAt: last && retryTimeOf(last),
     ...(firstKey !== execution.key && { firstKey }),
     ...(last?.backlog !== undefined && { backlog: last.backlog }),
   };
 }
 
 /** Returns the entry of a time for which this instance has started nothing. */
-export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now: number): TimeEntry {
+export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now: number): UnstartedEntry {
   const { job, schedule } = own;
   return {
+    type: 'unstarted',
     time,
     state: 'missed',
     at: nextStamp(record, now),
     schedule: scheduleIdOf(schedule),
     executions: 0,
-    handovers: 0,
-    token: 0,
     catchUpUntil: job.catchUpMs && time + job.catchUpMs,
     // A run can come before the first check, and then registers its schedule itself.
     backlog: job.catchUpRules?.isForAllTimes ? (findSchedule(record, own)?.since ?? now) : undefined,
@@ -138,10 +138,12 @@ export function reached(record: JobRecord, own: ScheduledJob, time: number, now:
   return withCurrentBacklog(withPassedTimes(record, own, time, now), own, now);
 }
 
-/** An execution has started, or a calling job shows that it still runs. */
+/** An execution has started, or a loop shows that it still runs. */
 export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, now: number): JobRecord {
-  const { time, key } = entry;
-  const interrupted = record.times.filter((each) => each.state === 'running' && key !== undefined && each.key === key);
+  const [{ time }, key] = [entry, lockKeyOf(entry)];
+  const interrupted = record.times.filter(
+    (each) => each.state === 'running' && key !== undefined && lockKeyOf(each) === key,
+  );
   const before = withPassedTimes(
     interrupted.reduce((each, run) => lost(each, run, now), record),
     own,
@@ -159,13 +161,13 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
 }
 
 /** A shutdown has begun during the execution. If it does not end in time, that is not the fault of the job. */
-export function handedOver(entry: TimeEntry): TimeEntry {
+export function handedOver<Entry extends MethodEntry | LoopEntry>(entry: Entry): Entry {
   return { ...entry, handovers: entry.handovers + 1, at: entry.at + 1 };
 }
 
-export function ended(record: JobRecord, entry: TimeEntry, state: 'done' | 'failed' | 'lost', now: number): JobRecord {
-  const ending = { ...entry, state, at: Math.max(entry.at + 1, nextStamp(record, now)), holder: undefined };
-  return withEntry(record, ending, now);
+export function ended(record: JobRecord, entry: MethodEntry | LoopEntry, state: EndState, now: number): JobRecord {
+  const at = Math.max(entry.at + 1, nextStamp(record, now));
+  return withEntry(record, { ...entry, state, at, ...(entry.type === 'method' && { holder: undefined }) }, now);
 }
 
 /** The job has done its work, which postpones the time at which it is overdue. */
@@ -174,16 +176,24 @@ export function succeeded(record: JobRecord, schedule: JobSchedule, durationMs: 
   return merge(record, [{ success }], now);
 }
 
-/** The lock of a running execution is gone, or a calling job is not heard of any more. */
+/** The lock of a running execution is gone, or the lease of a loop has ended. */
 export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
-  return merge(record, [{ times: [{ ...entry, state: 'lost' }] }], now);
+  return merge(record, [{ times: [asLost(entry)] }], now);
 }
 
 /** The work of this entry is done, although the record has no such run: its mark exists. */
 export function marked(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
+  return merge(record, [{ times: [asDone(record, entry)] }], now);
+}
+
+function asDone({ label }: JobRecord, entry: TimeEntry): TimeEntry {
+  const done = { state: 'done', executions: entry.executions || 1 } as const;
+  if (entry.type === 'loop') return { ...entry, ...done };
   // After a failure, only a later holder can have completed the work.
-  const token = entry.token + Number(entry.state === 'failed');
-  return merge(record, [{ times: [{ ...entry, token, state: 'done', executions: entry.executions || 1 }] }], now);
+  if (entry.type !== 'unstarted') return { ...entry, ...done, token: entry.token + Number(entry.state === 'failed') };
+  const { time, at, schedule, catchUpUntil, backlog } = entry;
+  const execution = { time, at, schedule, catchUpUntil, backlog, ...done, handovers: 0 };
+  return JOB_KINDS[label.kind].isLoop ? { ...execution, type: 'loop' } : { ...execution, type: 'method', token: 0 };
 }
 
 /** A tick has found the work that the job names with `once` done. */
@@ -193,13 +203,11 @@ export function foundDone(record: JobRecord, own: ScheduledJob, time: number, no
   return succeeded(marked(started(record, own, entry, now), entry, now), own.schedule, 0, now);
 }
 
-/** A time that is done stays done, also for a job that runs on each instance. Only a calling job can have calls left. */
+/** A time that is done stays done, also for a job that runs on each instance. Only a loop can have calls left. */
 export function withEntry(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
-  const mayFollowDone = entry.isCall || record.label.kind === 'called';
-  const last = mayFollowDone
-    ? undefined
-    : findTime(withoutOtherKeys(record, entry.time, firstKeyOf(entry)), entry.time);
-  return last?.state === 'done' && last.token !== entry.token ? record : merge(record, [{ times: [entry] }], now);
+  const last = findTime(withoutOtherKeys(record, entry.time, firstKeyOf(entry)), entry.time);
+  const isDone = last?.type === 'method' && last.state === 'done' && entry.type !== 'call';
+  return isDone && last.token !== tokenOf(entry) ? record : merge(record, [{ times: [entry] }], now);
 }
 
 export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: number): JobRecord {
@@ -238,7 +246,7 @@ export function emptied(record: JobRecord): JobRecord {
   };
 }
 
-/** A calling job with an interval has no common times either. */
+/** A loop with an interval has no common times either. */
 export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
@@ -329,7 +337,7 @@ function withMisses(record: JobRecord, own: ScheduledJob, until: number, now: nu
   if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
     return record;
   const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
-  // A run of another schedule or of an earlier release has not moved the next time on.
+  // A run of another schedule, or one that only the history shows, has not moved the next time on.
   const lastStart = record.times.findLast(({ time, executions }) => executions > 0 && time <= now)?.time ?? 0;
   const first = lastStart < stored.nextAt ? stored.nextAt : Math.min(timeAfter(lastStart), last);
   const { start, before } = stored.catchesUpAll
@@ -387,13 +395,12 @@ function toMissedEntries(
     .map((time) => {
       const overlaps = known.some(({ executions, state, at }) => state === 'running' || (executions > 0 && at > time));
       return {
+        type: 'unstarted',
         time,
         state: overlaps ? 'skipped' : 'missed',
         at: nextStamp(record, now),
         schedule,
         executions: 0,
-        handovers: 0,
-        token: 0,
         catchUpUntil: stored.catchUpMs && time + stored.catchUpMs,
         cause: causeOf?.(time),
         backlog: stored.catchesUpAll ? stored.since : undefined,

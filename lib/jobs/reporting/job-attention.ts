@@ -1,7 +1,8 @@
-import { latestEntry } from './incomplete-run.js';
-import type { JobRecord } from './job-record.js';
+import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
+import { latestEntry } from '../planning/incomplete-run.js';
+import type { JobRecord } from '../record/job-record.js';
+import { retryTimeOf } from '../record/time-entry.js';
 import { overdueTimeOf, type JobStatus } from './job-status.js';
-import { isFrequent, OVERDUE_GRACE_MS } from './job-transitions.js';
 
 /** What the problem of a job means for its operators, as far as one instance can tell. */
 export interface Attention {
@@ -21,7 +22,8 @@ export function toAttention(
   hasJob: boolean,
   now: number,
 ): Attention {
-  const { time = now, retryAt = 0 } = latestEntry(record, now) ?? {};
+  const latest = latestEntry(record, now);
+  const [time, retryAt = 0] = [latest?.time ?? now, latest && retryTimeOf(latest)];
   const frequent = runsAgainSoon(record, time);
   // An instance without the job knows only that another one has just planned the next execution.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);

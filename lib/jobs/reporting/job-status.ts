@@ -1,5 +1,5 @@
-import { findAbandonedRun } from './abandoned-run.js';
-import { findIncompleteRun, latestEntry, type IncompleteRun } from './incomplete-run.js';
+import { JOB_KINDS } from '../job-kind.js';
+import { findAbandonedRun, findIncompleteRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   isInPause,
   isPaused,
@@ -8,8 +8,8 @@ import {
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
-} from './job-record.js';
-import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from './storage/job-events.js';
+} from '../record/job-record.js';
+import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
 
 /** One run of a scheduled job. */
 export interface JobRun {
@@ -136,7 +136,7 @@ export function overdueTimeOf(record: JobRecord): number {
   return Math.max(current.overdueAt, afterSuccess);
 }
 
-/** The history knows whether a calling job has crashed during one of its calls. */
+/** The history knows whether a loop has crashed during one of its calls. */
 function withLostCall(incomplete: IncompleteRun | undefined, runs: readonly RunEvent[]): IncompleteRun | undefined {
   if (incomplete?.result !== 'missed' || incomplete.attempts === 0) return incomplete;
   const last = runs.findLast(({ run }) => run.scheduledAt === Number(incomplete.scheduledAt));
@@ -153,7 +153,7 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     ...(error === undefined ? {} : { error }),
     ...(attempt === undefined ? {} : { attempt }),
     ...(transferred ? { transferred } : {}),
-    ...(mode === 'called' && key ? { key } : {}),
+    ...(mode && JOB_KINDS[mode]?.isLoop && key ? { key } : {}),
   };
 }
 

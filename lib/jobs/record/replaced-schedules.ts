@@ -1,5 +1,5 @@
+import type { TimeAfter } from '../scheduled-times.js';
 import { isSameSchedule, isSuspended, type JobRecord, type RecordedSchedule, type ScheduleName } from './job-record.js';
-import type { TimeAfter } from './scheduled-times.js';
 
 /*
  * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
@@ -17,12 +17,12 @@ export function isReplaced(record: JobRecord, schedule: RecordedSchedule, timeAf
 }
 
 /** Returns the schedule in charge, if that is not the current one. */
-export function findRival(record: JobRecord, now: number): RecordedSchedule | undefined {
+export function findOtherInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
   const inCharge = record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
   return inCharge === record.schedules[0] ? undefined : inCharge;
 }
 
-/** Returns the name of `other`, or undefined if it is not known to differ. Earlier releases have not always stored a zone. */
+/** Returns the name of `other`, or undefined if it is not known to differ. A stored schedule can lack its zone. */
 export function describeDifference(other: ScheduleName, own: ScheduleName): string | undefined {
   if (other.zone !== undefined && other.zone !== own.zone) return `${other.text} in ${other.zone}`;
   return other.text === own.text ? undefined : other.text;
@@ -30,7 +30,7 @@ export function describeDifference(other: ScheduleName, own: ScheduleName): stri
 
 /**
  * Returns the other schedules that go off together with this one, so that none owes a time of those days if it returns.
- * A schedule that was not on can be that of a visitor, and says nothing about them.
+ * A schedule that was not on can be that of a console with other settings, and says nothing about them.
  */
 export function findOffSchedules(record: JobRecord, own: ScheduleName, now: number): RecordedSchedule[] {
   const switchedOn = record.schedules.filter(isOn);

@@ -1,11 +1,15 @@
-import { toVariant } from '../jobs/job-identity.js';
-import { planJob } from '../jobs/job-planner.js';
-import { isSameSchedule, merge, recordIdOf, type JobRecord } from '../jobs/job-record.js';
-import type { OwnJob } from '../jobs/own-jobs.js';
-import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
+import { toVariant } from './job-identity.js';
+import type { MonitorContext } from './job-monitor.js';
+import type { OwnJob } from './own-jobs.js';
+import { planJob } from './planning/job-planner.js';
+import { isSameSchedule, recordIdOf, type JobRecord } from './record/job-record.js';
+import { merge } from './record/record-merge.js';
+import type { Loops } from './running/loops.js';
+
+type JobParts = MonitorContext & { readonly loops: Loops };
 
 /** Returns a job of the scheduler by its name. With `caller`, returns the method as that cron job calls it. */
-export async function findOwnJob(jobs: ScheduledJobs, name: string, caller?: string): Promise<OwnJob | undefined> {
+export async function findOwnJob(jobs: JobParts, name: string, caller?: string): Promise<OwnJob | undefined> {
   const variant = caller === undefined ? undefined : toVariant(caller);
   const method = [...jobs.ownJobs.calledMethods.values()].find((job) => job.name === name);
   // Otherwise only its first call would reveal which job calls the method.
@@ -15,7 +19,7 @@ export async function findOwnJob(jobs: ScheduledJobs, name: string, caller?: str
 }
 
 /** Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses. */
-export async function catchUpAtOnce(jobs: ScheduledJobs, own: OwnJob, downtimeMs: number): Promise<void> {
+export async function catchUpAtOnce(jobs: JobParts, own: OwnJob, downtimeMs: number): Promise<void> {
   const { records, inspector } = jobs;
   records.change(own.job, (record, now) => withDowntime(record, own, now - downtimeMs, now));
   for (let previous: string | undefined; ;) {
@@ -23,12 +27,12 @@ export async function catchUpAtOnce(jobs: ScheduledJobs, own: OwnJob, downtimeMs
     await inspector.inspect([job]);
     const record = records.change(own.job, (current) => withoutPauses(current, job.readAt));
     const { start } = planJob(record, { ...own, doneBefore: 0 }, job.readAt);
-    const attempt = start && `${start.time} ${start.repeat!.afterToken}`;
+    const attempt = start && `${start.time} ${JSON.stringify(start.repeat)}`;
     // The same attempt again means that it can't start, for example because the test holds the key.
     if (!start || attempt === previous) return;
     previous = attempt;
     await own.trigger.fire(start);
-    await jobs.callers.settled();
+    await jobs.loops.settled();
   }
 }
 
@@ -43,6 +47,6 @@ function withDowntime(record: JobRecord, { schedule }: OwnJob, since: number, no
 }
 
 function withoutPauses(record: JobRecord, now: number): JobRecord {
-  const pausing = record.times.filter(({ retryAt = 0 }) => retryAt > now);
+  const pausing = record.times.filter((entry) => entry.type !== 'unstarted').filter(({ retryAt = 0 }) => retryAt > now);
   return merge(record, [{ times: pausing.map((entry) => ({ ...entry, retryAt: now, at: entry.at + 1 })) }], now);
 }

@@ -1,6 +1,7 @@
-import { pause } from '../common/promises.js';
-import { WATCH_MS, type JobMonitor } from './job-monitor.js';
-import { isWorkDone, type JobKeys, type JobContext } from './job.js';
+import { pause } from '../../common/promises.js';
+import { isWorkDone, type JobContext, type JobKeys } from '../job.js';
+import { WATCH_MS } from '../planning/job-planner.js';
+import type { RunObserver } from './run-observer.js';
 
 /** A call that has not got its lock. Usually, another instance has it for the same work. */
 export interface SkippedCall {
@@ -19,7 +20,7 @@ export class SkippedCalls {
 
   constructor(
     private readonly context: JobContext,
-    private readonly monitor: JobMonitor,
+    private readonly monitor: RunObserver,
     private readonly stopped: AbortSignal,
   ) {}
 

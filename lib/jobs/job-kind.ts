@@ -4,19 +4,24 @@ interface KindTraits {
   readonly hasCommonTimes: boolean;
   /** One run does the work of a scheduled time. Only `catchUp`, `onBusy: 'rerun'` and a retry start another one. */
   readonly hasOneRun: boolean;
+  /**
+   * The scheduler starts a loop without a lock, which calls the method with any keys. So the job has no key of its own, and
+   * only a call reveals that an instance has it.
+   */
+  readonly isLoop: boolean;
 }
 
 export const JOB_KINDS = {
   /** A `@Cron` method that runs once for each scheduled time. */
-  cron: { hasCommonTimes: true, hasOneRun: true },
+  cron: { hasCommonTimes: true, hasOneRun: true, isLoop: false },
   /** An `@Interval` method. */
-  interval: { hasCommonTimes: false, hasOneRun: false },
+  interval: { hasCommonTimes: false, hasOneRun: false, isLoop: false },
   /** A `@Cron` method that names its work with `once`. */
-  once: { hasCommonTimes: true, hasOneRun: false },
+  once: { hasCommonTimes: true, hasOneRun: false, isLoop: false },
   /** A `@Cron` method with `oncePerTick: false`, which runs on each instance. */
-  each: { hasCommonTimes: true, hasOneRun: false },
+  each: { hasCommonTimes: true, hasOneRun: false, isLoop: false },
   /** A method with `oncePerTick` that a job without a lock calls, usually with several keys. */
-  called: { hasCommonTimes: true, hasOneRun: false },
+  called: { hasCommonTimes: true, hasOneRun: false, isLoop: true },
 } as const satisfies Record<string, KindTraits>;
 
 export type JobKind = keyof typeof JOB_KINDS;
@@ -25,5 +30,5 @@ export function isJobKind(value: unknown): value is JobKind {
   return typeof value === 'string' && Object.hasOwn(JOB_KINDS, value);
 }
 
-/** A calling job holds no lock that would show its crash. It is lost if it does not renew its entry within this time. */
-export const CALLER_LEASE_MS = 30_000;
+/** A loop holds no lock that would show its crash. It is lost if it does not renew its entry within this time. */
+export const LOOP_LEASE_MS = 30_000;

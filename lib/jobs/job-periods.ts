@@ -1,0 +1,14 @@
+/** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
+export const OVERDUE_GRACE_MS = 60_000;
+/** Until then, an instance that still runs a job may be one that the deployment is about to replace. */
+export const LONGEST_DEPLOYMENT_MS = 900_000;
+
+/** If the next run of a job follows within this time, a run that is not completed needs no person. */
+const LONGEST_FREQUENT_PERIOD_MS = 900_000;
+
+export function isFrequent(time: number, nextTime: number): boolean {
+  return nextTime - time <= LONGEST_FREQUENT_PERIOD_MS;
+}
+
+/** A problem of a frequent job that keeps coming back is logged only this often. */
+export const QUIET_MS = 3_600_000;

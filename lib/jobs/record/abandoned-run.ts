@@ -1,0 +1,31 @@
+import { isFrequent } from '../job-periods.js';
+import type { JobSchedule } from '../job.js';
+import type { JobRecord } from './job-record.js';
+import { merge } from './record-merge.js';
+import type { TimeEntry } from './time-entry.js';
+
+/**
+ * With `times: 'all'`, a later run does not cover an earlier one. So the record keeps the last run of a rare job that has
+ * started and was given up, until an operator resolves it.
+ * @param earlier the entries of the incomplete runs whose times are about to be settled, oldest first
+ */
+export function withAbandonedRun(
+  record: JobRecord,
+  earlier: readonly TimeEntry[],
+  { timeAfter }: JobSchedule,
+  now: number,
+): JobRecord {
+  const run = earlier.findLast(({ executions }) => executions > 0);
+  if (!run || !record.schedules[0]?.catchesUpAll) return record;
+  const { time, executions } = run;
+  if (!timeAfter || isFrequent(time, timeAfter(time))) return record;
+  const state = run.state === 'failed' ? 'failed' : 'lost';
+  return merge(record, [{ abandoned: { at: time, time, state, executions } }], now);
+}
+
+export function withResolvedRun(record: JobRecord, now: number): JobRecord {
+  const { abandoned } = record;
+  return abandoned
+    ? merge(record, [{ abandoned: { ...abandoned, at: abandoned.time + 1, isResolved: true } }], now)
+    : record;
+}

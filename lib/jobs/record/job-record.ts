@@ -1,0 +1,141 @@
+import { shortHash, type JobLabel } from '../job-identity.js';
+import type { RunEntry, TimeEntry } from './time-entry.js';
+
+/*
+ * The record says what a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
+ * and readers merge all copies. The merge gives the same result in any order, so it also combines the nodes of a quorum,
+ * the history of an earlier release, and what an instance knows after the store has gone back to a snapshot.
+ *
+ * All times are in ms since 1970. `at`, `since` and `seenAt` are on the clock of the store.
+ */
+
+/** How late a run can start before its time counts as missed. */
+export const START_GRACE_MS = 3000;
+/** A fact from further in the future comes from a wrong clock, and must not replace present ones. */
+export const CLOCK_TOLERANCE_MS = 60_000;
+export interface RecordedSchedule {
+  readonly text: string;
+  readonly zone?: string | undefined;
+  /** When it was registered, or switched on again. */
+  readonly since: number;
+  /** When an instance has last confirmed it. 0 if its next time can't be trusted. */
+  readonly seenAt: number;
+  /** The first time that the record does not cover yet. Undefined while the job is off, and for a date. */
+  readonly nextAt?: number | undefined;
+  /** The job is overdue after this time, unless a run succeeds. */
+  readonly overdueAt?: number | undefined;
+  readonly catchUpMs?: number | undefined;
+  /** Set if `catchUp` is an object. Then a run that has begun is also completed after the window. */
+  readonly catchUpAttempts?: number | undefined;
+  /** `catchUp` has `times: 'all'`. */
+  readonly catchesUpAll?: boolean | undefined;
+  /** The scheduled time of its latest run. */
+  readonly lastRun?: number | undefined;
+  /** When an instance has had it again, after another schedule had replaced it. Earlier times are only reported. */
+  readonly returnedAt?: number | undefined;
+  /** Each instance counts an interval from its own start, so its times are not those of other instances. */
+  readonly isInterval?: boolean | undefined;
+  /** The application has disabled or stopped the job. */
+  readonly isOff?: boolean | undefined;
+}
+
+export interface Decision {
+  readonly kind: 'retry' | 'resolved';
+  readonly time: number;
+  /** The token of the last execution at that moment, or 0. */
+  readonly afterToken: number;
+  readonly at: number;
+}
+
+export interface Pause {
+  readonly at: number;
+  readonly by: string;
+  readonly since: number;
+  /** Undefined until the job is resumed. */
+  readonly until?: number | undefined;
+  /** The start and the end of the previous pause. Several pauses count as one until an instance has seen their end. */
+  readonly earlierSince?: number | undefined;
+  readonly earlierUntil?: number | undefined;
+}
+
+/** With `times: 'all'`: a run that was given up before a later one, which does not cover its work. */
+export interface AbandonedRun {
+  /** Orders the copies: the scheduled time, and 1 ms more once the run is resolved. */
+  readonly at: number;
+  readonly time: number;
+  readonly state: 'failed' | 'lost';
+  readonly executions: number;
+  readonly isResolved?: boolean | undefined;
+}
+
+export interface JobRecord {
+  readonly label: JobLabel & { readonly at: number };
+  /** The one that was confirmed last comes first. Empty if the job is not registered. */
+  readonly schedules: readonly RecordedSchedule[];
+  /** Oldest first. */
+  readonly times: readonly TimeEntry[];
+  /** All earlier times are completed or reported. */
+  readonly settledBefore: number;
+  /** Earlier facts don't count any more. */
+  readonly forgottenAt: number;
+  readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
+  /** The last decision of an operator. */
+  readonly decision?: Decision | undefined;
+  /** The last pause, which is also kept after its end. */
+  readonly pause?: Pause | undefined;
+  /** The last run that was given up. */
+  readonly abandoned?: AbandonedRun | undefined;
+}
+
+type PausedTime = Pick<Pause, 'since' | 'until'>;
+export type RecordPart = Partial<JobRecord>;
+export type ScheduleName = Pick<RecordedSchedule, 'text' | 'zone'>;
+
+export function recordIdOf({ id, variant }: Pick<JobLabel, 'id' | 'variant'>): string {
+  return variant === undefined ? id : shortHash([id, variant]);
+}
+
+export function scheduleIdOf({ text, zone }: ScheduleName): string {
+  return shortHash([text, zone]).slice(0, 6);
+}
+
+export function isSameSchedule(one: ScheduleName, other: ScheduleName): boolean {
+  return one.text === other.text && one.zone === other.zone;
+}
+
+export function emptyRecord({ id, variant, name, kind, key, hasChangingKey, givenName }: JobLabel): JobRecord {
+  const label = { id, variant, name, kind, key, hasChangingKey, ...(hasChangingKey && { givenName }), at: 0 };
+  return { label, schedules: [], times: [], settledBefore: 0, forgottenAt: 0 };
+}
+
+/** Returns the entry of a scheduled time itself, and not of one of its calls. */
+export function findTime({ times }: JobRecord, time: number): RunEntry | undefined {
+  return times.find((entry): entry is RunEntry => entry.time === time && entry.type !== 'call');
+}
+
+export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
+  return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
+}
+
+export function isPaused({ pause }: JobRecord): boolean {
+  return pause !== undefined && pause.until === undefined;
+}
+
+export function isInPause(record: JobRecord, time: number): boolean {
+  return pausesOf(record).some(({ since, until = Infinity }) => since <= time && time < until);
+}
+
+/** Whether the times of this schedule say nothing: the job is paused, or no instance has seen the end of the pause. */
+export function isSuspended(record: JobRecord, schedule: RecordedSchedule): boolean {
+  return findSuspensions(record, schedule).length > 0;
+}
+
+/** Returns the pauses after which this schedule has yet to be registered again, oldest first. */
+export function findSuspensions(record: JobRecord, { since }: RecordedSchedule): PausedTime[] {
+  return pausesOf(record).filter(({ until = Infinity }) => since < until);
+}
+
+function pausesOf({ pause }: JobRecord): PausedTime[] {
+  if (!pause) return [];
+  return pause.earlierSince === undefined ? [pause] : [{ since: pause.earlierSince, until: pause.earlierUntil }, pause];
+}

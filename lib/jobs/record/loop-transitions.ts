@@ -1,0 +1,71 @@
+import { LOOP_LEASE_MS } from '../job-kind.js';
+import { findTime, type JobRecord } from './job-record.js';
+import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
+import { handoversOf, type CallEntry, type LoopEntry } from './time-entry.js';
+
+/** One execution of a loop. All instances that run it for the same tick share the number. */
+export interface LoopExecution {
+  readonly own: ScheduledJob;
+  readonly time: number;
+  /** Counts from 1. It is 0 while the first execution has not started a call. */
+  readonly execution: number;
+}
+
+export type CallResult = Pick<CallEntry, 'state' | 'token' | 'key' | 'mark' | 'retryAt'>;
+
+/** The loop still runs. Its lease is renewed, unless another instance has done that within `recentMs`. */
+export function loopRenewed(record: JobRecord, loop: LoopExecution, recentMs: number, now: number): JobRecord {
+  const entry = toLoopEntry(record, loop, now);
+  const { executions = 0, aliveUntil = 0 } = findTime(record, loop.time) ?? {};
+  const isRecent = executions >= entry.executions && aliveUntil > entry.aliveUntil! - recentMs;
+  if (isRecent || isLoopDone(record, loop) || loop.time < record.settledBefore) return record;
+  return started(record, loop.own, entry, now);
+}
+
+/** The promise of the loop has settled. One instance that has come through the whole loop makes its time done. */
+export function loopEnded(
+  record: JobRecord,
+  loop: LoopExecution,
+  { state, retryAt }: { readonly state: 'done' | 'failed'; readonly retryAt?: number | undefined },
+  now: number,
+): JobRecord {
+  if (isLoopDone(record, loop)) return record;
+  const entry = toLoopEntry(record, loop, now);
+  return ended(started(record, loop.own, entry, now), { ...entry, aliveUntil: undefined, retryAt }, state, now);
+}
+
+/** This instance has got none of its keys. Only a call reveals the schedule, so the record may not know the time yet. */
+export function loopMissed(record: JobRecord, { own, time }: LoopExecution, now: number): JobRecord {
+  return findTime(record, time) ? record : started(record, own, newEntry(record, own, time, now), now);
+}
+
+/** A shutdown has interrupted the loop, so its execution does not count. */
+export function loopHandedOver(record: JobRecord, { time, execution }: LoopExecution, now: number): JobRecord {
+  const entry = findTime(record, time);
+  const isCounted = entry?.type === 'loop' && entry.executions === execution && entry.handovers < entry.executions;
+  return isCounted ? withEntry(record, handedOver(entry), now) : record;
+}
+
+/** A call has a problem, or has been completed after one. */
+export function callEnded(record: JobRecord, loop: LoopExecution, call: CallResult, now: number): JobRecord {
+  const entry = newEntry(record, loop.own, loop.time, now);
+  return withEntry(record, { ...entry, ...call, type: 'call', executions: loop.execution }, now);
+}
+
+export function isLoopDone(record: JobRecord, { time, execution }: LoopExecution): boolean {
+  const entry = findTime(record, time);
+  return entry?.state === 'done' && entry.executions >= execution;
+}
+
+function toLoopEntry(record: JobRecord, { own, time, execution }: LoopExecution, now: number): LoopEntry {
+  const last = findTime(record, time);
+  return {
+    ...newEntry(record, own, time, now),
+    ...(last?.backlog !== undefined && { backlog: last.backlog }),
+    type: 'loop',
+    state: 'running',
+    executions: execution,
+    handovers: last ? handoversOf(last) : 0,
+    aliveUntil: now + LOOP_LEASE_MS,
+  };
+}

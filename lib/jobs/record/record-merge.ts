@@ -1,0 +1,170 @@
+import {
+  CLOCK_TOLERANCE_MS,
+  findTime,
+  isSettled,
+  type JobRecord,
+  type RecordedSchedule,
+  type RecordPart,
+} from './job-record.js';
+import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
+
+const MOST_SCHEDULES = 4;
+const MOST_PAST_TIMES = 5;
+const MOST_FUTURE_TIMES = 3;
+const MOST_CALLS = 5;
+const MOST_KEYS = 5;
+/** Stands for the calls for which the record has no room. */
+export const FURTHER_CALLS = '…';
+
+/** Returns the record with the facts of all parts. It keeps the id of `record`. */
+export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
+  const all = [record, ...parts];
+  const present = (at = 0): number => (at > now + CLOCK_TOLERANCE_MS ? 0 : at);
+  const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
+    Math.max(...all.map((part) => present(part[field])));
+  const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
+  const latestFact = <Name extends 'success' | 'decision' | 'pause' | 'abandoned'>(name: Name): JobRecord[Name] => {
+    const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
+    return highest(facts, ({ at }) => [at]) as JobRecord[Name];
+  };
+  const labels = all.flatMap((part) => part.label ?? []);
+  const label = highest(labels, ({ at }) => [present(at)])!;
+  const schedules = all
+    .flatMap((part) => part.schedules ?? [])
+    .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
+  const times = all.flatMap((part) => part.times ?? []);
+  const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
+  const merged: JobRecord = {
+    label: {
+      ...label,
+      at: present(label.at),
+      id: record.label.id,
+      variant: record.label.variant,
+      hasChangingKey,
+    },
+    schedules: mergeSchedules(schedules.filter(({ seenAt }) => seenAt >= forgottenAt)),
+    times: mergeTimes(
+      times.filter(({ time, at }) => time >= settledBefore && at >= forgottenAt),
+      hasChangingKey,
+    ),
+    settledBefore,
+    forgottenAt,
+    success: latestFact('success'),
+    decision: latestFact('decision'),
+    pause: latestFact('pause'),
+    abandoned: latestFact('abandoned'),
+  };
+  return compact(merged, now);
+}
+
+function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[] {
+  const schedules = groupBy(copies, ({ text, zone }) => `${text}\n${zone}`).map((same) => ({
+    ...highest(same, ({ seenAt }) => [seenAt])!,
+    lastRun: Math.max(...same.map(({ lastRun = 0 }) => lastRun)) || undefined,
+  }));
+  schedules.sort((one, other) => other.seenAt - one.seenAt || compareFields(one, other));
+  // Short-lived schedules, such as those of canaries, must not push out the schedule that does the work.
+  const working = highest(schedules, ({ lastRun = 0, seenAt }) => [lastRun, seenAt]);
+  return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
+}
+
+function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
+  return groupBy(copies, (entry) => (entry.type === 'call' ? `${entry.time} ${entry.key}` : String(entry.time)))
+    .flatMap((same) => (hasChangingKey ? splitByFirstKey(same) : [same]))
+    .map((same) =>
+      highest(same, (entry) => [orderOf(entry), RUN_STATES.indexOf(entry.state), entry.executions, entry.at])!,
+    )
+    .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
+}
+
+/** An entry without a key says that no run is known, so it counts only while no two runs have different keys. */
+function splitByFirstKey(copies: TimeEntry[]): TimeEntry[][] {
+  const keys = [...new Set(copies.flatMap((entry) => firstKeyOf(entry) ?? []))].sort();
+  if (keys.length < 2) return [copies];
+  return keys.slice(0, MOST_KEYS).map((key) => copies.filter((entry) => firstKeyOf(entry) === key));
+}
+
+/** Keeps the record small, however long the job runs or fails. */
+function compact(record: JobRecord, now: number): JobRecord {
+  const entries = withFewCalls(withoutRepeatedCalls(record));
+  const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
+  const future = entries.filter(({ time }) => time > now);
+  const lastStart = past.findLast(({ executions }) => executions > 0);
+  const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
+  const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, MOST_PAST_TIMES));
+  const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
+  const times = [
+    ...past.filter(({ time }) => time >= settledBefore),
+    ...future.filter(({ time }) => time >= firstFuture),
+  ];
+  return { ...record, times, settledBefore };
+}
+
+/** Returns 0 unless there are more times than `count`. */
+function nthLastTime(entries: readonly TimeEntry[], count: number): number {
+  const times = [...new Set(entries.map(({ time }) => time))];
+  return times.length > count ? times.at(-count)! : 0;
+}
+
+/** The first and the last of successive times without a run stand for all of them. */
+function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
+  return entries.filter((entry, index) => {
+    const isMiss = (other: TimeEntry | undefined): boolean =>
+      other?.executions === 0 &&
+      other.schedule === entry.schedule &&
+      other.backlog === entry.backlog &&
+      (entry.backlog === undefined || isWaiting(other) === isWaiting(entry));
+    return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
+  });
+}
+
+/** Another execution of a loop makes its calls again, except those that have failed for good. */
+function withoutRepeatedCalls(record: JobRecord): TimeEntry[] {
+  return record.times.filter(
+    (entry) =>
+      entry.type !== 'call' ||
+      isFinalFailure(entry) ||
+      entry.executions >= (findTime(record, entry.time)?.executions ?? 0),
+  );
+}
+
+function withFewCalls(entries: readonly TimeEntry[]): TimeEntry[] {
+  return groupBy(entries, ({ time }) => String(time)).flatMap((ofTime) => {
+    const calls = ofTime.filter((entry) => entry.type === 'call');
+    const further = calls.filter(({ key }) => key !== FURTHER_CALLS).slice(MOST_CALLS);
+    const kept = ofTime.filter((entry) => entry.type !== 'call' || !further.includes(entry));
+    const unsettled = further.find(isFinalFailure) ?? further.find(({ state }) => state !== 'done');
+    if (!unsettled || calls.some(({ key }) => key === FURTHER_CALLS)) return kept;
+    return [...kept, { ...unsettled, key: FURTHER_CALLS, mark: undefined }];
+  });
+}
+
+/** Compares the numbers in turn. All instances must also agree about a tie. */
+function highest<T extends object>(items: readonly T[], rankOf: (item: T) => readonly number[]): T | undefined {
+  const ranked = items.map((item) => ({ item, rank: rankOf(item) }));
+  const compare = (one: (typeof ranked)[number], other: typeof one): number => {
+    const index = one.rank.findIndex((value, position) => value !== other.rank[position]);
+    return index < 0 ? compareFields(one.item, other.item) : one.rank[index]! - other.rank[index]!;
+  };
+  return ranked.length === 0 ? undefined : ranked.reduce((best, each) => (compare(each, best) > 0 ? each : best)).item;
+}
+
+/** Any order will do, if it does not depend on the order of the fields. */
+function compareFields(one: object, other: object): number {
+  const differing = [...Object.keys(one), ...Object.keys(other)].filter(
+    (name) => Reflect.get(one, name) !== Reflect.get(other, name),
+  );
+  const [name] = differing.sort();
+  if (name === undefined) return 0;
+  return String(Reflect.get(one, name)) > String(Reflect.get(other, name)) ? 1 : -1;
+}
+
+function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
+  const groups = new Map<string, T[]>();
+  for (const item of items) {
+    const group = groups.get(keyOf(item));
+    if (group) group.push(item);
+    else groups.set(keyOf(item), [item]);
+  }
+  return [...groups.values()];
+}

@@ -1,0 +1,120 @@
+import { waitAtMost } from '../../common/promises.js';
+import { podName } from '../../stores/support/owner.js';
+import { isFrequent } from '../job-periods.js';
+import { currentTick, type JobLock, type RunOutcome, type RunScope, type SkipReason } from '../job.js';
+import type { RecordedRun } from '../storage/job-events.js';
+import { LONGEST_REQUEST_MS, toEvent } from '../storage/job-history.js';
+import { findRetryTime } from './retry-time.js';
+import { describeCompletion, describeHandover } from './run-messages.js';
+import {
+  ignoresMarks,
+  isFromMonitor,
+  type Ending,
+  type JobInvocation,
+  type RunContext,
+  type RunSteps,
+  type Started,
+} from './run-steps.js';
+
+/** How far a call has come under its lock. */
+type Progress = { readonly type: 'waiting' | 'started' } | { readonly type: 'skipped'; readonly reason: SkipReason };
+
+/** One execution of a job under its lock, for all kinds of jobs: records the start, calls the method, and records the end. */
+export class JobRunner {
+  progress: Progress = { type: 'waiting' };
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly call: JobInvocation,
+    private readonly steps: RunSteps,
+  ) {}
+
+  /**
+   * @param marks say that the scheduled time is done
+   * @throws LockUnavailableError if the start is not stored, and the method therefore must not be called
+   */
+  async run(lock: JobLock, marks: readonly string[]): Promise<RunOutcome> {
+    const { ownJobs, overlappingRuns } = this.jobs;
+    const { job } = this.call;
+    const { locks } = ownJobs.activityOf(job);
+    overlappingRuns.ended(job.name, lock.key);
+    locks.add(lock);
+    try {
+      const started = await this.steps.start(lock, this.#describeRun(lock), marks);
+      if (typeof started !== 'string') return await this.#execute(lock, started, marks);
+      this.progress = { type: 'skipped', reason: started };
+      return { result: 'declined' };
+    } finally {
+      locks.delete(lock);
+    }
+  }
+
+  #describeRun({ fencingToken: token, key }: JobLock): RecordedRun {
+    const startedAt = this.jobs.context.runtime.clock.wall();
+    return { token, key, pod: podName(), pid: process.pid, startedAt, scheduledAt: this.call.tick.time };
+  }
+
+  async #execute(lock: JobLock, { run, attempt }: Started, marks: readonly string[]): Promise<RunOutcome> {
+    const { context, stopped } = this.jobs;
+    const { clock } = context.runtime;
+    const handOver = (): void => this.steps.handOver();
+    const startedAt = clock.monotonic();
+    if (stopped.aborted) handOver();
+    stopped.addEventListener('abort', handOver);
+    const outcome = await this.#callMethod(lock);
+    stopped.removeEventListener('abort', handOver);
+    const durationMs = Math.round(clock.monotonic() - startedAt);
+    await this.#recordEnd(lock, marks, outcome, { run: { ...run, durationMs }, attempt });
+    return outcome;
+  }
+
+  async #callMethod(lock: JobLock): Promise<RunOutcome> {
+    const { workingTicks, stopped } = this.jobs;
+    const { job, tick, scope, callback } = this.call;
+    this.progress = { type: 'started' };
+    if (scope) workingTicks.add(scope);
+    const inner: RunScope = { type: 'run', tick, kind: job.kind };
+    const [settled] = await Promise.allSettled([
+      job.options?.oncePerTick === false ? callback(lock) : currentTick.run(inner, callback, lock),
+    ]);
+    // A shutdown may have closed what the job needs.
+    const isInterrupted =
+      lock.loss !== undefined || (settled.status === 'rejected' && stopped.aborted && !lock.isReleased);
+    if (isInterrupted) return { result: stopped.aborted ? 'handed over' : 'lost', settled };
+    return { result: settled.status === 'fulfilled' ? 'done' : 'failed', settled };
+  }
+
+  async #recordEnd(
+    lock: JobLock,
+    marks: readonly string[],
+    { result, settled }: RunOutcome,
+    { run, attempt }: Started,
+  ): Promise<void> {
+    const { context, history, records, ownJobs } = this.jobs;
+    const { job, tick } = this.call;
+    const { time = 0, repeat } = tick;
+    const state = result === 'done' || result === 'failed' ? result : 'lost';
+    const error: unknown = settled?.status === 'rejected' ? settled.reason : undefined;
+    // The message of the error can contain data of customers.
+    const end = {
+      ...run,
+      error: (error as object | undefined)?.constructor?.name,
+      transferred: lock.isTransferred || undefined,
+    };
+    const event = toEvent(ownJobs.scheduled(job, tick.schedule), run.startedAt + run.durationMs!, end);
+    records.remember(job, { ...event, type: state, name: job.name });
+    const retryAt = state === 'failed' ? findRetryTime(this.jobs, job, error, attempt) : undefined;
+    const ending: Ending = { state, isHandedOver: result === 'handed over', run, retryAt };
+    const written = Promise.all([history.record(job.name, state, event), this.steps.end(ending, marks)]);
+    // A free key without an end looks like a crash. But the mark of a success is more urgent, and shows the end too.
+    if (state !== 'done' || marks.length === 0 || ignoresMarks(repeat))
+      await waitAtMost(context.runtime, LONGEST_REQUEST_MS, written);
+    // Logged as a warning, so that it appears beside the earlier warning about this run. A frequent job can have hundreds.
+    const level = isFrequent(time, tick.nextTime) && repeat?.reason === 'catchUp' ? 'debug' : 'warn';
+    if (state === 'done' && isFromMonitor(tick)) context.log[level](describeCompletion(job.name, time));
+    if (ending.isHandedOver && job.catchUpMs) context.log.warn(describeHandover(job.name, time));
+    if (state === 'lost' || marks.length === 0) return;
+    if (ignoresMarks(repeat)) await Promise.allSettled(marks.map((each) => lock.addMark(each)));
+    if (state === 'failed') await this.steps.markFailure(lock, ending, marks).catch(() => undefined);
+  }
+}

@@ -1,0 +1,306 @@
+import { LockShutdownError } from '../../common/errors.js';
+import { waitAtMost } from '../../common/promises.js';
+import { LOOP_LEASE_MS } from '../job-kind.js';
+import { QUIET_MS } from '../job-periods.js';
+import type { CallOutcome, Job, SchedulerScope, SkipReason } from '../job.js';
+import { hasEarlierWork, isHeldBack } from '../planning/job-planner.js';
+import { findTime, isInPause, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { reached, succeeded, type ScheduledJob, type Transition } from '../record/job-transitions.js';
+import {
+  callEnded,
+  isLoopDone,
+  loopEnded,
+  loopHandedOver,
+  loopMissed,
+  loopRenewed,
+  type CallResult,
+  type LoopExecution,
+} from '../record/loop-transitions.js';
+import { FURTHER_CALLS } from '../record/record-merge.js';
+import { isFinalFailure, lockKeyOf } from '../record/time-entry.js';
+import { LONGEST_REQUEST_MS } from '../storage/job-history.js';
+import { ifShort } from '../storage/record-format.js';
+import { findRetryTime } from './retry-time.js';
+import { describeInterruptedCaller, describeOmittedCall } from './run-messages.js';
+import type { RunContext } from './run-steps.js';
+import type { SkippedCall } from './skipped-calls.js';
+
+const HEARTBEAT_MS = LOOP_LEASE_MS / 3;
+/** A loop that takes longer until its first call records that it has begun. Otherwise its time would count as missed. */
+const PREPARATION_MS = 1000;
+
+/** What all loops of an instance share. */
+export interface SharedByLoops {
+  /** The changes of records that are on their way to the store. */
+  readonly updates: Set<Promise<unknown>>;
+  /** The last scheduled time whose keys were logged, by the id of the record. */
+  readonly loggedTimes: Map<string, number>;
+}
+
+/**
+ * - `preparing`: this instance has not started a call yet.
+ * - `working`: it has started one, so a shutdown waits for the loop.
+ * - `declined`: the job is paused, or has to run an earlier time first. The loop records nothing.
+ * - `interrupted`: a shutdown has stopped it. Its lease ends, unless another instance renews it.
+ */
+type Phase = 'preparing' | 'working' | 'declined' | 'interrupted' | 'ended';
+
+/** What has become of the calls of a loop on this instance. */
+type CallFact = CallOutcome['type'] | 'succeeded' | 'found done' | 'omitted' | 'handed over' | 'refused by shutdown';
+
+/**
+ * The calls of one method that the code of a scheduled job makes on this instance for one tick. Each instance runs the
+ * whole loop, and skips the calls that other instances make.
+ */
+export class Loop {
+  /** Counts from 1. */
+  readonly execution: number;
+  readonly #time: number;
+  readonly #admission: Promise<SkipReason | undefined>;
+  readonly #facts = new Set<CallFact>();
+  readonly #callCounts = new Map<string, number>();
+  readonly #failedKeys = new Set<string | undefined>();
+  #phase: Phase = 'preparing';
+  /** The calls whose outcome is not known yet. A skipped call counts until its mark is found or reported as missing. */
+  #openCalls = 0;
+  #onLastCall: (() => void) | undefined;
+  #onEnd: (() => void) | undefined;
+  #cancelHeartbeat: (() => void) | undefined;
+  /** How long after the scheduled time the first call came. */
+  #delayMs: number | undefined;
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly shared: SharedByLoops,
+    private readonly job: Job,
+    private readonly scope: SchedulerScope,
+  ) {
+    const { time, repeat } = scope.tick;
+    this.execution = repeat?.loop?.execution ?? 1;
+    this.#time = time ?? jobs.history.now;
+    // The loop of an interval has no scheduled time for which it could be paused.
+    this.#admission = time === undefined ? Promise.resolve(undefined) : this.#admit();
+    void this.#run();
+  }
+
+  get own(): ScheduledJob {
+    return this.jobs.ownJobs.scheduled(this.job, this.scope.tick.schedule);
+  }
+
+  /** Must be called before each call, and be followed by `finishCall`. All calls get the same answer. */
+  admitCall(): Promise<SkipReason | undefined> {
+    this.#delayMs ??= this.jobs.context.runtime.clock.wall() - this.#time;
+    this.#openCalls++;
+    return this.#admission;
+  }
+
+  /** Returns how often the loop has made this call, including this time. */
+  countCall(name: string): number {
+    const count = (this.#callCounts.get(name) ?? 0) + 1;
+    this.#callCounts.set(name, count);
+    return count;
+  }
+
+  /** Makes a shutdown wait for the loop, which holds no lock between its calls. */
+  startCall(): void {
+    if (this.#phase !== 'preparing') return;
+    const { context, history } = this.jobs;
+    this.#phase = 'working';
+    this.#renewLease();
+    const noted = new Promise<void>((resolve) => (this.#onEnd = resolve)).then(() => {
+      const kind = this.#phase === 'interrupted' ? 'interrupted' : 'finished';
+      return history.note(this.own, { kind, scheduledAt: this.#time, delayMs: this.#delayMs ?? 0 });
+    });
+    context.shutdown.waitFor(noted, undefined, () => void this.#interrupt());
+  }
+
+  /** Must be called at the end of each call that has run on this instance. Never rejects. */
+  async endCall(call: CallResult): Promise<void> {
+    if (call.state === 'done') this.#noteSuccess();
+    else this.#failedKeys.add(call.key);
+    // A decorator can repeat a call that has failed.
+    if (call.state !== 'done' || this.#failedKeys.delete(call.key)) await this.#recordCall(call);
+  }
+
+  /** The work that the method names with `once` was done already, so no instance may have a run to show for this time. */
+  foundWorkDone(): void {
+    if (this.#facts.has('found done')) return;
+    this.#facts.add('found done');
+    this.#noteSuccess();
+    void this.jobs.history.note(this.own, { kind: 'unneeded', scheduledAt: this.#time });
+  }
+
+  /** @param skipped is reported if its key becomes free without its mark */
+  finishCall(outcome: CallOutcome, skipped: SkippedCall | undefined): void {
+    const isShutdown = outcome.type === 'refused' && outcome.error instanceof LockShutdownError;
+    this.#facts.add(isShutdown ? 'refused by shutdown' : outcome.type);
+    const close = (): void => {
+      if (--this.#openCalls === 0) this.#onLastCall?.();
+    };
+    if (skipped && !isShutdown) void this.#follow(skipped).then(close);
+    else close();
+  }
+
+  /** A shutdown has interrupted the loop or one of its calls, so the execution uses no attempt of `catchUp`. */
+  async handOver(): Promise<void> {
+    if (this.#facts.has('handed over') || !this.job.catchUpMs) return;
+    this.#facts.add('handed over');
+    await this.#update((record, now) => loopHandedOver(record, this.#current, now));
+  }
+
+  get #current(): LoopExecution {
+    return { own: this.own, time: this.#time, execution: this.execution };
+  }
+
+  async #run(): Promise<void> {
+    const { timers } = this.jobs.context.runtime;
+    this.#cancelHeartbeat = timers.start(() => this.#renewLease(), PREPARATION_MS);
+    // The scheduled code returns its promise only after a call that it makes at once.
+    await Promise.resolve();
+    // The execution also counts if the process crashes before its first call.
+    if (this.#isRepeated) void this.#admission.then(() => this.#phase === 'preparing' && this.#renewLease());
+    const result = await this.scope.ended;
+    if (this.#phase === 'preparing' && this.#facts.has('refused') && !this.job.catchUpMs) {
+      // The keys can stay taken for long. If another instance has them for this loop, its entry replaces this one.
+      this.#cancelHeartbeat?.();
+      void this.#update((record, now) => loopMissed(record, this.#current, now));
+    }
+    // Once the time is settled, nothing would repeat or report a call whose instance turns out to have crashed.
+    if (this.#openCalls > 0) await new Promise<void>((resolve) => (this.#onLastCall = resolve));
+    await this.#track(this.#end(result));
+  }
+
+  get #isRepeated(): boolean {
+    return this.scope.tick.repeat?.loop?.recordId === recordIdOf(this.job);
+  }
+
+  async #admit(): Promise<SkipReason | undefined> {
+    const { context, history, records } = this.jobs;
+    const { repeat, isSimulated } = this.scope.tick;
+    const isOnTime = !repeat && !isSimulated;
+    const read = history.inBackground(() => records.read([records.of(this.job)]));
+    await waitAtMost(context.runtime, LONGEST_REQUEST_MS, read);
+    const { record } = records.of(this.job);
+    // Another instance can have begun the loop before the pause.
+    const isPausedNow = isOnTime ? isInPause(record, this.#time) : isHeldBack(record, this.#time);
+    const mustWait = isOnTime && !isPausedNow && this.#hasEarlierLoop();
+    if (!isPausedNow && !mustWait) return undefined;
+    this.#phase = 'declined';
+    if (mustWait) void this.#update((current, now) => reached(current, this.own, this.#time, now));
+    return mustWait ? 'waiting' : 'paused';
+  }
+
+  /** The record has room for only a few unsettled times, so with `times: 'all'`, each one waits for the earlier ones. */
+  #hasEarlierLoop(): boolean {
+    const { history, records } = this.jobs;
+    const time = this.#time;
+    if (!this.job.catchUpRules?.isForAllTimes) return false;
+    const record = records.change(this.job, (current, now) => reached(current, this.own, time - 1, now));
+    const isRunning = record.times.some((entry) => entry.time < time && entry.state === 'running');
+    return isRunning || hasEarlierWork(record, time, history.now);
+  }
+
+  #renewLease(): void {
+    const { context, history } = this.jobs;
+    this.#cancelHeartbeat?.();
+    if (this.#phase !== 'preparing' && this.#phase !== 'working') return;
+    this.#cancelHeartbeat = context.runtime.timers.start(() => this.#renewLease(), HEARTBEAT_MS);
+    const isWorking = this.#phase === 'working';
+    if (isWorking) void history.note(this.own, { kind: 'heartbeat', scheduledAt: this.#time });
+    const execution = isWorking || this.#isRepeated ? this.execution : 0;
+    void this.#update((record, now) => loopRenewed(record, { ...this.#current, execution }, HEARTBEAT_MS / 2, now));
+  }
+
+  /** @param result undefined if the scheduled code has returned no promise */
+  async #end(result: PromiseSettledResult<unknown> | undefined): Promise<void> {
+    this.#cancelHeartbeat?.();
+    if (await this.#admission) return;
+    const isRejected = result?.status === 'rejected';
+    // A shutdown may have closed what the loop needs.
+    if (this.#facts.has('refused by shutdown') || (isRejected && this.jobs.stopped.aborted)) return this.#interrupt();
+    this.#phase = 'ended';
+    this.#cancelHeartbeat?.();
+    this.#onEnd?.();
+    if (!isRejected) return this.#complete();
+    const retryAt = findRetryTime(this.jobs, this.job, result.reason, this.execution);
+    await this.#update((record, now) => loopEnded(record, this.#current, { state: 'failed', retryAt }, now));
+  }
+
+  async #interrupt(): Promise<void> {
+    const hasWorked = this.#phase === 'working';
+    if (!hasWorked && this.#phase !== 'preparing') return;
+    this.#phase = 'interrupted';
+    this.#cancelHeartbeat?.();
+    this.#onEnd?.();
+    if (hasWorked) this.jobs.context.log.warn(describeInterruptedCaller(this.job.name, this.#time));
+    if (hasWorked || this.#isRepeated) await this.handOver();
+  }
+
+  /** A failed call leaves a mark too, so a loop that has only found marks is no success. One without any call is. */
+  #complete(): Promise<void> {
+    const isEmpty = this.#delayMs === undefined;
+    return this.#update((record, now) => {
+      // No instance has started any call, so the time stays missed.
+      if (this.#facts.has('omitted') && findTime(record, this.#time)?.type === 'unstarted') return record;
+      // The history would show a gap between its runs.
+      if (isEmpty && !isLoopDone(record, this.#current))
+        void this.jobs.history.note(this.own, { kind: 'unneeded', scheduledAt: this.#time });
+      const next = loopEnded(record, this.#current, { state: 'done' }, now);
+      return isEmpty || this.#facts.has('succeeded') ? this.#withSuccess(next, now) : next;
+    });
+  }
+
+  #noteSuccess(): void {
+    const isLate = this.#phase === 'ended' && !this.#facts.has('succeeded');
+    this.#facts.add('succeeded');
+    if (isLate) void this.#update((record, now) => this.#withSuccess(record, now));
+  }
+
+  #withSuccess(record: JobRecord, now: number): JobRecord {
+    if ((record.success?.at ?? 0) >= this.#time) return record;
+    return succeeded(record, this.own.schedule, Math.max(0, now - this.#time), now);
+  }
+
+  #follow(call: SkippedCall): Promise<void> {
+    const [[key], mark] = [call.keys, ifShort(call.mark)];
+    const onMissing = async (isHeld: boolean): Promise<void> => {
+      this.#facts.add('omitted');
+      if (!isHeld) this.#warnOfKey(describeOmittedCall(this.job, key, this.#time));
+      const noted = this.jobs.history.note(this.own, { kind: 'omitted', scheduledAt: this.#time, mark }, key);
+      await Promise.all([noted, this.#recordCall({ state: 'missed', token: 0, key, mark })]);
+    };
+    return this.jobs.skippedCalls.follow({ ...call, onMissing });
+  }
+
+  async #recordCall({ key, mark, ...call }: CallResult): Promise<void> {
+    const { times } = this.jobs.records.of(this.job).record;
+    const further = times.find((entry) => entry.time === this.#time && lockKeyOf(entry) === FURTHER_CALLS);
+    // Thousands of calls can fail for the same reason. But a final failure must outlast the next execution.
+    if (further && (isFinalFailure(further) || !isFinalFailure(call))) return;
+    const names = further ? { key: FURTHER_CALLS } : { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
+    await this.#update((record, now) => callEnded(record, this.#current, { ...call, ...names }, now));
+  }
+
+  /** Logs all keys of one scheduled time, and then none for an hour. */
+  #warnOfKey(message: string): void {
+    const { loggedTimes } = this.shared;
+    const last = loggedTimes.get(recordIdOf(this.job)) ?? -Infinity;
+    if (this.#time !== last && Math.abs(this.#time - last) < QUIET_MS) return;
+    loggedTimes.set(recordIdOf(this.job), this.#time);
+    this.jobs.context.log.warn(message);
+  }
+
+  async #update(transition: Transition): Promise<void> {
+    const { history, records, monitor } = this.jobs;
+    const unlessPaused: Transition = (record, now) =>
+      isInPause(record, this.#time) ? record : transition(record, now);
+    await this.#track(history.inBackground(() => records.update(this.job, unlessPaused)));
+    monitor.changed(this.job);
+  }
+
+  async #track(update: Promise<unknown>): Promise<void> {
+    this.shared.updates.add(update);
+    await update;
+    this.shared.updates.delete(update);
+  }
+}

@@ -1,0 +1,50 @@
+import { toVariant } from '../job-identity.js';
+import { JOB_KINDS } from '../job-kind.js';
+import type { Job, SchedulerScope } from '../job.js';
+import { recordIdOf } from '../record/job-record.js';
+import { Loop, type SharedByLoops } from './loop.js';
+import type { RunContext } from './run-steps.js';
+
+/** The loops of this instance. A cron job has one for each method with `oncePerTick` that it calls. */
+export class Loops {
+  /** The loops of each tick, by the ids of their records. */
+  readonly #loops = new WeakMap<SchedulerScope, Map<string, Loop>>();
+  readonly #shared: SharedByLoops = { updates: new Set(), loggedTimes: new Map() };
+
+  constructor(private readonly jobs: RunContext) {}
+
+  /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
+  ticked(scope: SchedulerScope): void {
+    const { time, caller, isFalseStart, repeat } = scope.tick;
+    if (time === undefined || caller === undefined || isFalseStart) return;
+    const variant = toVariant(caller);
+    for (const { job } of this.jobs.ownJobs.all) {
+      const isDue = !repeat || repeat.loop?.recordId === recordIdOf(job);
+      if (JOB_KINDS[job.kind].isLoop && job.variant === variant && isDue) this.#loopOf(job, scope);
+    }
+  }
+
+  /**
+   * Returns the loop for a call. Undefined if `catchUp` repeats the cron job for another method, and this one is outside
+   * of its own window, so that its marks may be gone.
+   */
+  join(job: Job, scope: SchedulerScope): Loop | undefined {
+    const { time, repeat } = scope.tick;
+    const isForOther = repeat?.reason === 'catchUp' && repeat.loop?.recordId !== recordIdOf(job);
+    const isInWindow = this.jobs.history.now < time! + (job.catchUpMs ?? -Infinity);
+    return isForOther && !isInWindow ? undefined : this.#loopOf(job, scope);
+  }
+
+  /** Resolves when the records have the ends of all loops that have returned. */
+  async settled(): Promise<void> {
+    await Promise.resolve();
+    while (this.#shared.updates.size > 0) await Promise.all(this.#shared.updates);
+  }
+
+  #loopOf(job: Job, scope: SchedulerScope): Loop {
+    const loops = this.#loops.get(scope) ?? new Map<string, Loop>();
+    const loop = loops.get(recordIdOf(job)) ?? new Loop(this.jobs, this.#shared, job, scope);
+    this.#loops.set(scope, loops.set(recordIdOf(job), loop));
+    return loop;
+  }
+}

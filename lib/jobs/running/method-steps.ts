@@ -1,0 +1,242 @@
+import { LockBusyError, LockShutdownError, toUnavailableError } from '../../common/errors.js';
+import { waitAtMost } from '../../common/promises.js';
+import { holderOf, markName } from '../job-identity.js';
+import { JOB_KINDS, LOOP_LEASE_MS } from '../job-kind.js';
+import type { CallOutcome, JobLock, Repeat, SkipReason } from '../job.js';
+import { hasEarlierWork, isHeldBack, mayStart } from '../planning/job-planner.js';
+import { asRepeatSeesIt, findRunsWithOtherKeys, withoutOtherKeys } from '../record/changing-keys.js';
+import { recordIdOf, START_GRACE_MS } from '../record/job-record.js';
+import {
+  ended,
+  foundDone,
+  handedOver,
+  newEntry,
+  nextExecution,
+  reached,
+  started,
+  succeeded,
+  withEntry,
+  type ScheduledJob,
+  type Transition,
+} from '../record/job-transitions.js';
+import type { MethodEntry, MissCause } from '../record/time-entry.js';
+import { attemptMarkOf, markOwnersOf, mayHaveRunUnrecorded } from '../storage/compatibility.js';
+import type { RecordedRun } from '../storage/job-events.js';
+import { LONGEST_REQUEST_MS, toEvent } from '../storage/job-history.js';
+import { describeSharedState } from './run-messages.js';
+import {
+  ignoresMarks,
+  isFromMonitor,
+  toSkippedCall,
+  type Ending,
+  type JobInvocation,
+  type RunContext,
+  type RunMarks,
+  type RunSteps,
+  type Started,
+} from './run-steps.js';
+
+/** The steps of a run for a scheduled method with a lock. The record has one entry for each scheduled time. */
+export class MethodSteps implements RunSteps {
+  /** The entry of the execution, from its start on. */
+  #entry: MethodEntry | undefined;
+  /** How a decorator above `@WithLock` continues the run, if it calls the method again. */
+  #repeat: Repeat | undefined;
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly call: JobInvocation,
+  ) {
+    this.#repeat = call.tick.repeat;
+  }
+
+  /** Only the instance that gets the key reads the record. */
+  admit(): undefined {
+    return undefined;
+  }
+
+  nameMarks(id: string, time: number): RunMarks {
+    const { job } = this.call;
+    const formerNames = JOB_KINDS[job.kind].hasOneRun ? this.jobs.ownJobs.formerNames(recordIdOf(job)) : [];
+    return { names: markOwnersOf(job, id, formerNames).map((name) => markName(name, time)), rememberForMs: 0 };
+  }
+
+  delay(): void {
+    const { job, tick } = this.call;
+    // The time can count as missed while this instance still tries.
+    this.jobs.ownJobs.activityOf(job).refusal = { time: tick.time!, cause: 'unavailable' };
+  }
+
+  async start(lock: JobLock, run: RecordedRun, marks: readonly string[]): Promise<Started | SkipReason> {
+    const { history, records, monitor } = this.jobs;
+    const { job, tick } = this.call;
+    const { time = history.now, repeat } = tick;
+    const { token, key } = run;
+    await this.#readRecord(time);
+    // A decorator only continues a run, which a pause lets finish.
+    if (repeat?.reason !== 'decorator') {
+      if (isHeldBack(records.of(job).record, time)) return 'paused';
+      if (this.#joinsBacklog(time)) return 'waiting';
+    }
+    const [{ record: shared }, { now }] = [records.of(job), history];
+    const [otherRun] = repeat ? [] : findRunsWithOtherKeys(shared, time, key);
+    if (otherRun) this.jobs.warnOnce(describeSharedState(job.name, key, otherRun.key!), `keys of ${job.name}`);
+    const record = repeat ? asRepeatSeesIt(shared, time, key) : withoutOtherKeys(shared, time, key);
+    if (!mayStart(record, { ...tick, time }, job.options?.onBusy === 'rerun', now)) return 'done';
+    const entry = (this.#entry = nextExecution(record, this.#own, { time, token, key, holder: holderOf(run) }, now));
+    records.change(job, (current) => started(current, this.#own, entry, now));
+    const isCounted = marks.length > 0 && (repeat !== undefined || job.catchUpMs !== undefined);
+    const recorded = { ...run, attempt: isCounted ? entry.executions : undefined };
+    try {
+      await this.#storeStart(lock, entry, recorded, marks);
+    } catch (error) {
+      // The method was not called, so the job has not used an execution.
+      void this.#update((current, at) => ended(current, handedOver(entry), 'lost', at));
+      monitor.changed(job);
+      throw error;
+    }
+    monitor.changed(job);
+    return { run: recorded, attempt: entry.executions - entry.handovers };
+  }
+
+  /** Recorded when the shutdown begins, because the process ends without another write if the method does not stop. */
+  handOver(): void {
+    if (!this.call.job.catchUpMs) return;
+    const entry = (this.#entry = handedOver(this.#entry!));
+    void this.#update((record, now) => withEntry(record, entry, now));
+  }
+
+  end({ state, run, retryAt }: Ending): Promise<void> {
+    const { history, monitor } = this.jobs;
+    const { job, tick, scope } = this.call;
+    const entry = state === 'failed' ? { ...this.#entry!, retryAt } : this.#entry!;
+    const hasFailed = state === 'failed' || ignoresMarks(tick.repeat);
+    this.#repeat = { reason: 'decorator', afterToken: run.token, hasFailed };
+    const end: Transition = (record, now) => ended(record, entry, state, now);
+    if (state === 'done')
+      return this.#update((record, now) => succeeded(end(record, now), tick.schedule, run.durationMs!, now));
+    const decoratorEnded = state === 'failed' && job.isWrapped ? scope?.ended : undefined;
+    if (!decoratorEnded) return this.#update(end);
+    // A failure is final only when the decorator has given up. Its next execution has a higher token, and replaces both.
+    const pending = { ...entry, aliveUntil: history.now + LOOP_LEASE_MS };
+    const written = this.#update((record, now) => ended(record, pending, state, now));
+    void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(job));
+    return written;
+  }
+
+  markFailure(lock: JobLock): Promise<void> {
+    return lock.complete();
+  }
+
+  finish(outcome: CallOutcome, marks: readonly string[]): void {
+    const { job, tick, scope } = this.call;
+    const { time } = tick;
+    const hasThrown = outcome.type === 'threw' || outcome.type === 'refused';
+    if (hasThrown && scope?.owner) scope.owner.retryTick = { ...tick, repeat: this.#repeat };
+    if (outcome.type === 'returned' || outcome.type === 'threw') return this.jobs.monitor.changed(job);
+    if (time === undefined) return;
+    if (outcome.type === 'skipped' && outcome.reason !== 'paused') this.#onDone(time);
+    if (outcome.type === 'refused' && !tick.repeat) this.#onRefused(time, outcome.error, marks);
+  }
+
+  get #own(): ScheduledJob {
+    return this.jobs.ownJobs.scheduled(this.call.job, this.call.tick.schedule);
+  }
+
+  async #readRecord(time: number): Promise<void> {
+    const { context, history, records } = this.jobs;
+    const { job, tick } = this.call;
+    const known = [records.of(job)];
+    if (isFromMonitor(tick)) return void (await this.jobs.inspect(known));
+    if (history.isPaused) return;
+    // The key has just changed for the first time, so the records of the earlier keys still have what the job owes.
+    if (job.hasChangingKey && known[0]!.record.schedules.length === 0)
+      return waitAtMost(context.runtime, LONGEST_REQUEST_MS, this.jobs.inspect());
+    // Before a late start, there can have been an execution that only the history shows.
+    const isLate = history.now > time + START_GRACE_MS;
+    await waitAtMost(context.runtime, LONGEST_REQUEST_MS, isLate ? records.load(known) : records.read(known));
+  }
+
+  /** Records the time as one that `catchUp` runs later, if it has to run an earlier one first. */
+  #joinsBacklog(time: number): boolean {
+    const { history, records, monitor } = this.jobs;
+    const { job, tick } = this.call;
+    if (!job.catchUpRules?.isForAllTimes || tick.isSimulated) return false;
+    const record = records.change(job, (current, now) => reached(current, this.#own, time - 1, now));
+    if (!hasEarlierWork(record, time, history.now)) return false;
+    void this.#update((current, now) => reached(current, this.#own, time, now)).then(() => monitor.changed(job));
+    return true;
+  }
+
+  /** A repeated run needs its start in the store, because it would be repeated again. Other runs wait only briefly. */
+  async #storeStart(lock: JobLock, entry: MethodEntry, run: RecordedRun, marks: readonly string[]): Promise<void> {
+    const { context, history, records } = this.jobs;
+    const { job, tick } = this.call;
+    let isRecorded = false;
+    const write = async (): Promise<void> => {
+      const [isHeld] = await Promise.all([
+        run.attempt === undefined || lock.addMark(attemptMarkOf(job, entry)),
+        records.save(job),
+        history.append(job.name, 'running', toEvent(this.#own, run.startedAt, run)),
+      ]);
+      if (!isHeld) throw toUnavailableError(lock.key, 'the lock was lost before the attempt was counted');
+      isRecorded = true;
+    };
+    await (isFromMonitor(tick)
+      ? write()
+      : waitAtMost(context.runtime, LONGEST_REQUEST_MS, history.inBackground(write)));
+    // In an outage, the run would lose its lock without a trace, and another instance would start it a second time.
+    const mustRunOnce = marks.length > 0 && job.catchUpMs === undefined;
+    if (mustRunOnce && !isRecorded && !history.isPaused) await lock.renew();
+    if (lock.loss) throw lock.loss;
+  }
+
+  /** A mark or the record has shown that this instance has nothing to do. */
+  #onDone(time: number): void {
+    const { history, records, ownJobs, monitor } = this.jobs;
+    const { job, tick, settings } = this.call;
+    if (tick.repeat) return monitor.check(job);
+    if (settings.once === undefined) {
+      // A failed run leaves the mark too, and this instance may have to repeat it.
+      if (!job.catchUpRules?.retriesError) ownJobs.activityOf(job).doneBefore = tick.nextTime;
+      return monitor.changed(job);
+    }
+    // Other instances can't tell that from a missed time.
+    void history.note(this.#own, { kind: 'unneeded', scheduledAt: time });
+    const transition: Transition = (record, now) => foundDone(record, this.#own, time, now);
+    void history.inBackground(() => records.update(job, transition)).then(() => monitor.changed(job));
+  }
+
+  /** Makes sure that the run is reported, unless another instance completes it. */
+  #onRefused(time: number, error: unknown, marks: readonly string[]): void {
+    const { history, ownJobs, skippedCalls } = this.jobs;
+    const { job, settings } = this.call;
+    if (error instanceof LockShutdownError) return;
+    // The record shows the time as missed, unless the store has lost it during the outage.
+    if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs, 'unavailable');
+    ownJobs.activityOf(job).refusal = { time, cause: 'busy' };
+    // The holder may be doing this work, for an earlier time or for a call of the application.
+    if (settings.once !== undefined)
+      void skippedCalls.follow({ ...toSkippedCall(this.call, marks)!, onDone: () => this.#onDone(time) });
+    if (!job.catchUpMs || !mayHaveRunUnrecorded(error, time, settings.minHoldMs ?? 0)) return;
+    void history.note(this.#own, { kind: 'unclear', scheduledAt: time });
+    this.#recordMiss(time, undefined, 'busy');
+  }
+
+  /** Any run for this time replaces the entry. */
+  #recordMiss(time: number, catchUpMs: number | undefined, cause: MissCause): void {
+    const { history, records, monitor } = this.jobs;
+    const { job, schedule } = this.#own;
+    const own = { job: { ...job, catchUpMs }, schedule };
+    records.change(job, (record, now) => withEntry(record, { ...newEntry(record, own, time, now), cause }, now));
+    void history.inBackground(() => records.update(job, (record) => record));
+    monitor.changed(job);
+  }
+
+  /** The record was read before the start, so this takes one request. */
+  #update(transition: Transition): Promise<void> {
+    const { history, records } = this.jobs;
+    records.change(this.call.job, transition);
+    return history.inBackground(() => records.save(this.call.job));
+  }
+}

@@ -1,0 +1,10 @@
+import type { JobLabel } from '../job-identity.js';
+
+/** What runs tell the monitor, which reports them and starts them again. */
+export interface RunObserver {
+  readonly isRunning: boolean;
+  /** Must be called when this instance has learned something about a job. */
+  changed(job: JobLabel): void;
+  /** Must be called if a job has a new problem, or may have lost one. */
+  check(job: JobLabel): void;
+}

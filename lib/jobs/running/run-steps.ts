@@ -1,0 +1,124 @@
+import type {
+  CallOutcome,
+  Job,
+  JobCallback,
+  JobContext,
+  JobKeys,
+  JobLock,
+  Repeat,
+  RunSettings,
+  SchedulerScope,
+  SkipReason,
+  Tick,
+  TickScope,
+} from '../job.js';
+import type { OwnJobs } from '../own-jobs.js';
+import type { EndState } from '../record/time-entry.js';
+import type { RecordedRun } from '../storage/job-events.js';
+import type { JobHistory } from '../storage/job-history.js';
+import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import type { JobOutages } from './job-outages.js';
+import type { OverlappingRuns } from './overlapping-runs.js';
+import type { RunObserver } from './run-observer.js';
+import type { SkippedCall, SkippedCalls } from './skipped-calls.js';
+
+/** What all runs of a manager share. */
+export interface RunContext {
+  readonly context: JobContext;
+  readonly history: JobHistory;
+  readonly records: JobRecords;
+  readonly ownJobs: OwnJobs;
+  readonly monitor: RunObserver;
+  readonly outages: JobOutages;
+  readonly overlappingRuns: OverlappingRuns;
+  readonly skippedCalls: SkippedCalls;
+  /** The ticks for which this instance has started work. A shutdown does not skip their further calls. */
+  readonly workingTicks: WeakSet<TickScope>;
+  readonly stopped: AbortSignal;
+  /** Reads these jobs, or all, and adds what their locks and marks show. */
+  inspect(jobs?: readonly KnownJob[]): Promise<unknown>;
+  /** Logs only the first message of each topic. */
+  warnOnce(message: string, topic?: string): void;
+}
+
+/** One call of the method of a job, for one tick. */
+export interface JobInvocation {
+  readonly job: Job;
+  readonly tick: Tick;
+  /** Undefined if the tick is not in the async context. */
+  readonly scope: SchedulerScope | undefined;
+  readonly keys: JobKeys;
+  readonly settings: RunSettings;
+  readonly callback: JobCallback;
+}
+
+/** The marks that say that a run is done. */
+export interface RunMarks {
+  readonly names: readonly string[];
+  /** The least time for which the store must keep them. */
+  readonly rememberForMs: number;
+}
+
+/** An execution whose start is recorded. */
+export interface Started {
+  /** As the history has it. */
+  readonly run: RecordedRun;
+  /** Counts the executions that use an attempt of `catchUp`, from 1. */
+  readonly attempt: number;
+}
+
+/** An execution whose method has returned or thrown. */
+export interface Ending {
+  readonly state: EndState;
+  readonly isHandedOver: boolean;
+  readonly run: RecordedRun;
+  /** Set if `catchUp` repeats the error. */
+  readonly retryAt: number | undefined;
+}
+
+/**
+ * What a kind of job does in each step of a run. `ScheduledRun` and `JobRunner` take these steps in this order, and do all
+ * that the kinds have in common. An object serves one `JobInvocation`.
+ */
+export interface RunSteps {
+  /** Decides before the lock is requested. Returns undefined if the call can go on. */
+  admit(): Promise<SkipReason | undefined> | undefined;
+  /** @param id identifies the job with the keys of this call */
+  nameMarks(id: string, time: number): RunMarks;
+  /** The store is unavailable, and the lock is requested again after this pause. */
+  delay(pauseMs: number): void;
+  /**
+   * Decides under the lock, and records the start.
+   * @throws LockUnavailableError if the method must not be called, because its start is not stored
+   */
+  start(lock: JobLock, run: RecordedRun, marks: readonly string[]): Promise<Started | SkipReason>;
+  /** A shutdown has begun during the execution. */
+  handOver(): void;
+  /** Records the end. Never rejects. */
+  end(ending: Ending, marks: readonly string[]): Promise<void>;
+  /** Keeps other instances from repeating an execution that has thrown. */
+  markFailure(lock: JobLock, ending: Ending, marks: readonly string[]): Promise<unknown>;
+  /** The last step of each call, also of one that has not started. */
+  finish(outcome: CallOutcome, marks: readonly string[]): void;
+}
+
+/** Whether an execution also starts if its time has marks, which a failed run leaves too. */
+export function ignoresMarks(repeat: Repeat | undefined): boolean {
+  return repeat?.reason === 'requested' || repeat?.reason === 'test' || repeat?.hasFailed === true;
+}
+
+/** Whether the monitor has started the execution. It does so again if the execution does not get its lock. */
+export function isFromMonitor({ repeat }: Tick): boolean {
+  return repeat?.reason === 'catchUp' || repeat?.reason === 'requested';
+}
+
+/** Returns a call that has not got its lock, as `SkippedCalls` follows it. Undefined if it has no mark. */
+export function toSkippedCall(
+  { job, tick, keys, settings }: JobInvocation,
+  marks: readonly string[],
+): SkippedCall | undefined {
+  const mark = settings.once ?? marks[0];
+  return mark === undefined
+    ? undefined
+    : { keys, mark, until: Math.max(tick.nextTime, tick.time! + (job.catchUpMs ?? 0)) };
+}

@@ -1,0 +1,170 @@
+import { Backoff } from '../../common/backoff.js';
+import { LONGEST_MS } from '../../common/duration.js';
+import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { pause } from '../../common/promises.js';
+import { shortHash } from '../job-identity.js';
+import type { CallOutcome, JobSchedule, RunSettings } from '../job.js';
+import { JobRunner } from './job-runner.js';
+import { ignoresMarks, type JobInvocation, type RunContext, type RunSteps } from './run-steps.js';
+
+const HOUR_MS = 3_600_000;
+/** How long a run can wait for the store, or for the previous run. The option `retryFor` changes the first one. */
+const LONGEST_WAIT_MS = 12 * HOUR_MS;
+/** An instance that only finds out that the run is done holds the key for a shorter time. */
+const HOLDER_BACKOFF = new Backoff(200, 200);
+const OUTAGE_BACKOFF = new Backoff(250, 30_000);
+const LONGEST_CRON_MIN_HOLD_MS = 60_000;
+/** The `minHold` of a cron job, as a share of the time until its next run. Clocks may differ by this time. */
+const CRON_SHARE = 0.5;
+/** The `minHold` of an interval, as a share of its length: almost all, because instances start at different times. */
+const INTERVAL_SHARE = 0.95;
+const ACQUIRE_DELAY_MS = 50;
+
+/**
+ * The run of a job for one tick. All instances give it the same name, so only one of them runs it. If an instance
+ * doesn't get the lock, it may try again.
+ */
+export class ScheduledRun {
+  readonly #runner: JobRunner;
+  #waitMs: number;
+  #holder: string | undefined = 'none';
+  #wasRefused = false;
+  #failures = 0;
+  /** The marks that say that the run is done. Empty if it has none. */
+  #marks: readonly string[] = [];
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly call: JobInvocation,
+    private readonly steps: RunSteps,
+  ) {
+    this.#runner = new JobRunner(jobs, call, steps);
+    this.#waitMs = call.settings.waitMs ?? 0;
+  }
+
+  /** Never rejects. */
+  async start(): Promise<CallOutcome> {
+    const { job, tick } = this.call;
+    this.jobs.ownJobs.activityOf(job).pausedUntil = 0;
+    const outcome = await this.#admitAndRun();
+    this.steps.finish(outcome, this.#marks);
+    // Another instance has usually got the key for the same repetition.
+    const isRepeated = tick.repeat !== undefined && tick.repeat.reason !== 'decorator';
+    const isBusy = outcome.type === 'refused' && outcome.error instanceof LockBusyError;
+    return isRepeated && isBusy ? { type: 'skipped', reason: 'done' } : outcome;
+  }
+
+  async #admitAndRun(): Promise<CallOutcome> {
+    const admission = this.steps.admit();
+    const reason = admission && (await admission);
+    if (reason) return { type: 'skipped', reason };
+    try {
+      const value = await this.#runAsConfigured();
+      const { progress } = this.#runner;
+      if (progress.type === 'started') return { type: 'returned', value };
+      // If the work has its mark, the lock is released before the runner gets it.
+      return progress.type === 'skipped' ? progress : { type: 'skipped', reason: 'done' };
+    } catch (error) {
+      return { type: this.#runner.progress.type === 'started' ? 'threw' : 'refused', error };
+    }
+  }
+
+  #runAsConfigured(): Promise<unknown> {
+    const { context } = this.jobs;
+    const { job, tick, settings } = this.call;
+    const { time, nextTime, schedule, repeat } = tick;
+    if (settings.once !== undefined || job.options?.oncePerTick === false) return this.#runWithLock({});
+    if (time === undefined || !context.capabilities.find('marks')) {
+      const untilNextMs = nextTime - context.runtime.clock.wall();
+      return this.#runWithLock(job.hasOwnMinHold ? {} : { minHoldMs: minHoldOf(settings, schedule, untilNextMs) });
+    }
+    if (job.options?.onBusy === 'rerun' || repeat) this.#waitMs = 0;
+    // The monitor starts a repeated run again.
+    const isRepeated = repeat !== undefined && repeat.reason !== 'decorator';
+    return isRepeated ? this.#runWithLock(this.#nameRun(time)) : this.#runBeforeNextTick(this.#nameRun(time));
+  }
+
+  /** Returns the settings that make the scheduled time the name of the work. */
+  #nameRun(time: number): RunSettings {
+    const { job, tick, keys, settings } = this.call;
+    const { nextTime, repeat } = tick;
+    const marks = this.steps.nameMarks(keys.length === 1 ? job.id : shortHash([job.id, keys]), time);
+    this.#marks = marks.names;
+    const [once, ...aliases] = this.#marks;
+    // Other instances can try for this time. Their clocks may differ, so the run is remembered for twice as long.
+    const lasting = (tryingMs: number): number =>
+      Math.min(Math.max(2 * Math.min(tryingMs, nextTime - time), HOUR_MS), LONGEST_MS);
+    const usualMs = job.hasOwnRememberFor
+      ? settings.rememberForMs!
+      : lasting(Math.max(job.options?.retryFor ?? 0, LONGEST_WAIT_MS));
+    const rememberForMs = Math.max(usualMs, job.catchUpMs ? lasting(job.catchUpMs) : 0, marks.rememberForMs);
+    // A failed run has its marks already.
+    const name = ignoresMarks(repeat) ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
+    return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
+  }
+
+  async #runBeforeNextTick(mark: RunSettings): Promise<unknown> {
+    const { runtime } = this.jobs.context;
+    const retryFor = this.call.job.options?.retryFor ?? LONGEST_WAIT_MS;
+    const untilNextMs = this.call.tick.nextTime - runtime.clock.wall();
+    const startedAt = runtime.clock.monotonic();
+    const leftOf = (ms: number): number => startedAt + Math.min(ms, untilNextMs) - runtime.clock.monotonic();
+    for (;;) {
+      try {
+        return await this.#runWithLock(mark);
+      } catch (error) {
+        if (this.#runner.progress.type === 'started' || this.jobs.stopped.aborted) throw error;
+        const pauseMs =
+          error instanceof LockBusyError
+            ? this.#onBusy(error, leftOf(LONGEST_WAIT_MS))
+            : this.#onFailure(error, leftOf(retryFor));
+        await pause(runtime, pauseMs, this.jobs.stopped, true);
+      }
+    }
+  }
+
+  async #runWithLock(changes: RunSettings): Promise<unknown> {
+    const { context, workingTicks, stopped } = this.jobs;
+    const { scope, keys } = this.call;
+    const waitMs = this.#waitMs;
+    try {
+      const mayStop = !scope || !workingTicks.has(scope);
+      if (mayStop) stopped.throwIfAborted();
+      // A single request is not aborted: other instances have seen its lock, and skip the run.
+      const signal = mayStop && waitMs > 0 ? stopped : undefined;
+      const settings = { ...this.call.settings, ...changes, waitMs, signal, wasRefused: this.#wasRefused };
+      return await context.withLock(keys, settings, (lock) => this.#runner.run(lock, this.#marks));
+    } catch (error) {
+      throw stopped.aborted && error === stopped.reason ? new LockShutdownError(keys[0]) : error;
+    }
+  }
+
+  /** Returns the pause before the next request. Throws the error if there is none, as does `#onBusy`. */
+  #onFailure(error: unknown, leftMs: number): number {
+    const isOutage = error instanceof LockUnavailableError && !(error instanceof LockShutdownError);
+    if (!isOutage || leftMs < OUTAGE_BACKOFF.firstMs) throw error;
+    const pauseMs = Math.min(OUTAGE_BACKOFF.pauseMs(this.#failures++, this.jobs.context.runtime.random), leftMs * 0.75);
+    this.steps.delay(pauseMs);
+    this.jobs.outages.delayed(this.call.job.name, error);
+    return pauseMs;
+  }
+
+  #onBusy(error: LockBusyError, leftMs: number): number {
+    if (this.#waitMs > 0) throw error;
+    this.#wasRefused = true;
+    const lastHolder = this.#holder;
+    this.#holder = JSON.stringify(error.holder);
+    // The holder may only find out that its own run is done, for example of another job with this key.
+    if (this.#holder !== lastHolder) return HOLDER_BACKOFF.pauseMs(0, this.jobs.context.runtime.random);
+    if (this.call.job.options?.onBusy !== 'rerun' || leftMs < 1) throw error;
+    // The next tick continues to wait, so a job runs only once for all the ticks that it has missed.
+    this.#waitMs = Math.floor(leftMs);
+    return 0;
+  }
+}
+
+/** Returns the `minHold` for intervals, and for cron jobs whose completed runs can't be remembered. */
+function minHoldOf({ minHoldMs = 0 }: RunSettings, { intervalMs }: JobSchedule, untilNextMs: number): number {
+  if (intervalMs === undefined) return minHoldMs || Math.min(untilNextMs * CRON_SHARE, LONGEST_CRON_MIN_HOLD_MS);
+  return Math.max(minHoldMs, intervalMs * CRON_SHARE, intervalMs * INTERVAL_SHARE - ACQUIRE_DELAY_MS);
+}
