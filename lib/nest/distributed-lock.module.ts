@@ -172,8 +172,8 @@ export class DistributedLockModule extends ConfigurableModuleClass {
     const isService = (): boolean =>
       hasHttpServer(manager) || hasShutdownHooks() || clock.monotonic() - startedAt >= LONGEST_SCRIPT_MS;
     this.scheduler.listeners.add({
-      onTick: (scope) => jobs.callers.ticked(scope),
-      onSwitch: () => jobs.monitor.schedulerChanged(),
+      onTick: (scope) => jobs.ticked(scope),
+      onSwitch: () => jobs.schedulerChanged(),
     });
     jobs.start(
       {
