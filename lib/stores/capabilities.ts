@@ -25,21 +25,19 @@ export type StoreWith<C extends Capability> = LockStore &
 
 /** What a store can do beyond acquiring, renewing and releasing. */
 export class Capabilities {
-  readonly #present = new Set<string>();
+  constructor(private readonly store: LockStore) {}
 
-  constructor(private readonly store: LockStore) {
-    for (const [name, [members]] of Object.entries(CAPABILITIES)) {
-      if (members.every((member) => Boolean(Reflect.get(store, member)))) this.#present.add(name);
-    }
-  }
-
+  /** Asks the store each time, because a deferred store has its final members only when it is open. */
   find<C extends Capability>(name: C): StoreWith<C> | undefined {
-    return this.#present.has(name) ? (this.store as StoreWith<C>) : undefined;
+    const [members] = CAPABILITIES[name];
+    const isPresent = members.every((member) => Boolean(Reflect.get(this.store, member)));
+    return isPresent ? (this.store as StoreWith<C>) : undefined;
   }
 
   /** @throws LockOptionsError about `option` and `value` if the store lacks the capability */
   require<C extends Capability>(name: C, option = 'store', value: unknown = this.store): StoreWith<C> {
-    if (!this.#present.has(name)) throw new LockOptionsError(option, value, CAPABILITIES[name][1]);
-    return this.store as StoreWith<C>;
+    const store = this.find(name);
+    if (!store) throw new LockOptionsError(option, value, CAPABILITIES[name][1]);
+    return store;
   }
 }
