@@ -18,7 +18,7 @@ export class PostgresPair {
     const primary = await PostgresServer.start();
     const [link, address] = await Promise.all([TcpProxy.start(primary.port), TcpProxy.start(primary.port)]);
     const pair = new PostgresPair(primary, await primary.startStandby(link.port), link, address);
-    if (replication === 'synchronous') await pair.#configure('synchronous_standby_names', '*');
+    if (replication === 'synchronous') await pair.configure('synchronous_standby_names', '*');
     const state = replication === 'synchronous' ? 'sync' : 'async';
     await eventually(async () => {
       const rows = await sql(primary, `select from pg_stat_replication where sync_state = '${state}'`);
@@ -33,7 +33,7 @@ export class PostgresPair {
 
   /** Sessions of the primary stay open. */
   async setReadOnly(isReadOnly: boolean): Promise<void> {
-    await this.#configure('default_transaction_read_only', isReadOnly ? 'on' : 'off');
+    await this.configure('default_transaction_read_only', isReadOnly ? 'on' : 'off');
   }
 
   /** New connections then lead to the former standby. */
@@ -49,7 +49,7 @@ export class PostgresPair {
     await Promise.all([this.primary.stop(), this.standby.stop()]);
   }
 
-  async #configure(name: string, value: string): Promise<void> {
+  async configure(name: string, value: string): Promise<void> {
     await sql(this.primary, `alter system set ${name} = '${value}'`);
     await sql(this.primary, 'select pg_reload_conf()');
     await eventually(async () => {

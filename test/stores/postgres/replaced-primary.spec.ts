@@ -72,6 +72,16 @@ describe.each(['session', 'transaction'] as const)('The %s mode on a primary tha
     expect(lock.isLost).toBe(true);
   });
 
+  it('warns once if another standby could keep confirming the old primary', async () => {
+    const pair = await startPair('synchronous');
+    const log: string[] = [];
+    await open(pair, {}, log);
+    expect(log).toEqual([]);
+    await pair.configure('synchronous_standby_names', 'ANY 1 (walreceiver, b)');
+    await open(pair, {}, log);
+    expect(log).toEqual([expect.stringMatching(/can give a key to two holders.*needs only 1 of 2 standbys/)]);
+  });
+
   it('occupies no more backends while the synchronous standby is down, and continues when it is back', async () => {
     const pair = await startPair('synchronous');
     const log: string[] = [];

@@ -34,11 +34,12 @@ where wait_event = 'SyncRep' and usename = session_user and application_name = c
   and coalesce(query_start, backend_start) < clock_timestamp() - $1::float8 * interval '1 ms'`,
 };
 
-/** On a promoted standby, returns how long ago the old primary made the last commit that arrived here. */
-const SINCE_LAST_REPLICATED_COMMIT: Statement = {
-  text: `
-select extract(epoch from clock_timestamp() - pg_last_xact_replay_timestamp()) * 1000 as ms
-where pg_last_wal_receive_lsn() is not null`,
+/** On a promoted standby, the time of the last commit of the old primary that arrived here. Otherwise empty. */
+export const LAST_REPLICATED_COMMIT = `coalesce(case when pg_last_wal_receive_lsn() is not null
+  then extract(epoch from pg_last_xact_replay_timestamp())::text end, '')`;
+
+const FIND_PROMOTION: Statement = {
+  text: `select ${LAST_REPLICATED_COMMIT} as last_commit, extract(epoch from clock_timestamp()) as now`,
 };
 
 type Commit = (statement: Statement) => Promise<unknown>;
@@ -91,10 +92,18 @@ export async function isReadOnly(session: Session): Promise<boolean> {
   return row?.['read_only'] === 't';
 }
 
-/** Call this before a new session writes anything. @throws CommitsBlockedError */
-export async function whenReadyForLocks(session: Session, settings: PostgresSettings, runtime: Runtime): Promise<void> {
+/**
+ * Call this before a new session writes anything.
+ * @returns the `LAST_REPLICATED_COMMIT` that it has waited for. Undefined if the server withholds it.
+ * @throws CommitsBlockedError
+ */
+export async function whenReadyForLocks(
+  session: Session,
+  settings: PostgresSettings,
+  runtime: Runtime,
+): Promise<string | undefined> {
   await refuseBlockedCommits(session, settings);
-  await outwaitOldPrimary(session, settings, runtime);
+  return outwaitOldPrimary(session, settings, runtime);
 }
 
 /**
@@ -113,17 +122,27 @@ async function refuseBlockedCommits(session: Session, { timeoutMs }: PostgresSet
  * Resolves when no holder on the previous primary can rely on its lock any more. With a synchronous standby, each of
  * their heartbeats was a commit that this server has. The first one that fails ends their session within `timeout`.
  */
-async function outwaitOldPrimary(session: Session, settings: PostgresSettings, runtime: Runtime): Promise<void> {
-  const [row] = await queryIfOffered(session, SINCE_LAST_REPLICATED_COMMIT);
-  if (!row?.['ms']) return;
+async function outwaitOldPrimary(
+  session: Session,
+  settings: PostgresSettings,
+  runtime: Runtime,
+): Promise<string | undefined> {
+  const [row] = await queryIfOffered(session, FIND_PROMOTION);
+  const lastCommit = row?.['last_commit'] ?? undefined;
+  if (!lastCommit) return lastCommit;
   // The time is negative if the clock of the old primary was ahead.
-  const passedMs = Math.max(0, Number(row['ms']));
+  const passedMs = Math.max(0, (Number(row!['now']) - Number(lastCommit)) * 1000);
   const leftMs = settings.heartbeatMs + settings.timeoutMs + PROMOTION_MARGIN_MS - passedMs;
   if (leftMs > 0) await pause(runtime, leftMs, undefined, true);
+  return lastCommit;
 }
 
 /** Returns no rows if the server refuses the statement. Some services withhold the state of their replication. */
-function queryIfOffered(session: Session, statement: Statement, values?: readonly unknown[]): Promise<readonly Row[]> {
+export function queryIfOffered(
+  session: Session,
+  statement: Statement,
+  values?: readonly unknown[],
+): Promise<readonly Row[]> {
   return session.query(statement, values).catch((error: unknown) => {
     if (session.lostReason) throw error;
     return [];

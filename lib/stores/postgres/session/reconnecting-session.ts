@@ -17,6 +17,7 @@ import { TransactionPoolError } from './pooler-check.js';
 import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
 import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
 import { Session, type SessionSettings, type Statement } from './session.js';
+import { findStandbyRisk } from './standby-settings.js';
 import { TableRestorer } from './table-restorer.js';
 
 export interface SessionListener {
@@ -58,6 +59,7 @@ export class ReconnectingSession {
   #loggedReason: string | undefined;
   #cancelRetry: (() => void) | undefined;
   #hasCheckedAccess = false;
+  #loggedStandbyRisk: string | undefined;
   /** Set from the loss of a session until the first attempt to replace it has ended. */
   #reconnect: Promise<void> | undefined;
   #resolveReconnect: (() => void) | undefined;
@@ -197,6 +199,7 @@ export class ReconnectingSession {
     try {
       await this.#setUp(session);
       await this.#warnAboutAccess(session);
+      await this.#warnAboutStandbys(session);
       readOnly = await isReadOnly(session);
       if (session.lostReason) throw session.lostReason;
     } catch (error) {
@@ -249,6 +252,14 @@ export class ReconnectingSession {
     const problems = await findAccessProblems(session).catch(() => []);
     this.#hasCheckedAccess = !session.lostReason;
     for (const problem of problems) this.context.log(`${this.name} ${problem}`);
+  }
+
+  /** Runs for each session, because it may be on another server. */
+  async #warnAboutStandbys(session: Session): Promise<void> {
+    const risk = await findStandbyRisk(session);
+    if (risk === undefined || risk === this.#loggedStandbyRisk) return;
+    this.#loggedStandbyRisk = risk;
+    this.context.log(`${this.name} ${risk}`);
   }
 
   #endReconnect(): void {

@@ -1,13 +1,14 @@
 import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
-import { requirePrimary } from './primary-checks.js';
+import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
 import type { Session, Statement } from './session.js';
 
 /** Begins a transaction that holds a lock, in one query: before that, a proxy may send each to another backend. */
-function beginWithLock(lock: AdvisoryId, idleLimitMs: number): Statement {
+function beginWithLock(lock: AdvisoryId, idleLimitMs: number, readsPromotion: boolean): Statement {
+  const lastCommit = readsPromotion ? `, ${LAST_REPLICATED_COMMIT} as last_commit` : '';
   return {
     text: `begin isolation level read committed; ${setIdleLimit(idleLimitMs).text};
-select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid`,
+select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${lastCommit}`,
   };
 }
 
@@ -35,12 +36,14 @@ export class TransactionPool {
   readonly #idle: Session[] = [];
   #closeReason: Error | undefined;
   readonly #transactions = new Map<Session, LockTransaction>();
+  /** The result of `onConnected` for each connection. */
+  readonly #awaitedPromotions = new WeakMap<Session, string | undefined>();
 
   constructor(
     private readonly newSession: () => Session,
     private readonly maxSessions: number,
-    /** Called with each new connection, before its first lock. */
-    private readonly onConnected: (session: Session) => Promise<void>,
+    /** Called with each new connection, before its first lock. Returns the result of `whenReadyForLocks`. */
+    private readonly onConnected: (session: Session) => Promise<string | undefined>,
   ) {}
 
   /** Returns undefined if another session holds the lock. Throws an Error if all connections hold one. */
@@ -49,14 +52,20 @@ export class TransactionPool {
     try {
       if (idle) return await this.#beginOn(idle, lock, idleLimitMs);
     } catch {
-      // The connection may have been dropped while this process was frozen. Any other error occurs again.
+      // The connection may have been dropped while this process was frozen, or lead to a new primary. Any other error occurs again.
     }
     return this.#beginOn(await this.#connect(), lock, idleLimitMs);
   }
 
   async #beginOn(session: Session, lock: AdvisoryId, idleLimitMs: number): Promise<LockTransaction | undefined> {
     try {
-      const [row] = await session.query(beginWithLock(lock, idleLimitMs));
+      const awaited = this.#awaitedPromotions.get(session);
+      const [row] = await session.query(beginWithLock(lock, idleLimitMs, awaited !== undefined));
+      // A connection to a pooler outlives its backend. Only a new one waits for the holders on the old primary.
+      if (row?.['last_commit'] !== awaited) {
+        await session.query(COMMIT);
+        throw new Error('the proxy now leads to another server, as after a failover');
+      }
       if (row?.['locked'] === 't') {
         session.expectBackend(row['pid'] ?? '');
         const transaction = new LockTransaction(session, lock, row['pid'] ?? '', idleLimitMs, () =>
@@ -94,7 +103,7 @@ export class TransactionPool {
     session.onLost = () => this.#remove(session);
     try {
       await session.connect();
-      await this.onConnected(session);
+      this.#awaitedPromotions.set(session, await this.onConnected(session));
     } catch (error) {
       session.abort(error as Error);
       throw error;
