@@ -1,6 +1,7 @@
 import { formatCompactDuration } from '../common/format-duration.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { NodeHealth, StoreHealth } from '../stores/lock-store.js';
+import { describeUncoveredReplicas } from '../stores/support/replica-coverage.js';
 import {
   alignColumns,
   durationOrUnknown,
@@ -22,7 +23,7 @@ export async function status(locks: LockManager, args: CliArguments, print: (tex
   };
   const clock = clockProblem === undefined ? '' : `${clockProblem}\n`;
   if (args.json) print(`${toPrintableJson({ ...health, clockProblem })}\n`);
-  else print(formatHealth(health, Date.now()) + quarantineHint(health, args) + clock);
+  else print(formatHealth(health, Date.now()) + quarantineHint(health, args) + replicaHint(health) + clock);
   if (!canLock(health)) return EXIT.unavailable;
   return health.status === 'up' ? EXIT.ok : EXIT.degraded;
 }
@@ -38,7 +39,21 @@ export function formatHealth(health: StoreHealth, nowMs: number): string {
   const table = alignColumns([['SERVER', 'STATE', 'LATENCY', 'CLOCK', 'PROBLEM'], ...rows]);
   const { failoverState } = health;
   const failover = failoverState === undefined ? '' : `The failover state is ${failoverState}. `;
-  return `${table}${failover}${canLock(health) ? 'Locks can be taken.' : 'No lock can be taken at the moment.'}\n`;
+  return `${table}${failover}${describeAvailability(health)}\n`;
+}
+
+function describeAvailability(health: StoreHealth): string {
+  if (canLock(health)) return 'Locks can be taken.';
+  const [only, ...others] = health.nodes;
+  const shards = others.length === 0 ? (only?.replicas ?? []) : [];
+  const isPartial = shards.some(({ answering }) => answering) && shards.some(({ answering }) => !answering);
+  return isPartial ? 'Some keys cannot be locked at the moment.' : 'No lock can be taken at the moment.';
+}
+
+function replicaHint({ nodes }: StoreHealth): string {
+  const lines = nodes.flatMap((node) => describeUncoveredReplicas(node) ?? []).map(toPrintable);
+  if (lines.length === 0) return '';
+  return `${lines.join('\n')}\nThis command takes the option from --replicas, not from the application.\n`;
 }
 
 /** A store is only `degraded` if it will grant locks soon: after a quarantine, or when locks have moved to the fallback. */

@@ -388,6 +388,20 @@ export interface NodeHealth {
   readonly reason?: string;
   /** When the quarantine ends, in ms since 1970. Undefined until it begins, with the first instance that connects. */
   readonly untilMs?: number;
+  /** Only for a Redis that has replicas, or needs them: one entry for its primary, or for each primary of a Cluster. */
+  readonly replicas?: readonly ReplicaHealth[];
+}
+
+/** The replicas of one Redis primary. */
+export interface ReplicaHealth {
+  /** The address of the primary. Only in a Cluster. */
+  readonly primary?: string;
+  /** How many replicas are connected to it. Undefined if the server does not say that. */
+  readonly connected?: number;
+  /** The option `replicas`. */
+  readonly required: number;
+  /** Whether the required replicas acknowledge writes. If not, the primary grants no locks. Undefined without the option. */
+  readonly answering?: boolean;
 }
 
 /** The state of a store. */
@@ -408,7 +422,7 @@ export function toStoreHealth(nodes: readonly NodeHealth[], needed: number): Sto
 
 /** Receives events about the servers of a store. */
 export interface StoreObserver {
-  /** Called when a server becomes unreachable or stops responding. */
+  /** Called when a server becomes unreachable, stops responding, or lacks the replicas that it needs for a grant. */
   nodeDown(node: string, reason: string): void;
   /** Called when a server responds again. */
   nodeUp(node: string): void;

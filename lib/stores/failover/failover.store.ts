@@ -76,6 +76,10 @@ export class FailoverStore implements LockStore {
     return `${this.redis.description ?? 'Redis'} with ${this.postgres.description ?? 'a custom store'} as the fallback`;
   }
 
+  get remark(): string | undefined {
+    return this.redis.remark;
+  }
+
   acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
     // Without an `await` in between, Redis receives the attempts of one batch together.
     if (this.lease.mayGrantOnRedis(ttlMs)) return this.#acquireOnRedis(key, owner, ttlMs, entry);

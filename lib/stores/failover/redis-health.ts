@@ -60,12 +60,21 @@ export class RedisHealth {
           return result;
         });
       } else if ((await acquire()).acquired) release();
+      if (this.redis.waitsForReplicas) await this.#requireReplicas(key);
       this.#setResult(true, sentAt);
       this.downReason = undefined;
     } catch (error) {
       this.#setResult(isInQuarantine(error) ? undefined : false, sentAt);
       this.downReason = describeCauses(error);
     }
+  }
+
+  /** The key of the probe reaches only one shard of a Cluster, and any other may lack its replicas. */
+  async #requireReplicas(key: string): Promise<void> {
+    const health = await this.redis.checkHealth?.();
+    if (health?.status !== 'down') return;
+    const causes = health.nodes.flatMap(({ node, reason }) => (reason === undefined ? [] : [{ node, reason }]));
+    throw new LockUnavailableError(key, causes);
   }
 
   #setResult(works: boolean | undefined, at: number): void {

@@ -2,7 +2,7 @@ import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import { ServerClock } from '../support/server-clock.js';
-import { connect } from './node/connection.js';
+import { connect, findSentinelRisk } from './node/connection.js';
 import { rootOf } from './node/key-names.js';
 import { FENCE_RETENTION_MS } from './node/lua.js';
 import { PreflightChecks } from './node/preflight.js';
@@ -12,6 +12,7 @@ import { RoundTrip } from './node/round-trip.js';
 import { isClusterClient, isNodeRedisClient, isRedisClient } from './redis-client.js';
 import type { NodeRedisClient, RedisClient, RedisNodeEntry } from './redis-client.js';
 import { RedlockStore } from './redlock.store.js';
+import { Primaries } from './replicas/primaries.js';
 import { ReplicaAcknowledgments } from './replicas/replica-acknowledgments.js';
 
 /** Options of `connectRedis`, which opens a Redis store without the module. */
@@ -75,10 +76,19 @@ export async function openRedlock(options: RedisStoreOptions, runtime: Runtime):
     const clock = new ServerClock(`Redis node ${name}`, runtime, log);
     const settings = { name, own, retentionMs: FENCE_RETENTION_MS, quarantineMs, log, root, readOnly, clock };
     const { timers } = connectionRuntime;
-    const warn = (problem: string): void => preflight.logOnce(`Redis node ${name} ${problem}`);
-    const acknowledgments =
-      replicas > 0 ? new ReplicaAcknowledgments(client, { replicas, own, root, warn }, timers) : undefined;
-    return new RedisNode(client, { ...settings, preflight, quarantineLog, roundTrip, acknowledgments }, timers);
+    const logOnce = (message: string): void => preflight.logOnce(message);
+    const warn = (problem: string): void => logOnce(`Redis node ${name} ${problem}`);
+    const sentinelRisk = findSentinelRisk(client);
+    if (sentinelRisk !== undefined) warn(sentinelRisk);
+    const reports = { log, logOnce, warn };
+    const primaries = new Primaries(
+      client,
+      { name, replicas, timeoutMs: nodeTimeoutMs, own, root, ...reports },
+      timers,
+    );
+    const acknowledgments = replicas > 0 ? new ReplicaAcknowledgments(client, primaries, root) : undefined;
+    const parts = { preflight, quarantineLog, roundTrip, primaries, acknowledgments };
+    return new RedisNode(client, { ...settings, ...parts }, timers);
   });
   await Promise.all(nodes.map(waitForConnection));
   try {

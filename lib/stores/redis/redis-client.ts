@@ -71,7 +71,7 @@ export interface Server {
   readonly options?: object;
   eval(script: string, keyCount: number, ...args: string[]): Promise<unknown>;
   evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
-  info?(): Promise<unknown>;
+  info?(...sections: string[]): Promise<unknown>;
   scan?(cursor: string, ...args: string[]): Promise<unknown>;
   /** Opens another connection to this server. */
   duplicate?(options: { readonly keyPrefix: string }): unknown;
@@ -82,6 +82,11 @@ export function serversOf(client: RedisClient): Server[] {
   if (!client.isCluster) return [client as unknown as Server];
   const primaries = (client.nodes?.('master') ?? []) as Server[];
   return [...primaries].sort((one, other) => (addressOf(one) < addressOf(other) ? -1 : 1));
+}
+
+/** Returns the text that the client adds to the names of keys. */
+export function keyPrefixOf({ options }: RedisClient): string {
+  return ((options as { keyPrefix?: string | Buffer } | undefined)?.keyPrefix ?? '').toString();
 }
 
 /** Returns `host:port`. */

@@ -20,6 +20,7 @@ import {
   type StoreObserver,
   answerRenewal,
 } from '../lock-store.js';
+import { describeUncoveredReplicas } from '../support/replica-coverage.js';
 import { mergeLogs, type SharedLogs } from '../support/shared-logs.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
@@ -106,6 +107,14 @@ export class RedlockStore implements PrimaryStore {
   /** The addresses of the nodes, for the log. */
   get description(): string {
     return `Redis ${this.#group.nodes.map(({ name }) => name).join(', ')}`;
+  }
+
+  /** Without the option, replicas are a choice and no mistake. An option that is too low causes a warning instead. */
+  get remark(): string | undefined {
+    if (this.waitsForReplicas) return undefined;
+    return this.#group.nodes
+      .map(({ name, replicas = [] }) => describeUncoveredReplicas({ node: name, replicas }))
+      .find((remark) => remark !== undefined);
   }
 
   get waitsForReplicas(): boolean {
@@ -217,7 +226,7 @@ export class RedlockStore implements PrimaryStore {
 
   async checkHealth(): Promise<StoreHealth> {
     const { nodes, quorum } = this.#group;
-    const checks = nodes.map((node) => ping(node, this.#group.timeoutMs(node, 'ping', 0), this.runtime.clock));
+    const checks = nodes.map((node) => checkNode(node, this.#group.timeoutMs(node, 'ping', 0), this.runtime.clock));
     return toStoreHealth(await Promise.all(checks), quorum);
   }
 
@@ -262,6 +271,14 @@ export class RedlockStore implements PrimaryStore {
         'can get such a lock while it is still held. Set `quarantine` to the longest ttl in use.',
     );
   }
+}
+
+async function checkNode(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHealth> {
+  const health = await ping(node, timeoutMs, clock);
+  if (health.state === 'down') return health;
+  const reason = await node.checkReplicas?.(timeoutMs);
+  const replicas = node.replicas?.length ? { replicas: node.replicas } : {};
+  return reason === undefined ? { ...health, ...replicas } : { node: node.name, state: 'down', reason, ...replicas };
 }
 
 /** Checks whether a node accepts writes, how fast, and whether it is in quarantine. Also asks a node that counts as down. */

@@ -4,12 +4,15 @@ import type { LockStore } from '../lock-store.js';
 export interface DescribedStore {
   /** The kind of the store and its addresses, without credentials. */
   readonly description: string;
+  /** Sentences about the servers that users should know, but that need no action. */
+  readonly remark?: string | undefined;
 }
 
 /** Returns the line for the log at startup. Instances whose lines differ may not exclude each other. Never rejects. */
 export async function describeStore(store: LockStore, namespace: string | undefined): Promise<string> {
-  const { description = await askForServers(store) } = store as Partial<DescribedStore>;
-  return `Locks are stored in ${description}, ${namespace === undefined ? 'without a namespace' : `in the namespace ${namespace}`}`;
+  const { description = await askForServers(store), remark } = store as Partial<DescribedStore>;
+  const line = `Locks are stored in ${description}, ${namespace === undefined ? 'without a namespace' : `in the namespace ${namespace}`}`;
+  return remark === undefined ? line : `${line}. ${remark}`;
 }
 
 async function askForServers(store: LockStore): Promise<string> {

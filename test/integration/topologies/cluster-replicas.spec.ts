@@ -1,6 +1,10 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
+import { formatHealth } from '../../../lib/cli/status-command.js';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
+import { probeKey, RedisHealth } from '../../../lib/stores/failover/redis-health.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { slotOf } from '../../../lib/stores/redis/replicas/cluster-slots.js';
@@ -65,6 +69,24 @@ describe('A Cluster with replicas', () => {
     );
     expect(new Set(isThere).size).toBe(2);
     expect(outcomes.map((outcome) => outcome instanceof LockUnavailableError)).toEqual(isThere);
+    const health = await store.checkHealth();
+    const missing = health.nodes[0]!.replicas!.filter(({ answering }) => !answering);
+    expect(missing).toEqual([{ primary: `127.0.0.1:${primary.port}`, connected: 0, required: 1, answering: false }]);
+    expect(formatHealth(health, 0)).toContain('Some keys cannot be locked');
+    expect(await store.acquire(keys[isThere.indexOf(false)]!, 'other', TTL_MS)).toMatchObject({ acquired: false });
+    await resumeReplication(replica);
+    await eventually(async () => expect((await store.checkHealth()).status).toBe('up'));
+  });
+
+  it('fails the probe of a `fallback` if a shard without its key lacks the replica', async () => {
+    const store = await open(lab.closeAfterTest(new Cluster(cluster.addresses)), 1);
+    const ownShard = await cluster.primaryOf(lockName(probeKey('instance')));
+    const replica = cluster.replicaOf(cluster.servers.find((server) => server !== ownShard)!);
+    await stopReplication(replica);
+    onTestFinished(() => resumeReplication(replica).then(() => whenLinked(replica)));
+    const health = new RedisHealth(store, toFailoverSettings({}), 'instance', systemRuntime);
+    await health.probe();
+    expect(health.downReason).toContain('no replica has acknowledged');
   });
 
   it.each(CLIENTS)(
@@ -98,4 +120,32 @@ describe('A Cluster with replicas', () => {
       await eventually(async () => expect(await on(target, (redis) => redis.get(name))).toBeNull());
     },
   );
+});
+
+describe('A Cluster whose primary dies before its replica has a release', () => {
+  it('gets the release again from each idle client', async () => {
+    const own = await RedisCluster.start({
+      replicas: true,
+      args: [...SYNC_AT_ONCE, '--cluster-node-timeout', '20000'],
+    });
+    onTestFinished(() => own.stop());
+    const clients = [
+      lab.closeAfterTest(new Cluster(own.addresses)),
+      ...Object.values(NODE_REDIS).map((each) => each.cluster(own.addresses)),
+    ];
+    const stores = await Promise.all(clients.map((client) => open(client, 0)));
+    const primary = await own.primaryOf(lockName('k'));
+    const replica = own.replicaOf(primary);
+    const keys = Array.from({ length: 50 }, (_, index) => `k${index}`);
+    const shards = await Promise.all(keys.map((key) => own.primaryOf(lockName(key))));
+    const held = keys.filter((_, index) => shards[index] === primary).slice(0, stores.length);
+    const countLocks = async (): Promise<number> => (await on(replica, (redis) => redis.keys('lock:{k*}'))).length;
+    for (const [index, store] of stores.entries()) await store.acquire(held[index]!, 'o', TTL_MS);
+    await eventually(async () => expect(await countLocks()).toBe(stores.length));
+    await stopReplication(replica);
+    for (const [index, store] of stores.entries()) expect(await store.release(held[index]!, 'o')).toBe(true);
+    await primary.kill();
+    await on(replica, (redis) => redis.call('CLUSTER', 'FAILOVER', 'TAKEOVER'));
+    await eventually(async () => expect(await countLocks()).toBe(0), { timeoutMs: 40_000, everyMs: 100 });
+  });
 });

@@ -2,6 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Cluster, Redis } from 'ioredis';
 import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis5';
 import { Cluster as ValkeyCluster, Redis as Valkey } from 'iovalkey';
+import { systemRuntime } from '../../../lib/common/runtime.js';
 import { Subscriptions } from '../../../lib/stores/redis/pubsub/subscriptions.js';
 import { connect } from '../../../lib/stores/redis/node/connection.js';
 import type { RedisClient, RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
@@ -34,7 +35,7 @@ async function listener(entry: RedisNodeEntry): Promise<{ of: RedisClient; made:
     found = { made, args };
     return made;
   };
-  const channels = new Subscriptions(client);
+  const channels = new Subscriptions(client, systemRuntime.timers);
   channels.subscribe('c', () => undefined);
   channels.close();
   return { of: client, ...found! };

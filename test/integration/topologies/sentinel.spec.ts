@@ -1,11 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
+import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { reconnectAfterFailover } from '../../../lib/stores/redis/node/connection.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { RedisFixture, lockName } from '../../support/redis-fixture.js';
 import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
+import { TcpProxy } from '../../support/tcp-proxy.js';
 
 const PASSWORD = 'of-the-servers';
 const lab = new RedisFixture();
@@ -138,6 +141,21 @@ describe('With Sentinel,', () => {
       const seen = String(await asked.call('CLIENT', 'LIST').finally(() => asked.disconnect()));
       expect(seen.trim().split('\n')).toHaveLength(1);
     });
+  });
+
+  it('copies of a client without timeouts get past a Sentinel that hangs, and the log names the options', async () => {
+    const hanging = await TcpProxy.start(sentinel.port);
+    onTestFinished(() => hanging.close());
+    const sentinels = [{ host: '127.0.0.1', port: hanging.port }, ...sentinel.options.sentinels];
+    const redis = lab.closeAfterTest(new Redis({ ...sentinel.options, sentinels, password: PASSWORD }));
+    await redis.ping();
+    hanging.blackhole();
+    const log: string[] = [];
+    const store = await connectRedis({ nodes: [redis], ttlMs: 60_000, replicas: 1, log: (line) => log.push(line) });
+    onTestFinished(() => store.close());
+    expect(log[0]).toContain('`sentinelCommandTimeout: 2000` and `failoverDetector: true`');
+    await new Promise<void>((resolve) => store.onRelease('k', resolve));
+    await eventually(async () => expect(await store.acquire('k', 'o', 60_000)).toMatchObject({ acquired: true }));
   });
 
   it('errors contain the name of the group, because the address changes', async () => {

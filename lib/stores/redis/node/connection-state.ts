@@ -23,6 +23,8 @@ export class ConnectionState {
   readonly #loggedReasons = new Set<string>();
   /** An error of an open connection, such as READONLY. If the connection closes, this is the reason. */
   #lastError: string | undefined;
+  /** Why the node grants no locks although it answers. */
+  #obstacle: string | undefined;
   #isStarting = false;
   #wasReady = false;
   /** 1 during the first attempt to replace a connection that worked. */
@@ -125,7 +127,14 @@ export class ConnectionState {
   /** The node answers in time again. */
   recovered(): void {
     this.isHanging = false;
-    if (this.isConnected) this.reachability.up();
+    this.setObstacle(this.#obstacle);
+  }
+
+  /** Keeps the node down for observers while it answers, but grants no locks. Undefined ends that. */
+  setObstacle(reason: string | undefined): void {
+    this.#obstacle = reason;
+    if (reason !== undefined) this.reachability.down(reason);
+    else if (this.isConnected && !this.isHanging) this.reachability.up();
   }
 
   recordError(reason: string): void {

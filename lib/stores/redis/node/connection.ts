@@ -31,6 +31,8 @@ const REQUIRED = {
 export const DEFAULTS = {
   connectionName: 'nestjs-fenced-lock',
   connectTimeout: 2000,
+  // The client asks the Sentinels in turn. Without this option, it waits for ever for one that hangs.
+  sentinelCommandTimeout: 2000,
   // A broken connection keeps the process alive for this time when it is closed.
   disconnectTimeout: 500,
   keepAlive: 10_000,
@@ -41,6 +43,29 @@ export const DEFAULTS = {
   // How often the client checks whether a server has loaded its data.
   maxLoadingRetryTime: RECONNECT_BACKOFF.longestMs,
 };
+
+interface ClientOptions {
+  readonly sentinels?: unknown;
+  readonly failoverDetector?: boolean;
+  readonly connectTimeout?: number;
+  readonly sentinelCommandTimeout?: number;
+}
+
+/** Returns the timeouts for a further connection of a client: its own, and the defaults where it has none. */
+export function timeoutsForCopy({ options }: Pick<RedisClient, 'options'>): object {
+  const { connectTimeout, sentinelCommandTimeout } = (options ?? {}) as ClientOptions;
+  return {
+    connectTimeout: connectTimeout || DEFAULTS.connectTimeout,
+    sentinelCommandTimeout: sentinelCommandTimeout || DEFAULTS.sentinelCommandTimeout,
+  };
+}
+
+/** Returns a warning if a client behind Sentinels would never get past a server that hangs. */
+export function findSentinelRisk({ options }: Pick<RedisClient, 'options'>): string | undefined {
+  const { sentinels, failoverDetector, sentinelCommandTimeout } = (options ?? {}) as ClientOptions;
+  if (!sentinels || (failoverDetector && sentinelCommandTimeout)) return undefined;
+  return `stops all locks if a Sentinel or the primary hangs. Give its client the options \`sentinelCommandTimeout: ${DEFAULTS.sentinelCommandTimeout}\` and \`failoverDetector: true\`.`;
+}
 
 const LACKS_INFO = /unknown command [`'"]?info\b/i;
 

@@ -1,5 +1,5 @@
 import type { Timestamp } from '../../../common/deadline.js';
-import type { QueueEntry, HandOff, StoreObserver } from '../../lock-store.js';
+import type { QueueEntry, HandOff, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { SharedLogs } from '../../support/shared-logs.js';
 
@@ -189,6 +189,10 @@ export interface LockNode {
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */
   configurationError?(): string | undefined;
+  /** The replicas of its primaries, as last seen. Empty if it has none, and needs none. */
+  readonly replicas?: readonly ReplicaHealth[];
+  /** Updates `replicas`, and returns why they keep the node from granting locks, if they do. Never rejects. */
+  checkReplicas?(timeoutMs: number): Promise<string | undefined>;
   /** Only on a node with queues. */
   readonly handOffs?: HandOffListener;
   /** Whether the listeners of this key are notified of releases at present. */

@@ -26,7 +26,8 @@ const REPLACEMENTS: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Text before the error of the server: from Redis 6 when a script fails, or from the client of a Cluster. */
-const PREFIX = /^(?:ERR Error running script.*?-(?=[A-Z]+ )|Too many Cluster redirections\. Last error: ReplyError: )/s;
+const PREFIX =
+  /^(?:ERR Error running script.*?-(?=[A-Z]+ )|Too many Cluster redirections\. Last error: (?:Reply)?Error: )/s;
 /** A server repeats the arguments of an unknown command. For `AUTH`, these are the user and the password. */
 const ARGUMENTS = /, with args beginning with:.*/s;
 /** A missing permission of the user of a script. Outside of scripts, these errors begin with NOPERM. */
@@ -37,8 +38,8 @@ const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|ver
 export function reasonOf(error: unknown): string {
   const { message, name } = (error ?? {}) as Partial<Error>;
   const text = message || name || String(error);
-  for (const [pattern, replacement] of REPLACEMENTS) if (pattern.test(text)) return replacement;
   const reason = text.replace(PREFIX, '').replace(ARGUMENTS, '').trim();
+  for (const [pattern, replacement] of REPLACEMENTS) if (pattern.test(reason)) return replacement;
   if (UNTRUSTED.test(reason)) return `${reason}: to trust it, set NODE_EXTRA_CA_CERTS or \`tls.ca\` to its CA`;
   return DENIED.test(reason) && !isPermissionError(reason) ? `NOPERM ${reason.replace(/^ERR /, '')}` : reason;
 }

@@ -112,8 +112,8 @@ abstract class NodeRedisCommands extends EventEmitter {
     return this.send(['SCRIPT', subcommand, text]);
   }
 
-  info(): Promise<unknown> {
-    return this.send(['INFO']);
+  info(...sections: string[]): Promise<unknown> {
+    return this.send(['INFO', ...sections]);
   }
 
   scan(cursor: string, ...args: string[]): Promise<unknown> {

@@ -1,11 +1,12 @@
 import { withTimeout } from '../../../common/promises.js';
 import { queueMicrotask, type Timers } from '../../../common/runtime.js';
-import type { StoreObserver } from '../../lock-store.js';
+import type { ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import { HandOffs } from '../pubsub/hand-offs.js';
 import { ReleaseNotifications, type ReleaseListener } from '../pubsub/release-notifications.js';
 import { Subscriptions } from '../pubsub/subscriptions.js';
 import type { RedisClient } from '../redis-client.js';
+import type { Primaries } from '../replicas/primaries.js';
 import type { ReplicaAcknowledgments } from '../replicas/replica-acknowledgments.js';
 import { ConnectionState } from './connection-state.js';
 import { rootOf } from './key-names.js';
@@ -14,7 +15,6 @@ import { IGNORE_REPLY, PING } from './lock-node.js';
 import type { BatchRenewalHandler, LockNode, NodeLogs, NodeReply, NodeRequest } from './lock-node.js';
 import type { RenewalBatch, ReplyHandler } from './lock-node.js';
 import { LockScripts, type ScriptCall } from './lock-scripts.js';
-import { MissedReleases } from './missed-releases.js';
 import {
   CONNECTION_LOST,
   isConnectionError,
@@ -26,7 +26,7 @@ import {
 import { createNodeLogs } from './node-logs.js';
 import type { PreflightCheck } from './preflight.js';
 import type { QuarantineLog } from './quarantine-log.js';
-import { RefusedReleases } from './refused-releases.js';
+import { RepeatedReleases } from './repeated-releases.js';
 import { ReplyParser } from './reply-parser.js';
 import { InFlightBatch, type AwaitedReply, type PendingRequest, RequestBatcher } from './request-batcher.js';
 import type { RoundTrip } from './round-trip.js';
@@ -49,6 +49,7 @@ export interface RedisNodeSettings {
   readonly quarantineLog?: QuarantineLog;
   /** Only if the timeout of the node is derived from its round trip. */
   readonly roundTrip?: RoundTrip | undefined;
+  readonly primaries?: Primaries;
   /** Only with the option `replicas`. */
   readonly acknowledgments?: ReplicaAcknowledgments | undefined;
 }
@@ -59,6 +60,8 @@ type ReplyReader = (reply: unknown, mayBeRepeated: boolean) => void;
 /** After this many scripts without a reply in time, a node gets no more until it answers. */
 const MAX_OVERDUE_SCRIPTS = 64;
 const FIRST_PING_TIMEOUT_MS = 1000;
+/** Nobody waits for a repeated release, and thousands of them may be sent at once. */
+const REPEAT_TIMEOUT_MS = 5000;
 
 /**
  * One Redis server, or one Cluster.
@@ -70,9 +73,8 @@ const FIRST_PING_TIMEOUT_MS = 1000;
  * - **The reply is late**: the request fails at its timeout. `onLateReply` can then undo a lock that nobody waits for.
  *   The node counts as down until a reply arrives in time.
  * - **The connection breaks**: attempts and reads wait for one reconnect, within their timeout, and are sent again. Other
- *   open requests fail, because their outcome is unknown. If the reconnect fails, new requests fail immediately. When
- *   the node is back, it gets the releases that it missed.
- * - **The server refuses a release for now** (such as `TRYAGAIN`, while a Cluster moves its slot): it is sent again.
+ *   open requests fail, because their outcome is unknown. If the reconnect fails, new requests fail immediately.
+ * - **The server misses or refuses a release, or is replaced after it**: `RepeatedReleases` sends it again.
  * - **The server is sharded** (`CROSSSLOT`): from then on, each request is a script of its own.
  */
 export class RedisNode implements LockNode {
@@ -86,8 +88,7 @@ export class RedisNode implements LockNode {
   readonly #batcher: RequestBatcher;
   #scripts: LockScripts;
   readonly #parser: ReplyParser;
-  readonly #missedReleases = new MissedReleases();
-  readonly #refusedReleases: RefusedReleases;
+  readonly #releases: RepeatedReleases;
   readonly #subscriptions: Subscriptions;
   readonly #releaseNotifications: ReleaseNotifications;
   #openRequests = 0;
@@ -111,14 +112,9 @@ export class RedisNode implements LockNode {
       () => this.#openRequests,
       isCluster,
     );
-    this.#refusedReleases = new RefusedReleases(
-      ({ request, timeoutMs }) => this.send(request, timeoutMs, IGNORE_REPLY),
-      timers,
-    );
-    if (settings.acknowledgments)
-      settings.acknowledgments.onUnacknowledged = (release) => this.#refusedReleases.repeat(release);
+    this.#releases = new RepeatedReleases((release) => this.send(release, REPEAT_TIMEOUT_MS, IGNORE_REPLY), timers);
     if (!isCluster) this.renewMany = (...args) => this.#renewMany(...args);
-    this.#subscriptions = new Subscriptions(client, (reason) => preflight?.cannotNotify(reason));
+    this.#subscriptions = new Subscriptions(client, timers, (reason) => preflight?.cannotNotify(reason));
     this.#releaseNotifications = new ReleaseNotifications(this.#subscriptions, timers, root);
     this.handOffs = new HandOffs(this.#subscriptions, root);
     this.logs = createNodeLogs(client, root, timers, log);
@@ -127,10 +123,14 @@ export class RedisNode implements LockNode {
     this.#connection = new ConnectionState(name, client, own, timers, log, (resume) => {
       this.#loadScripts();
       this.#subscriptions.followClient();
-      settings.acknowledgments?.clientConnected();
+      settings.primaries?.clientConnected();
       // Before the missed releases, which may belong to these attempts.
       resume();
       this.#recover();
+    });
+    settings.primaries?.observe({
+      primaryChanged: () => this.#releases.primaryChanged(),
+      outageChanged: (reason) => this.#connection.setObstacle(reason),
     });
     if (preflight) preflight.onSharded = () => this.#separateSlots();
     this.#connection.connect();
@@ -146,6 +146,14 @@ export class RedisNode implements LockNode {
 
   get clock(): ServerClock | undefined {
     return this.settings.clock;
+  }
+
+  get replicas(): readonly ReplicaHealth[] {
+    return this.settings.primaries?.health ?? [];
+  }
+
+  async checkReplicas(timeoutMs: number): Promise<string | undefined> {
+    return this.settings.primaries?.check(timeoutMs);
   }
 
   configurationError(): string | undefined {
@@ -182,15 +190,15 @@ export class RedisNode implements LockNode {
   /** Resolves when the present connection has checked `timeoutMs`, the clock and the replicas, or after 1 s. */
   async whenMeasured(): Promise<void> {
     const firstPing = withTimeout(this.#firstPing, FIRST_PING_TIMEOUT_MS, this.timers).catch(() => undefined);
-    const { roundTrip, acknowledgments } = this.settings;
-    await Promise.all([firstPing, roundTrip?.whenMeasured(), acknowledgments?.whenChecked()]);
+    const { roundTrip, primaries } = this.settings;
+    await Promise.all([firstPing, roundTrip?.whenMeasured(), primaries?.whenChecked()]);
   }
 
   async close(): Promise<void> {
     this.#releaseNotifications.close();
     this.#subscriptions.close();
-    this.#refusedReleases.close();
-    this.settings.acknowledgments?.close();
+    this.#releases.close();
+    this.settings.primaries?.close();
     this.settings.preflight?.close();
     this.settings.roundTrip?.close();
     await this.#connection.close();
@@ -200,17 +208,20 @@ export class RedisNode implements LockNode {
     const { verb } = request;
     const asksForLock = verb === 'acquire' || verb === 'queue' || verb === 'share';
     const { isConnected } = this.#connection;
+    const { primaries, acknowledgments } = this.settings;
     const waits = !isConnected && !failIfHanging && this.#connection.expectsReconnect && isRepeatable(request);
     const reason =
       (waits ? undefined : this.#unavailableReason(failIfHanging)) ??
-      (asksForLock ? this.configurationError() : undefined);
+      (asksForLock ? this.configurationError() : undefined) ??
+      acknowledgments?.obstacleFor(request);
     if (reason !== undefined) {
-      this.#missedReleases.requestNotSent({ request, timeoutMs });
+      this.#releases.requestNotSent(request);
       return queueMicrotask(() => handler.onFailure(this, reason));
     }
+    if (this.#releases.requestSent(request)) primaries?.releaseSent();
     const tellsTime = verb === 'isDone' || verb === 'ping';
     const compareClock = tellsTime ? this.clock?.requestSent() : undefined;
-    const guarded = this.settings.acknowledgments?.guard(request, timeoutMs, handler) ?? handler;
+    const guarded = acknowledgments?.guard(request, timeoutMs, handler) ?? handler;
     this.#batcher.add({ request, timeoutMs, handler: guarded, timedOut: false, joinsPrevious: false, compareClock });
   }
 
@@ -249,7 +260,7 @@ export class RedisNode implements LockNode {
   #renewMany(renewals: RenewalBatch, timeoutMs: number, handler: BatchRenewalHandler, failIfHanging = false): void {
     const reason = this.#unavailableReason(failIfHanging);
     if (reason !== undefined) return queueMicrotask(() => handler.onFailure(this, reason));
-    this.settings.acknowledgments?.checkPrimary(timeoutMs);
+    this.settings.primaries?.renewalSent();
     const awaited: AwaitedReply = { timeoutMs, handler, timedOut: false };
     // The handler renews each refused lock with a request of its own.
     const sendSeparately = (): void => handler.onRenewed(this, [...Array(renewals.count).keys()]);
@@ -342,8 +353,8 @@ export class RedisNode implements LockNode {
     else handler.onReply(this, reply);
   }
 
-  #fail({ request, timeoutMs, handler, timedOut }: AwaitedReply, reason: string): void {
-    if (request) this.#refusedReleases.requestFailed({ request, timeoutMs }, reason);
+  #fail({ request, handler, timedOut }: AwaitedReply, reason: string): void {
+    if (request) this.#releases.requestFailed(request, reason);
     this.settings.preflight?.requestFailed(reason);
     if (!timedOut) handler.onFailure(this, reason);
   }
@@ -354,9 +365,9 @@ export class RedisNode implements LockNode {
     if (reason.startsWith('READONLY')) this.#connection.recordError(reason);
     this.settings.preflight?.requestFailed(reason);
     const isConnectionLost = reason === CONNECTION_LOST || !this.#connection.isConnected;
-    for (const { request, timeoutMs, handler, timedOut } of batch.awaited) {
-      if (isConnectionLost && request) this.#missedReleases.requestNotAnswered({ request, timeoutMs });
-      else if (request) this.#refusedReleases.requestFailed({ request, timeoutMs }, reason);
+    for (const { request, handler, timedOut } of batch.awaited) {
+      if (isConnectionLost && request) this.#releases.requestNotAnswered(request);
+      else if (request) this.#releases.requestFailed(request, reason);
       if (!timedOut) handler.onFailure(this, reason);
     }
   }
@@ -378,22 +389,14 @@ export class RedisNode implements LockNode {
     if (!this.#connection.isHanging || this.#overdueScripts > 0 || !this.#connection.isConnected) return;
     if (!batch.hasTimedOut) this.#recover();
     // This reply was late. The reply to the missed releases, or else to a ping, shows whether the node answers in time.
-    else if (!this.#sendMissedReleases()) {
+    else if (!this.#releases.repeatOwed()) {
       this.send(PING, this.timeoutMs ?? batch.awaited[0]!.timeoutMs, IGNORE_REPLY);
     }
   }
 
   #recover(): void {
     this.#connection.recovered();
-    this.#missedReleases.forget();
-    this.#sendMissedReleases();
-  }
-
-  /** Returns false if there are none. */
-  #sendMissedReleases(): boolean {
-    const missed = this.#missedReleases.takeAll();
-    for (const { request, timeoutMs } of missed) this.send(request, timeoutMs, IGNORE_REPLY);
-    return missed.length > 0;
+    this.#releases.nodeRecovered();
   }
 
   /** Loads the scripts and sets the marker before the first lock. If this fails, requests for locks report it. */

@@ -1,8 +1,10 @@
-import { reconnectAfterFailover } from '../node/connection.js';
+import type { Timers } from '../../../common/runtime.js';
+import { reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
+import { HangDetector } from '../node/hang-detector.js';
 import { isPermissionError, reasonOf } from '../node/node-errors.js';
-import type { RedisClient } from '../redis-client.js';
+import { keyPrefixOf, type RedisClient } from '../redis-client.js';
 
-interface Subscriber extends Pick<RedisClient, 'status' | 'options' | 'connect' | 'disconnect' | 'on' | 'off'> {
+interface Subscriber extends RedisClient {
   subscribe(...channels: string[]): Promise<unknown>;
   unsubscribe(...channels: string[]): Promise<unknown>;
 }
@@ -19,14 +21,16 @@ export class Subscriptions {
   readonly #confirmed = new Set<string>();
   #subscriber: Subscriber | undefined;
   #stopReconnecting: (() => void) | undefined;
+  #hangDetector: HangDetector | undefined;
   #isClosed = false;
 
   constructor(
     private readonly client: RedisClient,
+    private readonly timers: Timers,
     /** Called when the user may not subscribe. */
     private readonly onDenied: (reason: string) => void = () => undefined,
   ) {
-    this.prefix = ((client.options as { keyPrefix?: string | Buffer } | undefined)?.keyPrefix ?? '').toString();
+    this.prefix = keyPrefixOf(client);
   }
 
   subscribe(channel: string, listener: MessageListener): void {
@@ -69,6 +73,7 @@ export class Subscriptions {
     this.#listeners.clear();
     this.#confirmed.clear();
     this.#stopReconnecting?.();
+    this.#hangDetector?.stop();
     this.#subscriber?.disconnect();
   }
 
@@ -97,7 +102,11 @@ export class Subscriptions {
     const { client } = this;
     if (this.#isClosed || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, lazyConnect: false };
-    const subscriber = (client.isCluster ? client.duplicate([], options) : client.duplicate(options)) as Subscriber;
+    const subscriber = (
+      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
+    ) as Subscriber;
+    // A frozen primary accepts the connection, which then never gets ready.
+    if (!client.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
     subscriber.on('error', () => undefined); // the connection for lock commands reports the same error
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));

@@ -21,12 +21,15 @@ interface ClusterClient {
   primaryAddressOf?(slot: number): string | undefined;
 }
 
-/** Returns the server to which the client sends commands for this name, which includes the `keyPrefix`. */
-export function primaryOf(client: RedisClient, name: string): Server | undefined {
-  const servers = serversOf(client);
-  if (!client.isCluster) return servers[0];
+export const NO_SERVER_FOR_SLOT = 'CLUSTERDOWN No server has the slot of this key';
+
+/** Returns the address to which the client of a Cluster sends the commands for this slot. */
+export function addressOfSlot(client: RedisClient, slot: number): string | undefined {
   const cluster = client as ClusterClient;
-  const slot = slotOf(name);
-  const address = cluster.primaryAddressOf?.(slot) ?? cluster.slots?.[slot]?.[0];
-  return servers.find((server) => addressOf(server) === address);
+  return cluster.primaryAddressOf?.(slot) ?? cluster.slots?.[slot]?.[0];
+}
+
+/** Returns the primary of a Cluster with this address, or the only server of another client. */
+export function serverAt(client: RedisClient, address: string): Server | undefined {
+  return serversOf(client).find((server) => !client.isCluster || addressOf(server) === address);
 }

@@ -3,7 +3,7 @@ import { setImmediate, type Timers } from '../../../common/runtime.js';
 import type { ScriptCall } from '../node/lock-scripts.js';
 import { CONNECTION_LOST, isPermissionError, reasonOf } from '../node/node-errors.js';
 import { unexpectedReply } from '../node/reply-parser.js';
-import type { RedisClient, Server } from '../redis-client.js';
+import type { RedisClient } from '../redis-client.js';
 
 export type Write = Pick<ScriptCall, 'text' | 'keyCount' | 'args'>;
 
@@ -14,16 +14,29 @@ export interface WaitingClient extends Pick<RedisClient, 'eval' | 'disconnect' |
 export interface WaitSettings {
   /** How many replicas must acknowledge a write. */
   readonly replicas: number;
-  readonly keyPrefix: string;
+  /** How long they may take. */
+  readonly timeoutMs: number;
+  /** Opens a connection to the primary, with these options. */
+  readonly duplicate: (options: object) => WaitingClient;
   /** Called with each new connection, before its first write. */
   readonly onConnected: (client: WaitingClient) => Promise<void>;
+  /** Called when the replicas take longer than healthy ones do. */
+  readonly onSlow: () => void;
+  /** Called when they have not answered in time, before the writes are rejected. */
+  readonly onMissing: (error: Error) => void;
 }
 
 interface PendingWrite {
-  readonly write: Write | undefined;
-  readonly timeoutMs: number;
+  readonly write: Write;
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: Error) => void;
+}
+
+interface Connection {
+  readonly client: WaitingClient;
+  readonly ready: Promise<void>;
+  /** Rejects `ready` and the present round. A client doesn't do that while its server hangs. */
+  readonly onEnd: Set<(error: Error) => void>;
 }
 
 /** WAIT only covers the writes of its own connection, so the client must never continue on another one. */
@@ -39,8 +52,13 @@ const SINGLE_CONNECTION = {
   commandTimeout: undefined,
 };
 
-/** How much longer than its WAIT a round may take, including a new connection, before that counts as broken. */
+/** Enough to pass over two Sentinels that hang. */
+const CONNECT_LIMIT_MS = 6000;
+/** How much longer than its WAIT a round may take, before the connection counts as broken. */
 const ROUND_GRACE_MS = 2000;
+const SLOW_MS = 100;
+/** A write may arrive just after a round has begun, and the replicas have the whole timeout for each round. */
+const ROUNDS_PER_WRITE = 2;
 
 /**
  * Runs writes on one primary, and waits until its replicas have acknowledged them. WAIT blocks its connection, so this is
@@ -48,11 +66,10 @@ const ROUND_GRACE_MS = 2000;
  */
 export class WaitConnection {
   readonly #pending = new Set<PendingWrite>();
-  #connection: { readonly client: WaitingClient; readonly ready: Promise<void> } | undefined;
+  #connection: Connection | undefined;
   #state: 'idle' | 'busy' | 'closed' = 'idle';
 
   constructor(
-    private readonly server: Server,
     private readonly settings: WaitSettings,
     private readonly timers: Timers,
   ) {}
@@ -61,37 +78,52 @@ export class WaitConnection {
     return this.#state === 'busy';
   }
 
-  /**
-   * Resolves with the reply to the write when enough replicas have it. Without a write, only checks that there are
-   * enough replicas. Rejects with the reason otherwise, after `timeoutMs` at the latest.
-   */
-  replicate(write: Write | undefined, timeoutMs: number): Promise<unknown> {
+  get isClosed(): boolean {
+    return this.#state === 'closed';
+  }
+
+  /** Connects in advance, so that the next write need not wait for that. */
+  async open(): Promise<void> {
+    await this.#connect().ready;
+  }
+
+  /** Resolves with the reply to the write when enough replicas have it. Rejects with the reason otherwise. */
+  replicate(write: Write, timeoutMs: number): Promise<unknown> {
     if (this.#state === 'closed') return Promise.reject(new Error(CONNECTION_LOST));
+    const limitMs = ROUNDS_PER_WRITE * timeoutMs;
     let cancelTimer: () => void;
     return new Promise((resolve, reject) => {
-      const pending = { write, timeoutMs, resolve, reject };
+      const pending = { write, resolve, reject };
       const expire = (): void => {
         this.#pending.delete(pending);
-        reject(this.#tooFewReplicas(timeoutMs));
+        reject(tooFewReplicas(this.settings.replicas, `within ${Math.round(limitMs)} ms`));
       };
       // After a blockage, timers run before sockets are read. So wait until then: the reply may be there.
-      cancelTimer = this.timers.start(() => void setImmediate(expire), timeoutMs, true);
+      cancelTimer = this.timers.start(() => void setImmediate(expire), limitMs, true);
       this.#pending.add(pending);
       if (this.#state === 'idle') void this.#runRounds();
     }).finally(() => cancelTimer());
   }
 
   /** Ends the present connection. The next round opens one to the server that the address leads to then. */
-  disconnect(): void {
+  disconnect(error = new Error(CONNECTION_LOST)): void {
     const connection = this.#connection;
+    if (!connection) return;
     this.#connection = undefined;
-    connection?.client.disconnect();
+    for (const reject of connection.onEnd) reject(error);
+    connection.client.disconnect();
+  }
+
+  /** Rejects all writes that wait at present. */
+  fail(error: Error): void {
+    if (this.isBusy) this.disconnect(error);
+    for (const { reject } of this.#takePending()) reject(error);
   }
 
   close(): void {
+    this.fail(new Error(CONNECTION_LOST));
     this.#state = 'closed';
     this.disconnect();
-    for (const { reject } of this.#takePending()) reject(new Error(CONNECTION_LOST));
   }
 
   #takePending(): PendingWrite[] {
@@ -104,58 +136,77 @@ export class WaitConnection {
     this.#state = 'busy';
     while (this.#pending.size > 0) {
       const round = this.#takePending();
-      const waitMs = Math.ceil(round.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs), 1));
+      let connection: Connection | undefined;
       try {
-        await withTimeout(this.#runRound(round, waitMs), waitMs + ROUND_GRACE_MS, this.timers);
+        connection = this.#connect();
+        await connection.ready;
+        await this.#runRound(round, connection);
       } catch (error) {
         // The server may be a primary that was replaced.
-        this.disconnect();
+        if (connection === this.#connection) this.disconnect();
         for (const { reject } of round) reject(error as Error);
       }
     }
     if (this.isBusy) this.#state = 'idle';
   }
 
-  async #runRound(round: readonly PendingWrite[], waitMs: number): Promise<void> {
-    const { client, ready } = (this.#connection ??= this.#connect());
-    await ready;
+  async #runRound(round: readonly PendingWrite[], connection: Connection): Promise<void> {
+    const { replicas, timeoutMs, onSlow, onMissing } = this.settings;
+    const { client } = connection;
     const replies = Promise.allSettled(
-      round.map(async ({ write }) => write && client.eval(write.text, write.keyCount, ...write.args)),
+      round.map(async ({ write }) => client.eval(write.text, write.keyCount, ...write.args)),
     );
-    const count = await client.wait(this.settings.replicas, waitMs).catch((error: unknown) => {
+    const waited = client.wait(replicas, Math.ceil(timeoutMs)).catch((error: unknown) => {
       throw new Error(describeWaitError(reasonOf(error)));
     });
+    const cancelTimer = this.timers.start(onSlow, SLOW_MS);
+    const count = await this.#await(waited, timeoutMs + ROUND_GRACE_MS, connection.onEnd).finally(cancelTimer);
     if (!/^\d+$/.test(String(count))) throw new Error(unexpectedReply(count));
-    if (Number(count) < this.settings.replicas) throw this.#tooFewReplicas(waitMs);
+    if (Number(count) < replicas) {
+      const error = tooFewReplicas(replicas, `within ${Math.round(timeoutMs)} ms`);
+      onMissing(error);
+      throw error;
+    }
     for (const [index, reply] of (await replies).entries()) {
       if (reply.status === 'fulfilled') round[index]!.resolve(reply.value);
       else round[index]!.reject(reply.reason as Error);
     }
   }
 
-  #connect(): { readonly client: WaitingClient; readonly ready: Promise<void> } {
-    const { keyPrefix, onConnected } = this.settings;
-    const client = this.server.duplicate!({ ...SINGLE_CONNECTION, keyPrefix }) as WaitingClient;
-    const ready = new Promise<void>((resolve, reject) => {
-      const onEnd = (error: Error = new Error(CONNECTION_LOST)): void => {
-        if (this.#connection?.client === client) this.disconnect();
-        reject(error);
-      };
-      client.on('ready', resolve);
-      client.on('error', onEnd);
-      client.on('close', () => onEnd());
-      client.on('end', () => onEnd());
-    });
-    return { client, ready: ready.then(() => onConnected(client)) };
+  /** Returns the present connection, or a new one. */
+  #connect(): Connection {
+    if (this.#state === 'closed') throw new Error(CONNECTION_LOST);
+    if (this.#connection) return this.#connection;
+    const client = this.settings.duplicate(SINGLE_CONNECTION);
+    const end = (error?: Error): void => {
+      if (this.#connection?.client === client) this.disconnect(error);
+    };
+    client.on('error', end);
+    client.on('close', () => end());
+    client.on('end', () => end());
+    const checked = new Promise((resolve) => client.on('ready', resolve)).then(() => this.settings.onConnected(client));
+    const onEnd = new Set<(error: Error) => void>();
+    const ready = this.#await(checked, CONNECT_LIMIT_MS, onEnd);
+    ready.catch(end);
+    return (this.#connection = { client, ready, onEnd });
   }
 
-  #tooFewReplicas(timeoutMs: number): Error {
-    const { replicas } = this.settings;
-    const missing = replicas === 1 ? 'no replica has' : `fewer than ${replicas} replicas have`;
-    return new Error(
-      `${missing} acknowledged a write within ${Math.round(timeoutMs)} ms, which the option \`replicas\` requires. INFO replication lists the replicas. For a server that is meant to have none, set the option to 0`,
-    );
+  /** Settles like `step`, but rejects after `limitMs`, or when the connection ends. */
+  #await<T>(step: Promise<T>, limitMs: number, onEnd: Connection['onEnd']): Promise<T> {
+    let listener: (error: Error) => void;
+    const untilEnd = new Promise<T>((resolve, reject) => {
+      onEnd.add((listener = reject));
+      step.then(resolve, reject);
+    });
+    return withTimeout(untilEnd, limitMs, this.timers).finally(() => onEnd.delete(listener));
   }
+}
+
+export function tooFewReplicas(replicas: number, detail: string): Error {
+  const missing = replicas === 1 ? 'no replica has' : `fewer than ${replicas} replicas have`;
+  return new Error(
+    `${missing} acknowledged a write ${detail}, which the option \`replicas\` requires. INFO replication lists the replicas. For a server that is meant to have none, set the option to 0`,
+  );
 }
 
 const UNSUPPORTED = /unknown command|not supported|unsupported|not allowed/i;

@@ -19,7 +19,8 @@ import { RedisReplicas, stopReplication } from '../../../support/redis-replicas.
 import { RedisServer } from '../../../support/redis-server.js';
 
 const TTL_MS = 600_000;
-const NOT_ACKNOWLEDGED = /no replica has acknowledged a write within \d+ ms, which the option `replicas` requires/;
+const NOT_ACKNOWLEDGED =
+  /no replica has acknowledged a write (within \d+ ms|\(0 connected\)), which the option `replicas` requires/;
 
 async function startGroup(): Promise<RedisReplicas> {
   const group = await RedisReplicas.start();
@@ -53,16 +54,17 @@ describe('The option `replicas`', () => {
         store.markDone('held', 'o', 'work', TTL_MS),
         store.raiseFence('held', 'o', held.fencingToken + 1),
         store.transfer('transferred', 'o', 'next', TTL_MS),
-      ].map((request) => request.then((result) => confirmed.push(result)));
+        store.acquire('held', 'other', TTL_MS),
+      ];
+      for (const request of requests) void request.then((result) => confirmed.push(result));
       await whenBlocked(primary);
       expect(await store.renew('held', 'o', TTL_MS)).toBe(true);
       expect(await store.release('released', 'o')).toBe(true);
-      expect(await store.acquire('held', 'other', TTL_MS)).toMatchObject({ acquired: false });
       expect(confirmed).toEqual([]);
       replica.thaw();
-      await Promise.all(requests);
       const granted = expect.objectContaining({ acquired: true });
-      expect(confirmed).toEqual([granted, granted, true, true, true]);
+      const refused = expect.objectContaining({ acquired: false });
+      expect(await Promise.all(requests)).toEqual([granted, granted, true, true, true, refused]);
       expect(await ownerOn(replica, 'new')).toBe('o');
     },
   );

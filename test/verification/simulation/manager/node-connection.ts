@@ -9,7 +9,7 @@ import {
   type ReplyHandler,
   IGNORE_REPLY,
 } from '../../../../lib/stores/redis/node/lock-node.js';
-import { MissedReleases, type MissedRequest } from '../../../../lib/stores/redis/node/missed-releases.js';
+import { RepeatedReleases } from '../../../../lib/stores/redis/node/repeated-releases.js';
 import { HandOffs } from '../../../../lib/stores/redis/pubsub/hand-offs.js';
 import type { MessageListener } from '../../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { NetworkLink } from '../network-link.js';
@@ -58,7 +58,8 @@ export class CountedHandOffs extends HandOffs {
 
 type ReleaseListener = (releasedBy: string | undefined) => void;
 
-interface Call extends Omit<MissedRequest, 'request'> {
+interface Call {
+  readonly timeoutMs: number;
   /** Undefined for a batch of renewals. */
   readonly request?: NodeRequest;
   readonly handler: Pick<ReplyHandler, 'onFailure'>;
@@ -68,6 +69,7 @@ interface Call extends Omit<MissedRequest, 'request'> {
 
 const LOCK_NAME = /^lock:\{(.*)\}$/;
 
+const REPEAT_TIMEOUT_MS = 5000;
 const PING: NodeRequest = { verb: 'ping', key: '', owner: '', ttlMs: 0, minToken: 0 };
 
 /** The connection of one process to one simulated node. It replaces `RedisNode`: requests with timeouts, missed releases and subscriptions. */
@@ -83,7 +85,10 @@ export class NodeConnection implements LockNode {
   /** Channels whose subscription the node has confirmed. */
   readonly #confirmed = new Set<string>();
   readonly #calls = new Set<Call>();
-  readonly #missedReleases = new MissedReleases();
+  /** A simulated node refuses no release, so this needs no timers. */
+  readonly #releases = new RepeatedReleases((release) => this.send(release, REPEAT_TIMEOUT_MS, IGNORE_REPLY), {
+    start: () => () => undefined,
+  });
   /** A request has timed out, and the node has not answered since. */
   #isHanging = false;
 
@@ -107,7 +112,7 @@ export class NodeConnection implements LockNode {
 
   send(request: NodeRequest, timeoutMs: number, handler: ReplyHandler, failIfHanging = false): void {
     if (this.link.isDisconnected || (failIfHanging && this.#isHanging)) {
-      this.#missedReleases.requestNotSent({ request, timeoutMs });
+      this.#releases.requestNotSent(request);
       return queueMicrotask(() => handler.onFailure(this, 'not connected'));
     }
     const call = this.#startCall({ request, timeoutMs, handler });
@@ -176,9 +181,9 @@ export class NodeConnection implements LockNode {
   disconnected(): void {
     this.#confirmed.clear();
     this.process.run(() => {
-      for (const { cancelTimeout, request, timeoutMs, timedOut, handler } of this.#calls) {
+      for (const { cancelTimeout, request, timedOut, handler } of this.#calls) {
         cancelTimeout();
-        if (request) this.#missedReleases.requestNotAnswered({ request, timeoutMs });
+        if (request) this.#releases.requestNotAnswered(request);
         if (!timedOut) handler.onFailure(this, 'connection lost');
       }
       this.#calls.clear();
@@ -223,20 +228,12 @@ export class NodeConnection implements LockNode {
     handle();
     if (!this.#isHanging || [...this.#calls].some(({ timedOut }) => timedOut)) return;
     if (!call.timedOut) this.#onRecovery();
-    else if (!this.#sendMissedReleases()) this.send(PING, call.timeoutMs, IGNORE_REPLY);
+    else if (!this.#releases.repeatOwed()) this.send(PING, call.timeoutMs, IGNORE_REPLY);
   }
 
   #onRecovery(): void {
     this.#isHanging = false;
-    this.#missedReleases.forget();
-    this.#sendMissedReleases();
-  }
-
-  /** Returns false if there were none. */
-  #sendMissedReleases(): boolean {
-    const missed = this.#missedReleases.takeAll();
-    for (const { request, timeoutMs } of missed) this.send(request, timeoutMs, IGNORE_REPLY);
-    return missed.length > 0;
+    this.#releases.nodeRecovered();
   }
 
   #sendSubscribe(channel: string): void {

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
+import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 
@@ -43,7 +44,7 @@ describe('Subscriptions', () => {
     connections = [];
     messages = [];
     const duplicate = (): Subscriber => connections[connections.push(new Subscriber()) - 1]!;
-    subscriptions = new Subscriptions({ duplicate } as unknown as RedisClient);
+    subscriptions = new Subscriptions({ duplicate } as unknown as RedisClient, systemRuntime.timers);
   });
 
   async function opened(): Promise<Subscriber> {
