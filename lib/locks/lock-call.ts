@@ -20,6 +20,7 @@ import {
   type Keys,
 } from './acquiring/acquirer.js';
 import type { CompletedWork } from './completed-work.js';
+import { openIfDeferred } from './deferred-store.js';
 import type { ForcedReleases } from './holding/forced-releases.js';
 import type { HeldLock } from './holding/held-lock.js';
 import { KeyCollector } from './acquiring/key-collector.js';
@@ -80,6 +81,9 @@ export class LockCall implements Task {
   async acquire(): Promise<Lock> {
     const { context, keys, settings, transferred } = this;
     const { shutdown, reporter, runtime } = context;
+    shutdown.onCall?.();
+    const opening = openIfDeferred(context.store);
+    if (opening) await opening;
     settings.signal?.throwIfAborted();
     refuseSeveralKeys(keys, settings);
     if (keys.length > 1) context.capabilities.require('severalKeys');
@@ -141,6 +145,10 @@ export class LockCall implements Task {
         // The work is done, also if the store can't remember that. So its result is returned.
         await lock.complete().catch((error) => this.context.warnings.notMarked(lock, error));
       }
+    } catch (error) {
+      // The outer call of a re-entered lock may catch the error, and continue.
+      if (handle === lock) lock.abortRemainingWork();
+      throw error;
     } finally {
       if (hasOnce) lock.awaitsMark = false;
       await handle.release();

@@ -19,7 +19,10 @@ export abstract class Lock implements AsyncDisposable {
    *   other's writes.
    */
   abstract readonly fencingToken: number;
-  /** Aborts with a `LockLostError` when the lock is lost, at the latest when its lease expires. */
+  /**
+   * Aborts with a `LockLostError` when the lock is lost, at the latest when its lease expires.
+   * It also aborts when the callback of `withLock` or the `@WithLock` method throws, so that its other tasks stop.
+   */
   abstract readonly signal: AbortSignal;
   /** Whether the lease is still valid by the clock of this process. While it is, nobody else can get the lock. */
   abstract readonly held: boolean;

@@ -4,11 +4,11 @@ import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
 import type { Shutdown } from '../locks/shutdown/shutdown.js';
-import { trackRequests } from './calls/open-requests.js';
+import { OpenRequests } from './calls/open-requests.js';
 import { instancesOf } from './internals/container.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
 import { isStartedInWatchMode } from './internals/watch-mode.js';
-import { lockedMethodsOf } from './lock-explorer.js';
+import { hasRouteWithOnce, lockedMethodsOf } from './lock-explorer.js';
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
 export const DEFAULT_TIMEOUT_MS = 7000;
@@ -26,6 +26,7 @@ export class ApplicationShutdown {
   /** How long the first step may delay the hooks. A `shutdownTimeout` instead gives each call its own time. */
   private longestDelayMs: number | undefined = DEFAULT_TIMEOUT_MS;
   private readonly isInWatchMode = isStartedInWatchMode();
+  private readonly requests = new OpenRequests();
   private hasBegun = false;
   private hasDrained = false;
 
@@ -37,6 +38,7 @@ export class ApplicationShutdown {
   /** Two lock modules of a test can share a manager. Then the shorter timeout counts. */
   add(shutdown: Shutdown, timeoutMs: number | undefined): void {
     this.timeouts.set(shutdown, Math.min(timeoutMs ?? DEFAULT_TIMEOUT_MS, this.timeouts.get(shutdown) ?? Infinity));
+    shutdown.onCall = () => this.requests.useContext();
     if (timeoutMs === undefined) return;
     this.longestDelayMs = undefined;
     // The option promises that the signal of each call aborts.
@@ -48,8 +50,10 @@ export class ApplicationShutdown {
     const { server } = this;
     // A test can replace the adapter, and a serverless one has no such server.
     if (typeof server?.prependListener !== 'function') return;
-    const findRequest = trackRequests(server);
-    for (const shutdown of this.timeouts.keys()) shutdown.findRequest = findRequest;
+    this.requests.watch(server);
+    // Such a route must tell its own status from that of an interceptor, also in its first request.
+    if (hasRouteWithOnce(this.modules.values())) this.requests.useContext();
+    for (const shutdown of this.timeouts.keys()) shutdown.findRequest = () => this.requests.find();
   }
 
   setStartingUp(isStartingUp: boolean): void {

@@ -6,6 +6,7 @@ import {
   type DynamicModule,
 } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
+import { openIfDeferred } from '../locks/deferred-store.js';
 import { LockManager } from '../locks/lock-manager.js';
 import { MemoryStore } from '../stores/memory.store.js';
 import { ApplicationShutdown } from './application-shutdown.js';
@@ -134,10 +135,13 @@ export class DistributedLockModule extends ConfigurableModuleClass {
   }
 
   /** @internal */
-  onModuleInit(): void {
+  async onModuleInit(): Promise<void> {
     refuseSecondImport(lockModules(this.modules, this.name.value, false), importOf(this.name.value));
-    this.bindNewModules();
-    afterLazyLoad(this.lazyModules, () => this.startElections(this.bindNewModules()));
+    // Mistakes in the code are reported before a connection can keep the process alive.
+    const modules = this.bindNewModules();
+    if (this.manager) await openIfDeferred(this.manager.context.store);
+    this.checkStoreSupport(modules);
+    afterLazyLoad(this.lazyModules, () => this.startLazyModules());
     if (this.scheduler.methods) warnOfSharedKeys(this.modules.values(), this.name.value);
   }
 
@@ -161,8 +165,17 @@ export class DistributedLockModule extends ConfigurableModuleClass {
     // Nest 12 creates no instance of a request-scoped class at startup.
     refuseMissingManagers(this.modules);
     bindLockManagers(modules);
-    if (this.manager) checkStoreSupport(modules, this.name.value, this.manager.context.capabilities);
     return modules;
+  }
+
+  private checkStoreSupport(modules: readonly NestModule[]): void {
+    if (this.manager) checkStoreSupport(modules, this.name.value, this.manager.context.capabilities);
+  }
+
+  private startLazyModules(): Promise<void> {
+    const modules = this.bindNewModules();
+    this.checkStoreSupport(modules);
+    return this.startElections(modules);
   }
 
   private startJobs(manager: LockManager): void {

@@ -2,6 +2,7 @@ import { Logger, type DynamicModule, type FactoryProvider, type Provider } from 
 import { APP_FILTER, ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../common/errors.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
+import { DeferredStore } from '../locks/deferred-store.js';
 import { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
 import { isStoreSource, type LockStore } from '../stores/lock-store.js';
@@ -128,12 +129,17 @@ export async function openManager(
     ...(name === undefined ? {} : { name }),
     ...(telemetry ? { tracer: telemetry.tracer } : {}),
   };
-  const store = await openStore(settings, runtime);
-  void describeStore(store, settings.namespace).then(log.info);
-  const locks = new LockManager(store, options, runtime);
   const { namespace, source } = settings;
+  const announce = (store: LockStore): LockStore => {
+    void describeStore(store, namespace).then(log.info);
+    telemetry?.recordMetrics(locks, store, lockLabels(modules.values(), name));
+    return store;
+  };
+  const given = 'store' in source && !isStoreSource(source.store) ? source.store : undefined;
+  const store = given ?? new DeferredStore(() => openStore(settings, runtime).then(announce)).view;
+  const locks: LockManager = new LockManager(store, options, runtime);
   locks.context.warnings.commandFlags = toCommandFlags(namespace, 'nodes' in source && Boolean(source.fallback));
-  telemetry?.recordMetrics(locks, store, lockLabels(modules.values(), name));
+  if (given) announce(given);
   return bindMethods(locks);
 }
 

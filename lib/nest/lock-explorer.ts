@@ -7,7 +7,7 @@ import { importOf, lockManagerToken } from './decorators/inject-lock-manager.dec
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
-import { receivesAllMessageArguments } from './internals/handler-metadata.js';
+import { isRouteHandler, receivesAllMessageArguments } from './internals/handler-metadata.js';
 import { isQueueProcessor } from './internals/queue-workers.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { checkMessageHandler } from './internals/startup-check.js';
@@ -171,10 +171,18 @@ export function checkStoreSupport(
   }
 }
 
+export function hasRouteWithOnce(modules: Iterable<NestModule>): boolean {
+  return allMethodsOf(modules).some(
+    ({ prototype, name, workNameOf }) => workNameOf && isRouteHandler(decoratedMethod(prototype, name)),
+  );
+}
+
 function methodsOf(modules: Iterable<NestModule>, manager: string | undefined): LockedMethod[] {
-  return [...classesOf(modules)]
-    .flatMap(({ prototype }) => prototypeChain(prototype as object).flatMap(declaredLockedMethods))
-    .filter((method) => method.manager === manager);
+  return allMethodsOf(modules).filter((method) => method.manager === manager);
+}
+
+function allMethodsOf(modules: Iterable<NestModule>): LockedMethod[] {
+  return [...classesOf(modules)].flatMap(({ prototype }) => lockedMethodsOf(prototype as object));
 }
 
 /** Returns the methods of an instance with `@WithLock`: those of its class first, and then the inherited ones. */

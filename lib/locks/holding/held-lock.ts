@@ -58,6 +58,8 @@ interface Reentry {
   holders: number;
   /** The number of renewals when the outer call released the lock, if these calls still held it. */
   leftAtRenewal?: number;
+  /** Whether the work of the outer call has thrown while these calls still held the lock. */
+  hasOuterFailed?: true;
 }
 
 /** The release or the loss of a lock, or both. Times are on the monotonic clock. */
@@ -218,8 +220,20 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   addHolder(): () => Promise<boolean> {
     const reentry = (this.#reentry ??= { holders: 0 });
     reentry.holders++;
-    return async () =>
-      --reentry.holders === 0 && reentry.leftAtRenewal !== undefined ? this.release() : this.#isValid;
+    return async () => {
+      if (--reentry.holders > 0 || reentry.leftAtRenewal === undefined) return this.#isValid;
+      if (reentry.hasOuterFailed) this.abortRemainingWork();
+      return this.release();
+    };
+  }
+
+  /**
+   * Aborts the signal before the release of work that has thrown, because other branches of a `Promise.all` still run.
+   * The lock is not lost. Re-entered calls share the signal, so it aborts when the last of them has ended.
+   */
+  abortRemainingWork(): void {
+    if (this.isReentered) this.#reentry!.hasOuterFailed = true;
+    else (this.#abortController ??= new AbortController()).abort(this.loss ?? this.toLostError('released'));
   }
 
   /** A lock is settled when it is released or lost. After an abort by a shutdown, only the release counts. */

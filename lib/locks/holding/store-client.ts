@@ -18,13 +18,14 @@ export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>)
 
 /** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
 export class StoreClient {
-  /** Calls `onLost` when the store itself notices that the lock is lost. Undefined if the store can't notice. */
-  readonly onLoss: ((lock: StoredLock, onLost: (reason?: LossReason) => void) => () => void) | undefined;
   /** While a batch is collected: the locks to renew, by ttl. */
   #batch: Map<number, StoredLock[]> | undefined;
 
-  constructor(private readonly store: LockStore) {
-    if (store.onLoss) this.onLoss = (lock, onLost) => this.#watchLoss(lock, onLost);
+  constructor(private readonly store: LockStore) {}
+
+  /** Calls `onLost` when the store itself notices that the lock is lost. Undefined if the store can't notice. */
+  get onLoss(): ((lock: StoredLock, onLost: (reason?: LossReason) => void) => () => void) | undefined {
+    return this.store.onLoss ? this.#watchLoss : undefined;
   }
 
   /** How long the locks last without an answer of the store, in ms, if that does not depend on their ttl. */
@@ -75,13 +76,13 @@ export class StoreClient {
     );
   }
 
-  #watchLoss(lock: StoredLock, onLost: (reason?: LossReason) => void): () => void {
+  readonly #watchLoss = (lock: StoredLock, onLost: (reason?: LossReason) => void): (() => void) => {
     const { keys, owner, owners } = lock;
     const methods = methodsFor(this.store, lock);
     if (keys.length === 1) return methods.onLoss?.(keys[0], owner, onLost) ?? (() => undefined);
     const stops = keys.map((key, index) => methods.onLoss?.(key, owners?.[index] ?? owner, onLost));
     return () => stops.forEach((stop) => stop?.());
-  }
+  };
 }
 
 /** @returns whether `send` returned true for every key */

@@ -35,6 +35,10 @@ export class Shutdown {
   isStartingUp = false;
   /** Returns the open request of the running code. Undefined without an HTTP server. */
   findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
+  /** Called in the async context of each call for a lock, before anything else. */
+  onCall: (() => void) | undefined = undefined;
+  /** Whether the running code handles a message whose answer could not be sent any more. */
+  isCallerTooLate: (() => boolean) | undefined = undefined;
   /** What the timeout does to the work of open requests, until the second step. */
   effectOnRequests: TimeoutEffect = 'spares';
   readonly #running = new TaskGroup();
@@ -59,7 +63,7 @@ export class Shutdown {
 
   /** Whether a call can still get a lock. `outer` is the group of the task that makes the call. */
   admits(outer: TaskGroup | undefined): boolean {
-    if (!outer) return this.#closed === undefined;
+    if (!outer) return this.#closed === undefined && !this.isCallerTooLate?.();
     return !outer.isAborted || (this.effectOnRequests !== 'ends' && this.findRequest?.() !== undefined);
   }
 

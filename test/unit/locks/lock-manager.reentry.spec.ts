@@ -16,6 +16,21 @@ describe('Re-entry', () => {
     });
   });
 
+  it('keeps the shared signal of a call that throws until the last holder has ended', async () => {
+    const { locks } = manualLocks();
+    const fail = () => Promise.reject(new RangeError());
+    let inner!: Awaited<ReturnType<typeof locks.acquire>>;
+    const outer = locks.withLock('a', async () => {
+      await expect(locks.withLock('a', SHARE, fail)).rejects.toThrow(RangeError);
+      inner = await locks.acquire('a', SHARE);
+      return fail();
+    });
+    await expect(outer).rejects.toThrow(RangeError);
+    expect(inner.signal.aborted).toBe(false);
+    await inner.release();
+    expect(inner.signal.aborted).toBe(true);
+  });
+
   it('is never reported as "busy"', async () => {
     const { locks } = manualLocks();
     await locks.withLock('a', () => expect(locks.tryAcquire('a')).rejects.toBeInstanceOf(LockReentryError));

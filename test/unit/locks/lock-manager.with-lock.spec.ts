@@ -19,6 +19,26 @@ describe('withLock', () => {
     expect((await memory.inspect('a')).locked).toBe(false);
   });
 
+  it('aborts the signal of work that throws before it releases the key, and reports no loss', async () => {
+    const { store, locks, warnings } = manualLocks();
+    const seen: unknown[] = [];
+    const failing = locks.withLock('a', ({ signal }) => {
+      signal.addEventListener('abort', () => seen.push(signal.reason.reason, store.calls.release));
+      throw new RangeError();
+    });
+    await expect(failing).rejects.toThrow(RangeError);
+    expect(seen).toEqual(['released', 0]);
+    expect(warnings).toEqual([]);
+  });
+
+  it('has an aborted signal only after work that has thrown, also if it is read late', async () => {
+    const { locks } = manualLocks();
+    let failed!: Lock;
+    await expect(locks.withLock('a', (lock) => ((failed = lock), Promise.reject(new Error())))).rejects.toThrow();
+    const succeeded = await locks.withLock('a', (lock) => lock);
+    expect([failed.signal.aborted, failed.loss, succeeded.signal.aborted]).toEqual([true, undefined, false]);
+  });
+
   it('accepts synchronous work, and a call without options', async () => {
     const { locks } = manualLocks();
     expect(await locks.withLock('a', () => 42)).toBe(42);
