@@ -4,6 +4,8 @@ export declare function findPostgresBin(): string | undefined;
 export declare function findPgBouncer(): string | undefined;
 export declare function findMariaDb(): string | undefined;
 export declare function findEtcd(): string | undefined;
+export declare function findNatsServer(): string | undefined;
+export declare function findRabbitMq(): string | undefined;
 export declare function findZooKeeper(): { readonly java: string; readonly classPath: string } | undefined;
 export declare function findChromium(): string | undefined;
 export declare function findOpenssl(): string | undefined;

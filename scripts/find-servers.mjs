@@ -38,6 +38,21 @@ export function findEtcd() {
   return findProgram('etcd');
 }
 
+/** @returns {string | undefined} the path of a nats-server binary */
+export function findNatsServer() {
+  const path = process.env.NATS_SERVER_BIN;
+  if (path) return requireUsable(path, isExecutable(path), 'NATS_SERVER_BIN', 'an executable file');
+  return findProgram('nats-server');
+}
+
+/** @returns {string | undefined} the path of the script that starts RabbitMQ */
+export function findRabbitMq() {
+  const path = process.env.RABBITMQ_BIN;
+  if (path) return requireUsable(path, isExecutable(path), 'RABBITMQ_BIN', 'an executable file');
+  // The script that Debian puts on the path switches to another user.
+  return ['/usr/lib/rabbitmq/bin/rabbitmq-server'].find(isExecutable) ?? findProgram('rabbitmq-server');
+}
+
 /** @returns {{ java: string, classPath: string } | undefined} how to start ZooKeeper */
 export function findZooKeeper() {
   const java = findProgram('java');

@@ -5,11 +5,13 @@ import {
   findEtcd,
   findFaketime,
   findMariaDb,
+  findNatsServer,
   findOpenssl,
   findPgBouncer,
   findPostgresBin,
   findProgram,
   findPromtool,
+  findRabbitMq,
   findRedisServer,
   findZooKeeper,
 } from './find-servers.mjs';
@@ -63,6 +65,18 @@ const servers = {
     debian: 'libzookeeper-java default-jre-headless',
     homebrew: 'zookeeper',
     variable: 'ZOOKEEPER_LIB=/folder/with/its/jar/files',
+  },
+  rabbitmq: {
+    find: findRabbitMq,
+    debian: 'rabbitmq-server',
+    homebrew: 'rabbitmq',
+    variable: 'RABBITMQ_BIN=/path/to/rabbitmq-server',
+  },
+  nats: {
+    find: findNatsServer,
+    debian: 'nats-server',
+    homebrew: 'nats-server',
+    variable: 'NATS_SERVER_BIN=/path/to/nats-server',
   },
   chromium: {
     find: findChromium,

@@ -1,37 +1,59 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
-import { LockError } from '../common/errors.js';
-import { toResponse, toSafeError } from './error-response.js';
+import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../common/errors.js';
+import { toGraphQLResponse, toResponse, toSafeError } from './error-response.js';
 import { prependFilter, type FilterEntry } from './internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
+import { currentDelivery } from './messages/delivery.js';
 
 /** An error to which a filter of the application responds. */
 class DelegatedError {
   constructor(readonly error: LockError) {}
 }
 
-/** The filter that the module registers. It responds only if no filter of the application does. */
-@Catch(LockError, DelegatedError)
-export class FallbackLockFilter extends LockExceptionFilter {
-  constructor() {
-    super();
-    prependFilter(createDispatcher);
-  }
-
+/** Responds only if no filter of the application does. */
+class LastLockFilter extends LockExceptionFilter {
   /** @internal */
   override catch(exception: LockError | DelegatedError, host: ArgumentsHost): unknown {
     return exception instanceof DelegatedError ? this.prepare(exception.error, host) : super.catch(exception, host);
   }
 }
 
-/** Returns a filter that chooses the filter for each lock error, or undefined if there is no choice. */
-function createDispatcher(filters: readonly FilterEntry[]): FilterEntry | undefined {
-  const fallback = filters.find(isFallback);
+/** The filter that the module registers. */
+@Catch(LockError, DelegatedError)
+export class FallbackLockFilter extends LastLockFilter {
+  constructor() {
+    super();
+    prependFilter(createDispatcher);
+  }
+}
+
+/** Global filters don't reach gateways, field resolvers, and the microservices of a hybrid application. */
+const unregisteredFilter = new LastLockFilter();
+const UNREGISTERED: FilterEntry = {
+  exceptionMetatypes: [LockError, DelegatedError],
+  func: (exception, host) => unregisteredFilter.catch(exception as LockError | DelegatedError, host),
+};
+const GRAPHQL_HOST = { getType: () => 'graphql' } as ArgumentsHost;
+
+/** Replaces a lock error that leaves a resolver, whether or not a filter has seen it. */
+export function toGraphQLError(error: unknown): unknown {
+  if (!(error instanceof LockError)) return error;
+  const isUnfiltered = originalOf(error) === error;
+  if (isUnfiltered) unregisteredFilter.catch(new DelegatedError(error), GRAPHQL_HOST);
+  return toGraphQLResponse(toResponse(originalOf(error)));
+}
+
+/** Returns a filter that chooses the filter for each lock error. */
+function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
+  const fallback = filters.find(isFallback) ?? UNREGISTERED;
   const others = filters.filter((filter) => !isFallback(filter));
-  if (!fallback || others.length === 0) return undefined;
 
   const func = (exception: unknown, host: ArgumentsHost): unknown => {
     const error = exception as LockError;
     const type = host.getType<string>();
+    // The refusal may come from a service that the handler of a message has called.
+    const isRefusal = error instanceof LockBusyError || error instanceof LockUnavailableError;
+    if (type === 'rpc' && isRefusal) currentDelivery()?.refused(error);
     // Most filters can only respond to HTTP requests, so other transports keep the order of Nest. But a failure, such as
     // a lost lock, takes the way of the handler's own errors, where error monitoring sees it.
     const prefersApplication = type === 'http' || toResponse(error).status === 500;

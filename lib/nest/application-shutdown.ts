@@ -6,9 +6,12 @@ import { systemRuntime } from '../common/runtime.js';
 import type { Shutdown } from '../locks/shutdown/shutdown.js';
 import { OpenRequests } from './calls/open-requests.js';
 import { instancesOf } from './internals/container.js';
+import { onMicroservice } from './internals/microservices.js';
 import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
 import { isStartedInWatchMode } from './internals/watch-mode.js';
 import { hasRouteWithOnce, lockedMethodsOf } from './lock-explorer.js';
+import { currentDelivery } from './messages/delivery.js';
+import { MessageServer } from './messages/message-server.js';
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
 export const DEFAULT_TIMEOUT_MS = 7000;
@@ -27,18 +30,30 @@ export class ApplicationShutdown {
   private longestDelayMs: number | undefined = DEFAULT_TIMEOUT_MS;
   private readonly isInWatchMode = isStartedInWatchMode();
   private readonly requests = new OpenRequests();
+  private readonly messageServers: MessageServer[] = [];
   private hasBegun = false;
   private hasDrained = false;
 
   constructor(
     @Inject(ModulesContainer) private readonly modules: ModulesContainer,
     @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
-  ) {}
+  ) {
+    onMicroservice(modules, (microservice, server) => {
+      this.messageServers.push(new MessageServer(server, () => this.longestTimeoutMs));
+      const close = microservice.close.bind(microservice);
+      // A microservice closes its server before the first hook.
+      microservice.close = (...args) => this.begin().then(() => close(...args));
+    });
+  }
 
   /** Two lock modules of a test can share a manager. Then the shorter timeout counts. */
   add(shutdown: Shutdown, timeoutMs: number | undefined): void {
     this.timeouts.set(shutdown, Math.min(timeoutMs ?? DEFAULT_TIMEOUT_MS, this.timeouts.get(shutdown) ?? Infinity));
-    shutdown.onCall = () => this.requests.useContext();
+    shutdown.onCall = () => {
+      this.requests.useContext();
+      currentDelivery()?.usesLock();
+    };
+    shutdown.isCallerTooLate = () => currentDelivery()?.isTooLate ?? false;
     if (timeoutMs === undefined) return;
     this.longestDelayMs = undefined;
     // The option promises that the signal of each call aborts.
@@ -67,7 +82,7 @@ export class ApplicationShutdown {
     // The next process needs the port already.
     if (hasTasks && this.isInWatchMode) this.server?.close();
     const ended = [...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs));
-    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasTasks)]);
+    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasTasks), this.stopMessages(hasTasks)]);
     await (this.longestDelayMs === undefined ? allEnded : waitAtMost(systemRuntime, this.longestDelayMs, allEnded));
   }
 
@@ -86,6 +101,10 @@ export class ApplicationShutdown {
     return this.http.httpAdapter?.getHttpServer() as Server | undefined;
   }
 
+  private get longestTimeoutMs(): number {
+    return Math.max(0, ...this.timeouts.values());
+  }
+
   private get hasTasks(): boolean {
     return [...this.timeouts.keys()].some(({ hasTasks }) => hasTasks);
   }
@@ -98,8 +117,17 @@ export class ApplicationShutdown {
     const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
     const closed = processors.filter((each) => isDelayed || lockedMethodsOf(each).length > 0).map(closeQueueWorker);
     if (closed.length === 0) return;
-    await waitAtMost(systemRuntime, Math.max(0, ...this.timeouts.values()), Promise.allSettled(closed));
+    await waitAtMost(systemRuntime, this.longestTimeoutMs, Promise.allSettled(closed));
     // A job that arrived in the last moment may have started further work, such as an event handler.
-    await Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentTasks()));
+    await this.waitForPresentTasks();
+  }
+
+  private async stopMessages(isDelayed: boolean): Promise<void> {
+    const stopped = await Promise.all(this.messageServers.map((server) => server.beginShutdown(isDelayed)));
+    if (stopped.includes(true)) await this.waitForPresentTasks();
+  }
+
+  private waitForPresentTasks(): Promise<unknown> {
+    return Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentTasks()));
   }
 }

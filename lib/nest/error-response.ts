@@ -17,7 +17,19 @@ export interface ErrorResponse {
   readonly error: string;
   readonly message: string;
   readonly canRetry?: true;
+  readonly grpcStatus: number;
+  /** For errors whose status Apollo would report as an internal error. */
+  readonly graphqlCode?: string;
 }
+
+const GrpcStatus = {
+  INVALID_ARGUMENT: 3,
+  ALREADY_EXISTS: 6,
+  FAILED_PRECONDITION: 9,
+  ABORTED: 10,
+  INTERNAL: 13,
+  UNAVAILABLE: 14,
+} as const;
 
 const BUSY = 'This is in use by another request. Try again later.';
 const DONE = 'This has already been done.';
@@ -26,17 +38,39 @@ const RESUMED = 'This was already continued elsewhere, or too much time has pass
 const UNAVAILABLE = 'The service cannot do this at the moment. Try again later.';
 
 export function toResponse(exception: LockError): ErrorResponse {
-  if (exception instanceof LockBusyError) return { status: 409, error: 'Conflict', message: BUSY, canRetry: true };
+  const conflict = (message: string, grpcStatus: number): ErrorResponse => {
+    return { status: 409, error: 'Conflict', message, grpcStatus, graphqlCode: exception.code };
+  };
+  if (exception instanceof LockBusyError) return { ...conflict(BUSY, GrpcStatus.ABORTED), canRetry: true };
+  if (exception instanceof LockDoneError) return conflict(DONE, GrpcStatus.ALREADY_EXISTS);
+  if (exception instanceof StaleTokenError) return conflict(OUTDATED, GrpcStatus.ABORTED);
+  if (exception instanceof LockTicketError) return conflict(RESUMED, GrpcStatus.FAILED_PRECONDITION);
   if (exception instanceof LockUnavailableError) {
-    return { status: 503, error: 'Service Unavailable', message: UNAVAILABLE, canRetry: true };
+    const codes = { grpcStatus: GrpcStatus.UNAVAILABLE, graphqlCode: 'LOCK_UNAVAILABLE' };
+    return { status: 503, error: 'Service Unavailable', message: UNAVAILABLE, canRetry: true, ...codes };
   }
-  if (exception instanceof LockDoneError) return { status: 409, error: 'Conflict', message: DONE };
-  if (exception instanceof StaleTokenError) return { status: 409, error: 'Conflict', message: OUTDATED };
-  if (exception instanceof LockTicketError) return { status: 409, error: 'Conflict', message: RESUMED };
   if (exception instanceof LockFieldError) {
-    return { status: 400, error: 'Bad Request', message: `${exception.field} ${exception.problem}.` };
+    const message = `${exception.field} ${exception.problem}.`;
+    return { status: 400, error: 'Bad Request', message, grpcStatus: GrpcStatus.INVALID_ARGUMENT };
   }
-  return { status: 500, error: 'Internal Server Error', message: 'Internal server error' };
+  return {
+    status: 500,
+    error: 'Internal Server Error',
+    message: 'Internal server error',
+    grpcStatus: GrpcStatus.INTERNAL,
+  };
+}
+
+/**
+ * Returns the error for a GraphQL client. One with a code is no `HttpException`, because Nest's Apollo driver would
+ * replace that code. It has the other extensions that the driver adds.
+ */
+export function toGraphQLResponse(response: ErrorResponse): Error {
+  const exception = toHttpException(response);
+  const { status, message, graphqlCode: code } = response;
+  if (code === undefined) return exception;
+  const extensions = { code, status, originalError: exception.getResponse() };
+  return Object.assign(new Error(message), { status, extensions });
 }
 
 export function toHttpException({ status, error, message }: ErrorResponse): HttpException {

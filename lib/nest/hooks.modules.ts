@@ -1,10 +1,14 @@
 import { Inject, Module } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { toGraphQLError } from './application-filters.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { moveToEnd } from './internals/container.js';
+import { mapResolverErrors } from './internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
+import { observeEmitters } from './internals/listeners.js';
 import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
+import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
 
 /**
  * An application has two modules whose hooks run before and after all others. Both have the same shutdown hooks, because
@@ -35,6 +39,8 @@ abstract class ShutdownHooks {
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
     checkInternals(this.modules);
+    mapResolverErrors(this.modules, toGraphQLError);
+    if (hasListenerWhoseErrorsEscape(this.modules.values())) observeEmitters(this.modules);
     this.shutdown.setStartingUp(true);
     this.shutdown.watchRequests();
   }

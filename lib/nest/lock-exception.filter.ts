@@ -1,9 +1,17 @@
 import { Catch, HttpException, Logger, type ArgumentsHost, type HttpServer } from '@nestjs/common';
 import { BaseExceptionFilter } from '@nestjs/core';
 import type { ServerResponse } from 'node:http';
-import { throwError } from 'rxjs';
-import { LockBusyError, LockError, LockFieldError, LockUnavailableError, originalOf } from '../common/errors.js';
+import { EMPTY, throwError, type Observable } from 'rxjs';
+import {
+  LockBusyError,
+  LockError,
+  LockFieldError,
+  LockUnavailableError,
+  ORIGINAL_ERROR,
+  originalOf,
+} from '../common/errors.js';
 import { toHttpException, toResponse, type ErrorResponse } from './error-response.js';
+import { failStreamCall, grpcCallOf } from './internals/transports/grpc.js';
 
 /** The value of the `Retry-After` header. It is a guess, because a lock may be released at any time. */
 const RETRY_AFTER_SECONDS = 1;
@@ -22,9 +30,8 @@ const OUTAGE_WARNING_INTERVAL_MS = 60_000;
  * | `LockUnavailableError`, `LockShutdownError` | 503 with `Retry-After` |
  * | all others | 500 |
  *
- * `DistributedLockModule` registers this filter for HTTP and GraphQL. For gateways, add
- * `@UseFilters(LockExceptionFilter)`. For microservices of a hybrid application, set `inheritAppConfig`. If your
- * application has a filter for all exceptions, that filter responds instead, and gets an error that is safe to send.
+ * `DistributedLockModule` applies this filter to routes, resolvers, gateways and microservices. If your application has a
+ * filter for all exceptions, that filter responds instead, and gets an error that is safe to send.
  */
 @Catch(LockError)
 export class LockExceptionFilter extends BaseExceptionFilter {
@@ -40,12 +47,12 @@ export class LockExceptionFilter extends BaseExceptionFilter {
       case 'http':
         return this.sendHttp(response, host);
       case 'rpc':
-        return throwError(() => ({ status: 'error', message: response.message }));
+        return toRpcReply(response, host.getArgs());
       case 'ws':
         return sendToSocket(host.switchToWs().getClient(), { status: 'error', message: response.message });
       default:
         // Other contexts, such as GraphQL, convert an HttpException themselves.
-        throw toHttpException(response);
+        throw Object.defineProperty(toHttpException(response), ORIGINAL_ERROR, { value: originalOf(exception) });
     }
   }
 
@@ -105,6 +112,13 @@ function sendWithoutAdapter(response: PlatformResponse, status: number, body: ob
   if (raw.headersSent) raw.destroy();
   else if (response.code) response.code(status).send(body);
   else raw.writeHead(status, { 'Content-Type': 'application/json; charset=utf-8' }).end(JSON.stringify(body));
+}
+
+function toRpcReply({ message, grpcStatus }: ErrorResponse, args: readonly unknown[]): Observable<never> {
+  const reply = { status: 'error', message };
+  if (!grpcCallOf(args)) return throwError(() => reply);
+  const error = { ...reply, code: grpcStatus };
+  return failStreamCall(args, error) ? EMPTY : throwError(() => error);
 }
 
 /** Sends an error in the same format as Nest, to a client of `ws` or socket.io. */

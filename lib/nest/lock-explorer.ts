@@ -8,6 +8,7 @@ import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
 import { isRouteHandler, receivesAllMessageArguments } from './internals/handler-metadata.js';
+import { hasListenerDecorator, letsErrorsEscape } from './internals/listeners.js';
 import { isQueueProcessor } from './internals/queue-workers.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { checkMessageHandler } from './internals/startup-check.js';
@@ -86,7 +87,7 @@ function checkClass(classPrototype: object | null | undefined): void {
     }
     for (const locked of declaredLockedMethods(prototype)) {
       checkMessageHandler(decoratedMethod(prototype, locked.name));
-      const { kind, schedule, isScheduled, isBackground } = roleOf(locked);
+      const { kind, schedule, isScheduled } = roleOf(locked);
       const { oncePerTick = kind === 'cron', onBusy, workNameOf } = locked;
       if (onBusy === 'rerun' && (!oncePerTick || workNameOf)) {
         throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
@@ -111,7 +112,8 @@ function checkClass(classPrototype: object | null | undefined): void {
         const remedy = `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
         throw misuse(locked, remedy);
       }
-      if (!locked.returnsObservable || !isBackground) continue;
+      const isUnread = isScheduled || hasListenerDecorator(decoratedMethod(prototype, locked.name));
+      if (!locked.returnsObservable || !isUnread) continue;
       const remedy =
         'Nest never subscribes to the Observable of a scheduled method or an event listener, so it would not run; return a promise.';
       throw misuse(locked, remedy);
@@ -175,6 +177,10 @@ export function hasRouteWithOnce(modules: Iterable<NestModule>): boolean {
   return allMethodsOf(modules).some(
     ({ prototype, name, workNameOf }) => workNameOf && isRouteHandler(decoratedMethod(prototype, name)),
   );
+}
+
+export function hasListenerWhoseErrorsEscape(modules: Iterable<NestModule>): boolean {
+  return allMethodsOf(modules).some(({ prototype, name }) => letsErrorsEscape(decoratedMethod(prototype, name)));
 }
 
 function methodsOf(modules: Iterable<NestModule>, manager: string | undefined): LockedMethod[] {

@@ -51,7 +51,21 @@ describe("A processor with `onBusy: 'postpone'`", () => {
     expect((await queue.getJob(busy!.id!))!.attemptsMade).toBe(1);
   });
 
-  it('does the same while the store is unavailable', async () => {
+  it('promotes a postponed job when another holder has released its key', async () => {
+    const { app, events, queue, other } = await start();
+    // Without a promotion, the job would not start again in this test.
+    app.get(Invoices).worker.on('active', (job) => {
+      const moveToDelayed = job.moveToDelayed.bind(job);
+      job.moveToDelayed = (time, token) => lock.release().then(() => moveToDelayed(time + 3_600_000, token));
+      // The test must not depend on how soon the process looks at the key.
+      Object.assign(job, { attemptsStarted: 10 });
+    });
+    const lock = await other.acquire('customer:1');
+    const job = await queue.add('bill', { customer: 1 });
+    expect(await job.waitUntilFinished(events, 30_000)).toBe('billed 1');
+  });
+
+  it('postpones a job while the store is unavailable', async () => {
     const { store, events, queue, delays } = await start();
     store.fail('acquire', 'reject');
     const job = await queue.add('bill', { customer: 1 });

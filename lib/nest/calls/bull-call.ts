@@ -1,19 +1,22 @@
 import { lockParameters } from '../decorators/lock-parameter.decorators.js';
-import { isBullHandler } from '../internals/handler-metadata.js';
+import type { Caller } from './caller.js';
+import { callDirectly } from './direct-call.js';
 import type { MethodCall } from './method-call.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 
-/** Bull passes a callback to a processor with two or more parameters, and then ignores its promise. */
-export function hasBullCallback(call: MethodCall, args: readonly unknown[]): boolean {
-  return typeof args[1] === 'function' && isBullHandler(call.handler);
-}
-
 /**
- * Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run.
- * @param args the arguments of `call`, in which this replaces the callback
+ * A queue of Bull. It learns of a refusal as a failed job, and delivers jobs until Nest closes it. Bull passes a callback
+ * to a processor with two or more parameters, and then ignores its promise.
  */
-export function callForBull(call: MethodCall, args: unknown[]): Promise<void> {
+export const bullCaller: Caller = {
+  call: (call) =>
+    typeof call.args[1] === 'function' && !call.method.returnsObservable ? callWithCallback(call) : callDirectly(call),
+};
+
+/** Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run. */
+function callWithCallback(call: MethodCall): Promise<void> {
+  const { args } = call;
   const done = args[1] as Done;
   const parameters = lockParameters(call.method.prototype).get(call.method.name) ?? [];
   let report!: Done;

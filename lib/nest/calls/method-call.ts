@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import { isObservable } from 'rxjs';
 import { toMs } from '../../common/duration.js';
-import { LockBusyError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { LockBusyError, LockOptionsError } from '../../common/errors.js';
 import { queueMicrotask } from '../../common/runtime.js';
 import type { LockManager } from '../../locks/lock-manager.js';
 import type { Lock } from '../../locks/lock.js';
@@ -9,11 +9,10 @@ import { importOf, testingImportOf } from '../decorators/inject-lock-manager.dec
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isRouteHandler } from '../internals/handler-metadata.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
-import { roleOf } from '../method-role.js';
+import type { Caller } from './caller.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
 import { JobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
-import { canPostpone, postpone } from './postponed-job.js';
 
 export const logger = new Logger('WithLock');
 
@@ -25,7 +24,9 @@ export class MethodCall {
   constructor(
     readonly method: LockedMethod,
     private readonly instance: unknown,
-    private readonly args: unknown[],
+    /** A caller can replace arguments before the method gets them. */
+    readonly args: unknown[],
+    private readonly caller: Caller,
   ) {
     this.response = method.responseArgument.takeFrom(args);
   }
@@ -39,7 +40,7 @@ export class MethodCall {
     controller?: AbortController,
     onSkip?: () => void,
   ): Promise<unknown> {
-    const manager = this.#manager;
+    const manager = this.manager;
     // A request that waits for the lock stops waiting when its client disconnects.
     const wait = this.method.options.wait ?? manager.defaults?.wait ?? 0;
     const waitingRequest = this.response && toMs('wait', wait) > 0 ? this.response : undefined;
@@ -47,11 +48,13 @@ export class MethodCall {
     const stopWatchingClient = abort && waitingRequest?.abortOnDisconnect(abort);
     const job = new JobCall(this.method, this.instance as object, manager);
     job.warnOfMistakes();
+    let keys: string | readonly string[] = [];
     let isAcquired = false;
     const run = (lock: Lock): Promise<unknown> => {
       isAcquired = true;
       stopWatchingClient?.();
       job.storeResponded();
+      this.caller.onGranted?.(this);
       return callback(lock);
     };
     try {
@@ -59,7 +62,7 @@ export class MethodCall {
       const options = workNameOf
         ? { ...this.method.options, once: workNameOf(this.instance, this.args) }
         : this.method.options;
-      const keys = keysOf(this.instance, this.args);
+      keys = keysOf(this.instance, this.args);
       const result = await (job.isRun
         ? job.run(keys, options, run)
         : manager.withLock(keys, abort ? { ...options, signal: abort.signal } : options, run));
@@ -67,43 +70,31 @@ export class MethodCall {
       if (isResultOfEmptyMock(manager, result)) throw mockedManagerError(this.method);
       job.storeResponded();
       job.reportSkip();
+      this.caller.onSkipped?.(this);
       onSkip?.();
       return result;
     } catch (error) {
       // Errors of the method itself are never skipped.
       if (isAcquired) throw error;
-      if (this.method.onBusy === 'postpone') throw await this.#postpone(error);
-      if (job.isJob) job.skipOrThrow(error);
-      else this.#skipOrThrow(job.withSafeAdvice(error), job);
+      await this.#handleRefusal(error, job);
       return void onSkip?.();
     } finally {
       stopWatchingClient?.();
+      if (isAcquired) this.caller.onReleased?.(this, [keys].flat());
     }
   }
 
-  /** Returns the error for the worker. That is `error` itself if the job can't be postponed. */
-  async #postpone(error: unknown): Promise<unknown> {
-    const [job] = this.args;
-    if (!(error instanceof LockBusyError || error instanceof LockUnavailableError) || !canPostpone(job)) return error;
-    logger.debug(
-      `Postponed a job of ${this.#instanceName}. ${error instanceof LockBusyError ? error.situation : error.message}`,
-    );
-    return postpone(job);
-  }
-
-  /** Logs that this call is skipped, or throws `error` if the caller must know about it. */
-  #skipOrThrow(error: unknown, job: JobCall): void {
-    const { isBackground } = roleOf(this.method);
-    const { onBusy = isBackground ? 'skip' : 'throw' } = this.method;
-    if (onBusy === 'throw') throw error;
-    if (error instanceof LockBusyError) {
-      job.storeResponded();
-      logger.debug(`Skipped ${this.#instanceName}, because its lock is taken. ${error.situation}`);
-    } else if (isBackground && error instanceof LockShutdownError) {
-      logger.warn(`Skipped ${this.#instanceName}, because this application is shutting down.`);
-    } else {
-      throw error;
+  /** Returns if the call is skipped, and otherwise throws the error that the caller must get. */
+  async #handleRefusal(error: unknown, job: JobCall): Promise<void> {
+    if (job.isJob) return job.skipOrThrow(error);
+    if (error instanceof LockBusyError) job.storeResponded();
+    if (error instanceof LockBusyError && this.method.onBusy === 'skip') {
+      logger.debug(`Skipped ${this.instanceName}, because its lock is taken. ${error.situation}`);
+      return this.caller.onSkipped?.(this);
     }
+    const safeError = job.withSafeAdvice(error);
+    if (!this.caller.onRefused) throw safeError;
+    await this.caller.onRefused(this, safeError);
   }
 
   invoke(lock: Lock): unknown {
@@ -130,7 +121,7 @@ export class MethodCall {
     const name = this.name;
     if (isRouteHandler(this.handler)) {
       // A unit test may call a route handler. Then no response is sent.
-      if (!hasHttpServer(this.#manager)) return result;
+      if (!hasHttpServer(this.manager)) return result;
       throw new TypeError(
         `${name} returned a stream, but its lock would be released before the stream is sent, because Nest did not call the method itself. ` +
           'Put @WithLock on the route handler that sends the stream, above all decorators that wrap the method.',
@@ -150,7 +141,7 @@ export class MethodCall {
 
   /** Calls `listener` when the lock is lost, unless `onLost` is 'ignore'. Returns a function that removes it. */
   onLoss({ signal }: Lock, listener: () => void): () => void {
-    if ((this.method.options.onLost ?? this.#manager.defaults?.onLost) === 'ignore') return () => undefined;
+    if ((this.method.options.onLost ?? this.manager.defaults?.onLost) === 'ignore') return () => undefined;
     if (signal.aborted) queueMicrotask(listener);
     signal.addEventListener('abort', listener);
     return () => signal.removeEventListener('abort', listener);
@@ -162,7 +153,7 @@ export class MethodCall {
   }
 
   /** Names the class of the instance, which may have inherited the method. */
-  get #instanceName(): string {
+  get instanceName(): string {
     return describeMethod(this.instance as object, this.method.name);
   }
 
@@ -171,7 +162,7 @@ export class MethodCall {
   }
 
   /** @throws LockOptionsError if the instance has no lock manager. */
-  get #manager(): LockManager {
+  get manager(): LockManager {
     const { manager } = this.method;
     const { [this.method.managerProperty]: found } = (this.instance ?? {}) as Record<symbol, LockManager | undefined>;
     if (found && typeof found.withLock !== 'function') throw mockedManagerError(this.method);

@@ -1,6 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Server, ServerResponse } from 'node:http';
+import { currentTick } from '../../jobs/job.js';
 import type { AwaitedRequest } from '../../locks/shutdown/task-group.js';
+import { currentDelivery } from '../messages/delivery.js';
 
 /** Weak, because each timer that a request starts keeps its async context, and would keep its body too. */
 type ResponseRef = WeakRef<ServerResponse>;
@@ -34,11 +36,12 @@ export class OpenRequests {
     this.#usesContext = true;
   }
 
-  /** Returns the request of the running code, if it has one. Code without a context may belong to any earlier request. */
+  /** Returns the request of the running code, if it has one. Code without any context may belong to any earlier request. */
   find(): AwaitedRequest | undefined {
     const ref = currentResponse.getStore();
     if (ref) return isOpen(ref) ? { isOpen: () => isOpen(ref) } : undefined;
-    if (this.#earlier.length > 0) this.#forgetAnswered();
+    if (this.#earlier.length === 0 || currentTick.getStore() || currentDelivery()) return undefined;
+    this.#forgetAnswered();
     const earlier = this.#earlier;
     return earlier.length > 0 ? { isOpen: () => earlier.some(isOpen) } : undefined;
   }

@@ -9,6 +9,8 @@ export interface QueueJob {
   /** Unlike `attemptsStarted`, it does not count the starts that were postponed. */
   readonly attemptsMade: number;
   moveToDelayed(timestamp: number, token: string): Promise<void>;
+  /** Ends the delay. Rejects if the job is not delayed. */
+  promote?(): Promise<void>;
 }
 
 const POSTPONE_BACKOFF = new Backoff(500, 30_000);
@@ -18,7 +20,10 @@ export class PostponedError extends Error {
   override readonly name = 'DelayedError';
 
   /** @param fullDelayMs the delay before it was shortened at random */
-  constructor(readonly fullDelayMs: number) {
+  constructor(
+    readonly delayMs: number,
+    readonly fullDelayMs: number,
+  ) {
     super('DelayedError');
   }
 }
@@ -30,9 +35,9 @@ export function canPostpone(job: unknown): job is QueueJob {
 }
 
 /** Gives the job back to its queue, and returns the error with which the processor must end. */
-export async function postpone(job: QueueJob): Promise<Error> {
+export async function postpone(job: QueueJob): Promise<PostponedError> {
   const earlierDelays = Math.max(0, job.attemptsStarted - job.attemptsMade - 1);
   const delayMs = Math.round(POSTPONE_BACKOFF.pauseMs(earlierDelays, systemRuntime.random));
   await job.moveToDelayed(Date.now() + delayMs, job.token);
-  return new PostponedError(POSTPONE_BACKOFF.pauseMs(earlierDelays));
+  return new PostponedError(delayMs, POSTPONE_BACKOFF.pauseMs(earlierDelays));
 }

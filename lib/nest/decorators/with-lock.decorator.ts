@@ -3,11 +3,8 @@ import { Observable } from 'rxjs';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
 import { refuseSeveralKeys } from '../../common/lock-key.js';
 import { LONGEST_LABEL } from '../../locks/lock.options.js';
-import { callForBull, hasBullCallback } from '../calls/bull-call.js';
-import { callForRequest } from '../calls/http-call.js';
+import { callerOf } from '../calls/find-caller.js';
 import { MethodCall } from '../calls/method-call.js';
-import { callAsObservable } from '../calls/observable-call.js';
-import { callAsPromise } from '../calls/promise-call.js';
 import { requestField } from '../internals/handler-metadata.js';
 import { ResponseArgument } from '../internals/response-argument.js';
 import {
@@ -128,10 +125,8 @@ function createWrapper(
 }
 
 function callLocked(method: LockedMethod, instance: unknown, args: unknown[]): unknown {
-  const call = new MethodCall(method, instance, args);
-  if (method.returnsObservable) return callAsObservable(call);
-  if (call.response) return callForRequest(call, call.response);
-  return hasBullCallback(call, args) ? callForBull(call, args) : callAsPromise(call);
+  const caller = callerOf(method, instance);
+  return caller.call(new MethodCall(method, instance, args, caller));
 }
 
 /** Returns the default label, which appears in metrics. Unlike keys, there are only a few, of limited length. */

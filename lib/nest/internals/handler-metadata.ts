@@ -5,6 +5,7 @@ export const SCHEDULE_INTERVAL_OPTIONS = 'SCHEDULE_INTERVAL_OPTIONS';
 export const SCHEDULER_NAME = 'SCHEDULER_NAME';
 export const EVENT_LISTENER_METADATA = 'EVENT_LISTENER_METADATA';
 const PATTERN_HANDLER_METADATA = 'microservices:handler_type';
+const PATTERN_METADATA = 'microservices:pattern';
 const MESSAGE_METADATA = 'message';
 const SSE_METADATA = '__sse__';
 export const BULL_MODULE_QUEUE_PROCESS = 'bull:module_queue_process';
@@ -75,6 +76,18 @@ export function isBullHandler(handler: object): boolean {
 /** Whether the method has `@Sse`. */
 export function isServerSentEvents(handler: object): boolean {
   return Reflect.hasOwnMetadata(SSE_METADATA, handler);
+}
+
+/** Whether the method has `@MessagePattern`, `@EventPattern`, or a decorator for gRPC. */
+export function isMicroserviceHandler(handler: object): boolean {
+  return Reflect.hasOwnMetadata(PATTERN_HANDLER_METADATA, handler);
+}
+
+export function isGrpcStreamMethod(handler: object): boolean {
+  const patterns = [Reflect.getOwnMetadata(PATTERN_METADATA, handler)].flat() as (
+    { streaming?: unknown } | undefined
+  )[];
+  return patterns.some((pattern) => pattern?.streaming === 'rx_stream');
 }
 
 /** Whether the method has `@MessagePattern`, `@EventPattern` or `@SubscribeMessage`. */

@@ -9,6 +9,7 @@ import {
   type NestModule,
 } from './container.js';
 import { canPrependFilter } from './exception-filters.js';
+import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
   BULL_MODULE_QUEUE_PROCESS,
   EVENT_LISTENER_METADATA,
@@ -21,6 +22,8 @@ import {
   SCHEDULER_NAME,
   SCHEDULER_TYPE,
 } from './handler-metadata.js';
+import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
+import { canFindMicroservices } from './microservices.js';
 import { PROCESSOR_METADATA } from './queue-workers.js';
 import { knowsResponseParameters } from './response-argument.js';
 import { isSchedulerModule } from './scheduler.js';
@@ -62,6 +65,16 @@ const REQUIREMENTS: readonly Requirement[] = [
     isMet: canPrependFilter,
   },
   {
+    packageName: '@nestjs/core',
+    effect: 'A refused message can stay unacknowledged, and a shutdown can drop the answer of a message handler.',
+    isMet: canFindMicroservices,
+  },
+  {
+    packageName: '@nestjs/graphql',
+    effect: 'A field resolver can send the key of a lock to its client.',
+    isMet: canMapResolverErrors,
+  },
+  {
     packageName: '@nestjs/common',
     effect: 'A route handler can release its lock before its response is sent, and `once` can miss a failed request.',
     isMet: knowsRouteMetadata,
@@ -85,6 +98,19 @@ const REQUIREMENTS: readonly Requirement[] = [
     packageName: '@nestjs/bullmq',
     effect: "Workers keep fetching jobs while a shutdown waits, and `onBusy: 'postpone'` is refused.",
     isMet: readsMetadata(isBullMqModule, { getProcessorMetadata: PROCESSOR_METADATA }),
+  },
+  {
+    packageName: '@nestjs/bullmq',
+    effect: 'A locked listener of a worker or a queue can end the process if its key is busy.',
+    isMet: readsMetadata(isBullMqModule, {
+      getOnWorkerEventMetadata: LISTENER_METADATA.bullMqWorker,
+      getOnQueueEventMetadata: LISTENER_METADATA.bullMqQueue,
+    }),
+  },
+  {
+    packageName: '@nestjs/bull',
+    effect: 'A locked listener of a queue can end the process if its key is busy.',
+    isMet: readsMetadata(isBullModule, { getListenerMetadata: LISTENER_METADATA.bullQueue }),
   },
   {
     packageName: '@nestjs/bull',
@@ -149,11 +175,6 @@ function readsMetadata(
 /** Of the modules of a package, only the one that looks for decorated methods reads their metadata. */
 function usesDiscovery({ imports }: NestModule): boolean {
   return [...imports].some(({ metatype }) => metatype === DiscoveryModule);
-}
-
-function isEventEmitterModule({ metatype, exports }: NestModule): boolean {
-  const isEmitter = (token: unknown): boolean => typeof token === 'function' && 'emitAsync' in (token.prototype ?? {});
-  return metatype.name === 'EventEmitterModule' && [...exports].some(isEmitter);
 }
 
 function isBullMqModule({ metatype }: NestModule): boolean {

@@ -1,22 +1,14 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
-import { UseFilters, type INestApplication } from '@nestjs/common';
+import { type INestApplication } from '@nestjs/common';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test } from '@nestjs/testing';
 import { MessageBody, SubscribeMessage, WebSocketGateway, type WsResponse } from '@nestjs/websockets';
 import { from, Observable } from 'rxjs';
 import { WebSocket } from 'ws';
-import {
-  DistributedLockModule,
-  FencingToken,
-  LockExceptionFilter,
-  LockManager,
-  MemoryStore,
-  WithLock,
-} from 'nestjs-fenced-lock';
+import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 
 @WebSocketGateway()
-@UseFilters(LockExceptionFilter)
 class Auction {
   @SubscribeMessage('bid')
   @WithLock('lot:{0.lot}')

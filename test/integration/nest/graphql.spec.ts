@@ -29,6 +29,14 @@ class Ticket {
 
 @Resolver(() => Ticket)
 class Tickets {
+  constructor(private readonly locks: LockManager) {}
+
+  /** Nest calls a field resolver without decorated parameters directly. */
+  @ResolveField(() => String)
+  async price(): Promise<string> {
+    return this.locks.withLock('secret', () => 'free');
+  }
+
   @Query(() => Ticket)
   async ticket(@Args('id') id: string): Promise<Ticket> {
     return { id, token: 0 };
@@ -93,6 +101,16 @@ describe('GraphQL resolvers', () => {
     });
   });
 
+  it.each(['seat(row: "secret")', 'price'])(
+    'give the field %s a safe error with a code, without any filter',
+    async (field) => {
+      await using _ = await new LockManager(store).acquire(['seat:A1:secret', 'secret']);
+      const { errors } = await ask(`{ ticket(id: "A1") { ${field} } }`);
+      expect(errors).toEqual([expect.objectContaining({ extensions: expect.objectContaining({ code: 'LOCK_BUSY' }) })]);
+      expect(JSON.stringify([errors, errors![0]!.stack])).not.toMatch(/secret|\(pid/);
+    },
+  );
+
   it('fail with 400 and the name of a missing argument that the key needs', async () => {
     const { errors } = await ask(`mutation { buy(id: "${'secret'.repeat(100)}") { id } }`);
     expect(errors).toEqual([expect.objectContaining({ message: 'id is too long.', path: ['buy'] })]);
@@ -104,7 +122,11 @@ describe('GraphQL resolvers', () => {
     const { data, errors } = await ask('mutation { buy(id: "A1") { id } }');
     expect(data).toBeNull();
     expect(errors).toHaveLength(1);
-    expect(errors![0]).toMatchObject({ path: ['buy'], originalError: { status: 409 } });
+    expect(errors![0]).toMatchObject({
+      path: ['buy'],
+      originalError: { status: 409 },
+      extensions: { code: 'LOCK_BUSY' },
+    });
     expect(JSON.stringify(errors)).not.toContain('ticket:A1');
   });
 });

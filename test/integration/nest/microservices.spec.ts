@@ -10,6 +10,7 @@ import {
   type MicroserviceOptions,
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { firstValueFrom, from, lastValueFrom, toArray, Observable } from 'rxjs';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { deferred, type Deferred } from './deferred.js';
@@ -52,6 +53,38 @@ class Accounts {
 }
 
 @Controller()
+class Orders {
+  static started = deferred();
+  static mayEnd = deferred();
+
+  constructor(private readonly locks: LockManager) {}
+
+  @EventPattern('ordered')
+  @WithLock('order')
+  async bill(_order: unknown): Promise<void> {}
+
+  @EventPattern('ordered')
+  @WithLock('order', { onBusy: 'skip' })
+  async refresh(_order: unknown): Promise<void> {}
+
+  @EventPattern('shipped')
+  async ship(_order: unknown): Promise<void> {
+    await this.locks.withLock('order', () => undefined);
+  }
+
+  /** The answer comes some time after the release. */
+  @MessagePattern('charge')
+  async charge(): Promise<string> {
+    await this.locks.withLock('charge', () => {
+      Orders.started.resolve();
+      return Orders.mayEnd.promise;
+    });
+    await sleep(20);
+    return 'charged';
+  }
+}
+
+@Controller()
 class Careless {
   @MessagePattern('careless')
   @WithLock('careless')
@@ -72,7 +105,7 @@ describe('Message and event handlers', () => {
     }).compile();
     app = module.createNestApplication({ logger: false });
     const options = { host: '127.0.0.1', port: await freePort() };
-    app.connectMicroservice<MicroserviceOptions>({ transport: Transport.TCP, options }, { inheritAppConfig: true });
+    app.connectMicroservice<MicroserviceOptions>({ transport: Transport.TCP, options });
     await app.startAllMicroservices();
     client = ClientProxyFactory.create({ transport: Transport.TCP, options });
     await client.connect();
@@ -127,5 +160,54 @@ describe('Message and event handlers', () => {
       controllers: [Careless],
     }).compile();
     await expect(module.init()).rejects.toThrow(/Careless\.careless.*@Payload\(\)/);
+  });
+});
+
+describe('A microservice', () => {
+  async function start() {
+    const module = await Test.createTestingModule({
+      imports: [DistributedLockModule.forRoot({ store: new MemoryStore() })],
+      controllers: [Orders],
+    }).compile();
+    const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
+    const app = module.createNestMicroservice<MicroserviceOptions>(tcp);
+    await app.listen();
+    [Orders.started, Orders.mayEnd] = [deferred(), deferred()];
+    return { app, client: ClientProxyFactory.create(tcp) };
+  }
+
+  it("warns once for each handler that drops an event, unless it has `onBusy: 'skip'`", async () => {
+    const { app, client } = await start();
+    const lines: string[] = [];
+    const allDropped = deferred();
+    const note = (level: string) => (message: unknown) => {
+      if (!/^Dropped an event/.test(String(message))) return;
+      if (lines.push(`${level}: ${String(message).split('. ')[0]}`) === 4) allDropped.resolve();
+    };
+    app.useLogger({ log: () => {}, error: note('error'), warn: note('warn'), debug: note('debug') });
+    const lock = await app.get(LockManager).acquire('order');
+    for (const pattern of ['ordered', 'ordered', 'shipped', 'shipped']) client.emit(pattern, {});
+    await allDropped.promise;
+    await lock.release();
+    await client.close();
+    await app.close();
+    expect(lines.sort()).toEqual([
+      'debug: Dropped an event for Orders.bill',
+      'debug: Dropped an event for the handler of "shipped"',
+      'warn: Dropped an event for Orders.bill',
+      'warn: Dropped an event for the handler of "shipped"',
+    ]);
+  });
+
+  it('answers a message that has used a lock before it closes', async () => {
+    const { app, client } = await start();
+    app.useLogger(false);
+    const answer = firstValueFrom(client.send('charge', {}));
+    await Orders.started.promise;
+    const closed = app.close();
+    Orders.mayEnd.resolve();
+    await expect(answer).resolves.toBe('charged');
+    await closed;
+    await client.close();
   });
 });

@@ -5,6 +5,7 @@ import { createServer, get, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { currentTick, type TickScope } from '../../../lib/jobs/job.js';
 import { OpenRequests, runsForRequest } from '../../../lib/nest/calls/open-requests.js';
 import { eventually } from '../../support/eventually.js';
 
@@ -44,6 +45,7 @@ describe('OpenRequests', () => {
       context.runInAsyncScope(() => runsForRequest(response.deref()!));
     expect([early, late].map(hasContext)).toEqual([false, true]);
     const found = [early, late].map(({ context }) => context.runInAsyncScope(() => requests.find()));
+    expect(currentTick.run({} as TickScope, () => requests.find())).toBeUndefined();
     await early.end();
     expect(found.map((request) => request?.isOpen())).toEqual([false, true]);
     expect(early.context.runInAsyncScope(() => requests.find())).toBeUndefined();

@@ -1,0 +1,17 @@
+import type { Caller } from './caller.js';
+import { callForRequest } from './http-call.js';
+import type { MethodCall } from './method-call.js';
+import { callAsObservable } from './observable-call.js';
+
+/**
+ * Code that waits for the result: a service, a route, a resolver, a gateway or a queue. It gets each refusal as an
+ * error, which a filter makes safe before a client sees it. A shutdown serves these calls until Nest stops their source.
+ */
+export const directCaller: Caller = { call: callDirectly };
+
+/** Holds the lock until the promise or the Observable of the method has ended, or its HTTP response has been sent. */
+export function callDirectly(call: MethodCall): unknown {
+  if (call.method.returnsObservable) return callAsObservable(call);
+  if (call.response) return callForRequest(call, call.response);
+  return call.withLock(async (lock) => call.refuseStream(await call.invokeAsync(lock)));
+}

@@ -1,0 +1,33 @@
+import { LockBusyError, LockUnavailableError } from '../../common/errors.js';
+import { LockManager } from '../../locks/lock-manager.js';
+import type { Caller } from './caller.js';
+import { callDirectly } from './direct-call.js';
+import { logger } from './method-call.js';
+import { canPostpone, postpone } from './postponed-job.js';
+import { PostponedJobs } from './postponed-jobs.js';
+
+const postponedJobs = new WeakMap<LockManager, PostponedJobs>();
+
+/**
+ * A worker of BullMQ, with `onBusy: 'postpone'`. The queue learns of a refusal, and a call ends with its method. A
+ * shutdown closes the worker first.
+ */
+export const postponingCaller: Caller = {
+  call: callDirectly,
+
+  async onRefused({ args: [job], instanceName, manager, method }, error) {
+    const isBusy = error instanceof LockBusyError;
+    if (!(isBusy || error instanceof LockUnavailableError) || !canPostpone(job)) throw error;
+    logger.debug(`Postponed a job of ${instanceName}. ${isBusy ? error.situation : error.message}`);
+    const postponed = await postpone(job);
+    if (isBusy && manager instanceof LockManager) {
+      if (!postponedJobs.has(manager)) postponedJobs.set(manager, new PostponedJobs(manager));
+      postponedJobs.get(manager)!.add(error.key, job, postponed.delayMs, method.options.slots !== undefined);
+    }
+    throw postponed;
+  },
+
+  onReleased({ manager }, keys) {
+    for (const key of keys) postponedJobs.get(manager)?.onReleased(key);
+  },
+};

@@ -1,0 +1,47 @@
+import type { ModulesContainer } from '@nestjs/core';
+import { isPromise } from 'node:util/types';
+import { instancesOf, type NestModule } from './container.js';
+
+type Resolver = (...args: unknown[]) => unknown;
+
+/** The provider of `@nestjs/graphql` that turns methods into resolvers. */
+interface ResolversExplorer {
+  createContextCallback: (...args: unknown[]) => Resolver;
+}
+
+/**
+ * Passes the errors of all resolvers through `map`. Nest applies no filters to field resolvers by default. Call it before
+ * the GraphQL module builds its schema.
+ */
+export function mapResolverErrors(modules: ModulesContainer, map: (error: unknown) => unknown): void {
+  // A filter can also return an error, which GraphQL treats like a thrown one.
+  const onValue = (value: unknown): unknown => (value instanceof Error ? map(value) : value);
+  const onError = (error: unknown): never => {
+    throw map(error);
+  };
+  for (const explorer of instancesOf(graphqlModules(modules)).filter(isExplorer)) {
+    const create = explorer.createContextCallback.bind(explorer);
+    explorer.createContextCallback = (...definition) => {
+      const resolve = create(...definition);
+      return function (this: unknown, ...args: unknown[]): unknown {
+        const result = resolve.apply(this, args);
+        return isPromise(result) ? result.then(onValue, onError) : result;
+      };
+    };
+  }
+}
+
+export function canMapResolverErrors(modules: ModulesContainer): boolean {
+  const found = graphqlModules(modules);
+  return found.length === 0 || instancesOf(found).some(isExplorer);
+}
+
+function graphqlModules(modules: ModulesContainer): NestModule[] {
+  return [...modules.values()].filter(
+    ({ metatype }) => metatype.name === 'GraphQLModule' && 'forRootAsync' in metatype,
+  );
+}
+
+function isExplorer(instance: object): instance is ResolversExplorer {
+  return typeof (instance as Partial<ResolversExplorer>).createContextCallback === 'function';
+}

@@ -1,0 +1,70 @@
+import type { ModulesContainer } from '@nestjs/core';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { NestModule } from './container.js';
+import { EVENT_LISTENER_METADATA } from './handler-metadata.js';
+
+/** The keys under which the listener decorators of Nest's packages store their options. */
+export const LISTENER_METADATA = {
+  /** `@OnEvent` */
+  eventEmitter: EVENT_LISTENER_METADATA,
+  /** `@OnWorkerEvent` */
+  bullMqWorker: 'bullmq:worker_events_metadata',
+  /** `@OnQueueEvent` */
+  bullMqQueue: 'bullmq:queue_events_metadata',
+  /** `@OnQueueEvent`, and its short forms such as `@OnQueueCompleted` and `@OnGlobalQueueFailed` */
+  bullQueue: 'bull:module_on_queue_event',
+} as const;
+
+const GATEWAY_METADATA = 'websockets:is_gateway';
+const GATEWAY_HOOKS: readonly (string | symbol)[] = ['afterInit', 'handleConnection', 'handleDisconnect'];
+
+type Emit = (...args: unknown[]) => unknown;
+
+/** The method of the event emitter that has called the running code. */
+const emittingMethod = new AsyncLocalStorage<'emit' | 'emitAsync'>();
+
+export function hasListenerDecorator(handler: object): boolean {
+  return Object.values(LISTENER_METADATA).some((key) => Reflect.hasOwnMetadata(key, handler));
+}
+
+export function isListener(handler: object, instance: object, name: string | symbol): boolean {
+  if (hasListenerDecorator(handler)) return true;
+  return GATEWAY_HOOKS.includes(name) && Reflect.hasMetadata(GATEWAY_METADATA, instance.constructor);
+}
+
+/** Whether the method has `@OnEvent` with `suppressErrors: false`. Otherwise Nest catches its errors, and logs them. */
+export function letsErrorsEscape(handler: object): boolean {
+  const listeners = [Reflect.getOwnMetadata(EVENT_LISTENER_METADATA, handler) ?? []].flat() as {
+    options?: { suppressErrors?: boolean };
+  }[];
+  return listeners.some(({ options }) => options?.suppressErrors === false);
+}
+
+/** Whether some code gets the rejection of a listener that is being called. */
+export function isOutcomeRead(handler: object): boolean {
+  if (!Reflect.hasOwnMetadata(EVENT_LISTENER_METADATA, handler)) return false;
+  return !letsErrorsEscape(handler) || emittingMethod.getStore() !== 'emit';
+}
+
+/** Lets `isOutcomeRead` tell `emit`, which ignores the promises of listeners, from `emitAsync`. */
+export function observeEmitters(modules: ModulesContainer): void {
+  for (const { exports, providers } of [...modules.values()].filter(isEventEmitterModule)) {
+    const emitter = providers.get([...exports].find(isEmitterClass)!)?.instance as Record<string, Emit> | undefined;
+    for (const name of ['emit', 'emitAsync'] as const) {
+      const emit = emitter?.[name];
+      // A test may have replaced the emitter by a mock, whose calls it checks.
+      if (typeof emit !== 'function' || Object.hasOwn(emitter!, name)) continue;
+      emitter![name] = function (this: unknown, ...args: unknown[]): unknown {
+        return emittingMethod.run(name, () => emit.apply(this, args));
+      };
+    }
+  }
+}
+
+export function isEventEmitterModule({ metatype, exports }: NestModule): boolean {
+  return metatype.name === 'EventEmitterModule' && [...exports].some(isEmitterClass);
+}
+
+function isEmitterClass(token: unknown): boolean {
+  return typeof token === 'function' && 'emitAsync' in (token.prototype ?? {});
+}

@@ -1,0 +1,16 @@
+import type { NestServer } from '../microservices.js';
+import { grpcTransport, isGrpcServer } from './grpc.js';
+import { isNatsServer, natsTransport } from './nats.js';
+import { isRabbitMqServer, rabbitMqTransport } from './rabbitmq.js';
+import type { Transport } from './transport.js';
+
+/** Nest passes the error of an event handler to KafkaJS, which then delivers the event again. */
+const KAFKA: Transport = { envelopeOf: () => ({ isRetriedAfterError: true }) };
+
+/** Recognizes a server by its methods, because an application can change its `transportId`. Call it before it listens. */
+export function findTransport(server: NestServer): Transport {
+  if (isRabbitMqServer(server)) return rabbitMqTransport(server);
+  if (isNatsServer(server)) return natsTransport(server);
+  if (isGrpcServer(server)) return grpcTransport(server);
+  return 'brokers' in server && 'groupId' in server ? KAFKA : {};
+}

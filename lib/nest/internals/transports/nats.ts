@@ -1,0 +1,47 @@
+import type { Transport } from './transport.js';
+
+interface Subscription {
+  /** Unsubscribes, but still delivers the messages that are on their way. */
+  drain(): Promise<void>;
+}
+
+interface NatsClient {
+  subscribe: (subject: string, options?: { readonly queue?: string }) => Subscription;
+  flush(): Promise<void>;
+}
+
+interface NatsServer {
+  createNatsClient: unknown;
+  bindEvents: (client: NatsClient) => unknown;
+}
+
+export function isNatsServer(server: object): server is NatsServer {
+  return 'createNatsClient' in server && 'bindEvents' in server;
+}
+
+/** NATS keeps no messages. Only the members of a queue group can take them over from each other. */
+export function natsTransport(server: NatsServer): Transport {
+  const inQueueGroups: Subscription[] = [];
+  let connected: NatsClient | undefined;
+  const bindEvents = server.bindEvents.bind(server);
+  server.bindEvents = (client) => {
+    connected = client;
+    const { subscribe } = client;
+    client.subscribe = (subject, options) => {
+      const subscription = subscribe.call(client, subject, options);
+      if (options?.queue) inQueueGroups.push(subscription);
+      return subscription;
+    };
+    try {
+      return bindEvents(client);
+    } finally {
+      // Later subscriptions belong to the application.
+      client.subscribe = subscribe;
+    }
+  };
+  return {
+    hasBroker: true,
+    leaveToOthers: () => Promise.allSettled(inQueueGroups.splice(0).map(async (each) => each.drain())),
+    flush: async () => connected?.flush(),
+  };
+}

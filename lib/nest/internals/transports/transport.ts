@@ -1,0 +1,37 @@
+/** How a message was settled: taken off its queue as handled, or given back to the broker. */
+export type Settlement = 'accepted' | 'returned';
+
+/** A message that its broker keeps until the application acknowledges it. Only the first settlement counts. */
+export interface Acknowledgment {
+  readonly settlement: Settlement | undefined;
+  readonly settled: Promise<void>;
+  /** How often the broker has delivered the message before. 0 if it doesn't count that. */
+  readonly earlierDeliveries: number;
+  accept(): void;
+  requeue(): void;
+  /** Makes the broker discard the message, or move it to its queue for dead letters. */
+  reject(): void;
+}
+
+/** What a transport knows about one message. */
+export interface Envelope {
+  /** False if the sender waits for no answer, even if the handler has one. */
+  readonly mayWantAnswer?: boolean;
+  readonly acknowledgment?: Acknowledgment | undefined;
+  /** Whether the broker delivers an event again if its handler throws. */
+  readonly isRetriedAfterError?: boolean;
+}
+
+/** What is special about one transport of `@nestjs/microservices`. A transport without any of this is `{}`. */
+export interface Transport {
+  /** Whether the senders don't notice which instance gets a message. */
+  readonly hasBroker?: boolean;
+  /** @param args the arguments with which the server calls a handler */
+  envelopeOf?(args: readonly unknown[]): Envelope;
+  /** Called before the server listens, which it can do again after it was closed. */
+  onListen?(): void;
+  /** Stops the messages that other instances can take. Running calls can still be answered and acknowledged. */
+  leaveToOthers?(): Promise<unknown>;
+  /** Resolves when the answers and acknowledgments that were sent have left the process. */
+  flush?(): Promise<unknown>;
+}

@@ -1,0 +1,170 @@
+import { Logger } from '@nestjs/common';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { finalize, isObservable, Observable, tap } from 'rxjs';
+import { Backoff } from '../../common/backoff.js';
+import {
+  LockBusyError,
+  LockError,
+  LockFieldError,
+  LockOptionsError,
+  LockUnavailableError,
+} from '../../common/errors.js';
+import { messageOf } from '../../common/redact.js';
+import { setImmediate, systemRuntime } from '../../common/runtime.js';
+import type { DroppedEvents } from '../calls/dropped-events.js';
+import { KeyValueError } from '../decorators/key-template.js';
+import type { Acknowledgment, Envelope } from '../internals/transports/transport.js';
+
+/** The pause grows only on queues that count deliveries, because those give a message up after some number of them. */
+const REQUEUE_BACKOFF = new Backoff(500, 30_000);
+
+const logger = new Logger('WithLock');
+
+/** Timers that a handler starts keep its async context. So the link drops the delivery, and its message, at its end. */
+const links = new AsyncLocalStorage<{ delivery: Delivery | undefined }>();
+
+/** Returns the message that the running code handles. */
+export function currentDelivery(): Delivery | undefined {
+  return links.getStore()?.delivery;
+}
+
+/** What a delivery needs from its server. */
+export interface DeliveryContext {
+  readonly droppedEvents: DroppedEvents;
+  /** Whether the server is about to close, so that it could neither answer nor acknowledge new work. */
+  readonly isClosing: boolean;
+  hasUsedLock: boolean;
+  /** Keeps the server open until the delivery has ended. */
+  keepOpenFor(ended: Promise<void>): void;
+  /** Resolves after the time, or when no more messages arrive. */
+  pause(ms: number): Promise<void>;
+}
+
+/** One message, from its arrival until it is answered or acknowledged. */
+export class Delivery {
+  readonly #link: { delivery: Delivery | undefined } = { delivery: this };
+  /** The error for each handler that a lock has kept from running. Several handlers can share an event. */
+  readonly #refusals = new Map<string, unknown>();
+  #isSkipped = false;
+  #hasRun = false;
+  /** Set from the first lock on, if the server must stay open for this delivery. */
+  #onEnded: (() => void) | undefined;
+
+  /** @param args the arguments with which the server calls the handler */
+  constructor(
+    private readonly context: DeliveryContext,
+    private readonly pattern: unknown,
+    readonly args: readonly unknown[],
+    private readonly envelope: Envelope,
+    private readonly wantsAnswer: boolean,
+  ) {}
+
+  /** Work that began now would be done, but its sender would be told otherwise, or the broker would repeat it. */
+  get isTooLate(): boolean {
+    return this.context.isClosing && this.#needsServer && !this.#onEnded;
+  }
+
+  get #needsServer(): boolean {
+    return this.wantsAnswer || this.envelope.acknowledgment !== undefined;
+  }
+
+  /** Call this when the handler, or code that it calls, asks for a lock. */
+  usesLock(): void {
+    this.context.hasUsedLock = true;
+    if (this.#onEnded || !this.#needsServer || this.context.isClosing) return;
+    this.context.keepOpenFor(new Promise((resolve) => (this.#onEnded = resolve)));
+  }
+
+  /** @param handler Default: the refusal comes from other code, and has escaped from the handler. */
+  refused(error: unknown, handler?: string): void {
+    if (handler === undefined && [...this.#refusals.values()].includes(error)) return;
+    this.#refusals.set(handler ?? `the handler of ${JSON.stringify(String(this.pattern))}`, error);
+  }
+
+  skipped(handler: string): void {
+    this.#refusals.delete(handler);
+    this.#isSkipped = true;
+  }
+
+  /** An interceptor can call a handler again after a refusal. */
+  granted(handler: string): void {
+    this.#refusals.delete(handler);
+  }
+
+  /** Runs the handler of Nest, which includes guards, interceptors and filters. It resolves with a value or an Observable. */
+  async run(handler: () => unknown): Promise<unknown> {
+    let result: unknown;
+    try {
+      result = await links.run(this.#link, handler);
+    } catch (error) {
+      void this.#end(true);
+      throw error;
+    }
+    if (isObservable(result)) return this.#endWith(result);
+    void this.#end(false);
+    return result;
+  }
+
+  #endWith(result: Observable<unknown>): Observable<unknown> {
+    let isSubscribed = false;
+    let hasFailed = false;
+    // A server subscribes at once, or never if its client has gone.
+    setImmediate(() => isSubscribed || void this.#end(true));
+    const observed = result.pipe(
+      tap({ error: () => (hasFailed = true) }),
+      finalize(() => void this.#end(hasFailed)),
+    );
+    return new Observable((subscriber) => {
+      isSubscribed = true;
+      return links.run(this.#link, () => observed.subscribe(subscriber));
+    });
+  }
+
+  async #end(hasFailed: boolean): Promise<void> {
+    if (this.#hasRun) return;
+    this.#hasRun = true;
+    const { acknowledgment, isRetriedAfterError } = this.envelope;
+    if (acknowledgment) await this.#settle(acknowledgment, hasFailed);
+    const isGone = acknowledgment ? acknowledgment.settlement === 'accepted' : !(isRetriedAfterError && hasFailed);
+    if (isGone && !this.wantsAnswer) this.#reportDropped();
+    this.#link.delivery = undefined;
+    this.#onEnded?.();
+  }
+
+  /** Settles a message in place of a handler that has not run, unless a filter or an interceptor has done so. */
+  async #settle(acknowledgment: Acknowledgment, hasFailed: boolean): Promise<void> {
+    if (acknowledgment.settlement) return;
+    const errors = [...this.#refusals.values()];
+    if (errors.length === 0 && !this.#isSkipped) {
+      // A handler may acknowledge after it has returned.
+      if (this.#onEnded && !hasFailed) await acknowledgment.settled;
+    } else if (errors.length === 0) {
+      if (!hasFailed) acknowledgment.accept();
+    } else if (this.wantsAnswer) {
+      // The client has got the error, so the work must not run later.
+      acknowledgment.accept();
+    } else if (errors.every(isFaultOfMessage)) {
+      const [handler, error] = [...this.#refusals][0]!;
+      logger.error(`Rejected a message for ${handler}, because it has no valid lock key. ${messageOf(error)}`);
+      acknowledgment.reject();
+    } else {
+      await this.context.pause(REQUEUE_BACKOFF.pauseMs(acknowledgment.earlierDeliveries, systemRuntime.random));
+      acknowledgment.requeue();
+    }
+  }
+
+  /** Nest or the filter logs all other errors. */
+  #reportDropped(): void {
+    for (const [handler, error] of this.#refusals) {
+      const isQuiet = [LockBusyError, LockUnavailableError, LockFieldError].some((type) => error instanceof type);
+      if (isQuiet) this.context.droppedEvents.report(handler, error as LockError);
+    }
+  }
+}
+
+/** Whether each delivery of the message would fail in the same way: the template or the function finds no key in it. */
+function isFaultOfMessage(error: unknown): boolean {
+  if (error instanceof KeyValueError) return error.placeholder.argument !== undefined;
+  if (error instanceof LockOptionsError) return ['lock key', 'lock keys', 'once'].includes(error.option);
+  return error instanceof LockFieldError || !(error instanceof LockError);
+}

@@ -1,0 +1,124 @@
+import { waitAtMost } from '../../common/promises.js';
+import { setImmediate, systemRuntime } from '../../common/runtime.js';
+import { DroppedEvents } from '../calls/dropped-events.js';
+import type { MessageHandler, NestServer } from '../internals/microservices.js';
+import { findTransport } from '../internals/transports/find-transport.js';
+import type { Transport } from '../internals/transports/transport.js';
+import { Delivery, type DeliveryContext } from './delivery.js';
+
+/** How long a shutdown waits for one answer of a broker, which may be down. */
+const BROKER_TIMEOUT_MS = 1000;
+
+/**
+ * The server of one microservice. Nest closes it under running calls, so that a client hears that completed work was
+ * cancelled, and a broker repeats it. This keeps it open for the deliveries that use a lock.
+ */
+export class MessageServer implements DeliveryContext {
+  readonly droppedEvents = new DroppedEvents();
+  isClosing = false;
+  hasUsedLock = false;
+  readonly #transport: Transport;
+  /** The end of each delivery that the server stays open for. Once a shutdown waits, it has that wait as its value. */
+  readonly #open = new Map<Promise<void>, Promise<void> | undefined>();
+  readonly #pauses = new Set<() => void>();
+  readonly #watchedHandlers = new WeakSet<MessageHandler>();
+  #stopped: Promise<void> | undefined;
+
+  constructor(
+    private readonly server: NestServer,
+    private readonly timeoutMs: () => number,
+  ) {
+    this.#transport = findTransport(server);
+    const [listen, close] = [server.listen.bind(server), server.close.bind(server)];
+    server.listen = (...args) => {
+      this.#prepare();
+      return listen(...args);
+    };
+    server.close = async (...args) => {
+      await this.#finish();
+      return close(...args);
+    };
+  }
+
+  keepOpenFor(ended: Promise<void>): void {
+    this.#open.set(ended, undefined);
+    void ended.then(() => this.#open.delete(ended));
+  }
+
+  async pause(ms: number): Promise<void> {
+    // A message that goes back before the consumer has stopped could return to this instance.
+    if (this.#stopped) return this.#stopped;
+    await new Promise<void>((resolve) => {
+      const end = (): void => {
+        cancel();
+        this.#pauses.delete(end);
+        resolve();
+      };
+      const cancel = systemRuntime.timers.start(end, ms);
+      this.#pauses.add(end);
+    });
+  }
+
+  /**
+   * Leaves new messages to other instances, and waits for the open deliveries. Clients that connect directly may still
+   * need this instance until their load balancer has noticed, so they are sent away only if their calls delay it.
+   * @param isDelayed whether the shutdown waits for any work
+   * @returns whether messages were stopped
+   */
+  async beginShutdown(isDelayed: boolean): Promise<boolean> {
+    const stops = this.#transport.hasBroker ? isDelayed || this.hasUsedLock : this.#open.size > 0;
+    if (!stops) return false;
+    await this.#stop();
+    await this.#waitForDeliveries();
+    return true;
+  }
+
+  #prepare(): void {
+    this.isClosing = false;
+    this.#stopped = undefined;
+    this.#transport.onListen?.();
+    const handlers = this.server.getHandlers();
+    for (const [pattern, handler] of handlers) {
+      if (this.#watchedHandlers.has(handler)) continue;
+      // A proxy, because Nest keeps properties on the function, such as the next handler of an event.
+      const watched = new Proxy(handler, { apply: (_, self, args) => this.#deliver(pattern, handler, self, args) });
+      this.#watchedHandlers.add(watched);
+      handlers.set(pattern, watched);
+    }
+  }
+
+  #deliver(pattern: unknown, handler: MessageHandler, self: unknown, args: unknown[]): Promise<unknown> {
+    const envelope = this.#transport.envelopeOf?.(args) ?? {};
+    const wantsAnswer = !handler.isEventHandler && envelope.mayWantAnswer !== false;
+    return new Delivery(this, pattern, args, envelope, wantsAnswer).run(() => handler.apply(self, args));
+  }
+
+  async #finish(): Promise<void> {
+    if (this.hasUsedLock) await this.#stop();
+    // With this option, Nest itself waits for each handler that has begun.
+    this.isClosing = !this.server.options?.gracefulShutdown;
+    if (!this.hasUsedLock) return;
+    await this.#waitForDeliveries();
+    // Nest sends an answer a few ticks after its handler has ended.
+    await new Promise((resolve) => setImmediate(resolve));
+    await waitForBroker(this.#transport.flush?.());
+  }
+
+  #stop(): Promise<void> {
+    return (this.#stopped ??= waitForBroker(this.#transport.leaveToOthers?.()).then(() => {
+      for (const endPause of this.#pauses) endPause();
+    }));
+  }
+
+  /** Each delivery gets the timeout once, however often a shutdown waits for it. */
+  #waitForDeliveries(): Promise<unknown> {
+    for (const [ended, wait] of this.#open) {
+      this.#open.set(ended, wait ?? waitAtMost(systemRuntime, this.timeoutMs(), ended));
+    }
+    return Promise.all([...this.#open.values()] as Promise<void>[]);
+  }
+}
+
+async function waitForBroker(answer: Promise<unknown> | undefined): Promise<void> {
+  if (answer) await waitAtMost(systemRuntime, BROKER_TIMEOUT_MS, answer);
+}
