@@ -46,6 +46,10 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/heap.js')).measureHeap(settings),
   },
   {
+    name: 'routes',
+    run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings),
+  },
+  {
     name: 'jobs',
     run: async (settings) => (await import('./scenarios/jobs.js')).measureJobs(settings),
   },
