@@ -1,7 +1,6 @@
 import { lockParameters } from '../decorators/lock-parameter.decorators.js';
-import type { Caller } from './caller.js';
 import { callDirectly } from './direct-call.js';
-import type { MethodCall } from './method-call.js';
+import type { Caller, MethodCall } from './method-call.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 

@@ -1,6 +1,5 @@
-import type { Caller } from './caller.js';
 import { callForRequest } from './http-call.js';
-import type { MethodCall } from './method-call.js';
+import type { Caller, MethodCall } from './method-call.js';
 import { callAsObservable } from './observable-call.js';
 
 /**

@@ -2,10 +2,10 @@ import { isBullHandler, isMicroserviceHandler } from '../internals/handler-metad
 import { isListener } from '../internals/listeners.js';
 import { decoratedMethod, type LockedMethod } from '../locked-method.js';
 import { bullCaller } from './bull-call.js';
-import type { Caller } from './caller.js';
 import { directCaller } from './direct-call.js';
 import { listenerCaller } from './listener-call.js';
 import { messageCaller } from './message-call.js';
+import type { Caller } from './method-call.js';
 import { postponingCaller } from './queue-call.js';
 
 const callers = new WeakMap<LockedMethod, Caller>();

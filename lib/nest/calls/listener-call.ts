@@ -1,9 +1,8 @@
 import { LockBusyError, LockError, LockShutdownError } from '../../common/errors.js';
 import { isOutcomeRead } from '../internals/listeners.js';
-import type { Caller } from './caller.js';
 import { callDirectly } from './direct-call.js';
 import { DroppedEvents } from './dropped-events.js';
-import { logger, type MethodCall } from './method-call.js';
+import { logger, type Caller, type MethodCall } from './method-call.js';
 
 const droppedEvents = new WeakMap<object, DroppedEvents>();
 

@@ -3,9 +3,8 @@ import { setImmediate } from '../../common/runtime.js';
 import { isGrpcStreamMethod } from '../internals/handler-metadata.js';
 import { grpcCallOf, startRequestStream } from '../internals/transports/grpc.js';
 import { currentDelivery } from '../messages/delivery.js';
-import type { Caller } from './caller.js';
 import { callDirectly } from './direct-call.js';
-import type { MethodCall } from './method-call.js';
+import type { Caller, MethodCall } from './method-call.js';
 
 /**
  * The server of a microservice. The method can't answer or acknowledge a message if it doesn't run, so its `Delivery`

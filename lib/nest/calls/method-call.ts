@@ -9,12 +9,31 @@ import { importOf, testingImportOf } from '../decorators/inject-lock-manager.dec
 import { fillLockParameters, lockParameters } from '../decorators/lock-parameter.decorators.js';
 import { isRouteHandler } from '../internals/handler-metadata.js';
 import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
-import type { Caller } from './caller.js';
 import { hasHttpServer, isStream, type HttpResponse } from './http-response.js';
 import { JobCall } from './job-call.js';
 import { isResultOfEmptyMock, mockedManagerError } from './mocked-manager.js';
 
 export const logger = new Logger('WithLock');
+
+/**
+ * A kind of code that calls locked methods. Each kind has a file in this folder, which says who learns of a refusal,
+ * when a call has ended, and how a shutdown stops new calls.
+ */
+export interface Caller {
+  /** Makes the call, and returns what the caller gets from the method. */
+  call(call: MethodCall): unknown;
+  /**
+   * Handles an error that has kept the method from running. The call is skipped if this returns.
+   * Default: the caller gets the error.
+   */
+  onRefused?(call: MethodCall, error: unknown): Promise<void> | void;
+  /** Called if the method doesn't run and need not, because of `once` or `onBusy: 'skip'`. */
+  onSkipped?(call: MethodCall): void;
+  /** Called when the call has its lock. */
+  onGranted?(call: MethodCall): void;
+  /** Called when a call that had its lock has ended. */
+  onReleased?(call: MethodCall, keys: readonly string[]): void;
+}
 
 /** One call of a `@WithLock` method: acquires the lock, calls the method, and releases the lock at its end. */
 export class MethodCall {

@@ -1,8 +1,7 @@
 import { LockBusyError, LockUnavailableError } from '../../common/errors.js';
 import { LockManager } from '../../locks/lock-manager.js';
-import type { Caller } from './caller.js';
 import { callDirectly } from './direct-call.js';
-import { logger } from './method-call.js';
+import { logger, type Caller } from './method-call.js';
 import { canPostpone, postpone } from './postponed-job.js';
 import { PostponedJobs } from './postponed-jobs.js';
 
