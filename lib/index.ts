@@ -82,7 +82,7 @@ export type {
   SharedLocks,
   HandOff,
 } from './stores/lock-store.js';
-export type { NodeHealth, StoreHealth } from './stores/lock-store.js';
+export type { NodeHealth, ReplicaHealth, StoreHealth } from './stores/lock-store.js';
 export type { StoreContext, StoreSource } from './stores/lock-store.js';
 export type { FailoverState, FailoverStateChange } from './stores/lock-store.js';
 export type { FailoverOptions } from './stores/failover/failover.options.js';
