@@ -1,4 +1,4 @@
-import { chown, mkdtemp, writeFile } from 'node:fs/promises';
+import { chown, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findPgBouncer } from '../../scripts/find-servers.mjs';
@@ -33,6 +33,13 @@ export class PgBouncer extends ServerProcess {
         if (options.port !== undefined || attemptsLeft === 0 || !/in use/i.test(String(error))) throw error;
       }
     }
+  }
+
+  /** Reloads the settings with another server. The connections of the clients stay open. */
+  async pointTo({ port }: { readonly port: number }): Promise<void> {
+    const file = join(this.folder, 'pgbouncer.ini');
+    await writeFile(file, (await readFile(file, 'utf8')).replace(/ port=\d+/, ` port=${port}`));
+    process.kill(this.pid, 'SIGHUP');
   }
 
   get url(): string {

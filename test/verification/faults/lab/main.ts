@@ -2,6 +2,7 @@ import { parseArgs } from 'node:util';
 import { installPeers } from '../../../../bench/contenders/peers.js';
 import { describeMachine } from '../../../../bench/report.js';
 import { LabServers } from '../lab-servers.js';
+import { measurePauses } from '../replicas/pauses.js';
 import { ADAPTERS, adapterOf, type Adapter } from './adapters.js';
 import { type ExperimentResult, runExperiment } from './run-experiment.js';
 import type { Fault } from './fault.js';
@@ -28,12 +29,22 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reliability.md, `--resume` continues a stopped run, and `--render` only renders. The exit code is 1 if this package violates a limit or a mutation is not detected.
+ * the results and renders docs/reliability.md, `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
+ * The exit code is 1 if this package violates a limit or a mutation is not detected.
  */
 const flag = { type: 'boolean', default: false } as const;
 const many = { type: 'string', multiple: true, default: [] as string[] } as const;
 const { values } = parseArgs({
-  options: { only: many, with: many, peers: flag, write: flag, resume: flag, render: flag, verbose: flag },
+  options: {
+    only: many,
+    with: many,
+    peers: flag,
+    replicas: flag,
+    write: flag,
+    resume: flag,
+    render: flag,
+    verbose: flag,
+  },
 });
 
 if (values.write && values.only.length + values.with.length > 0) {
@@ -94,5 +105,9 @@ async function main(): Promise<void> {
   }
 }
 
-if (!values.render) await main();
-if (values.write || values.render) writePage();
+if (values.replicas) {
+  if (!(await measurePauses(values.write))) process.exitCode = 1;
+} else {
+  if (!values.render) await main();
+  if (values.write || values.render) writePage();
+}

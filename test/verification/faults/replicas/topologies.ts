@@ -3,25 +3,49 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
 import { on } from '../../../support/on-redis.js';
-import { PostgresPair } from '../../../support/postgres-pair.js';
+import { PgBouncer } from '../../../support/pgbouncer-server.js';
+import { PostgresPair, sql } from '../../../support/postgres-pair.js';
 import { RedisCluster } from '../../../support/redis-cluster.js';
 import { RedisReplicas, resumeReplication, stopReplication, SYNC_AT_ONCE } from '../../../support/redis-replicas.js';
 import { whenInfoMatches, whenLinked } from '../../../support/redis-replicas.js';
 import { RedisSentinel } from '../../../support/redis-sentinel.js';
-import type { RedisServer } from '../../../support/redis-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
+import { TcpProxy } from '../../../support/tcp-proxy.js';
 
-export const FAULTS = ['a planned switchover', 'a replica that lags', 'an old primary that keeps writing'] as const;
-export type FaultName = (typeof FAULTS)[number];
+export type FaultName =
+  | 'a planned switchover'
+  | 'a replica that lags'
+  | 'an old primary that keeps writing'
+  | 'a replica that hangs for 10 s'
+  | 'a server that is killed for 15 s'
+  | 'a primary and a Sentinel that hang'
+  | 'a pooler that is pointed to the new primary';
 
-/** Primaries with replicas. Each fault replaces them, and ends when the new ones can grant locks. */
+/** A time in which a primary certainly had no replica, on the monotonic clock. */
+export interface Outage {
+  readonly from: number;
+  readonly to: number;
+}
+
+export type Address =
+  | { readonly redis: () => RedisNodeEntry }
+  | { readonly nodes: readonly string[] }
+  | { readonly postgres: string }
+  | { readonly pooler: string };
+
+/** Servers that can replace each other. Each fault ends when all setups can grant locks again. */
 export interface Topology {
-  readonly address: { readonly redis: () => RedisNodeEntry } | { readonly postgres: string };
-  readonly faults: Record<FaultName, () => Promise<unknown>>;
+  readonly address: Address;
+  readonly faults: Partial<Record<FaultName, () => Promise<Outage | void>>>;
   stop(): Promise<void>;
 }
 
 /** For how long a replica misses writes, or an old primary accepts them. */
 const FAULT_MS = 1000;
+const HANG_MS = 10_000;
+const KILLED_MS = 15_000;
+/** When the Sentinel takes a primary for dead, in the faults in which it has to notice that. */
+const DOWN_AFTER_MS = 3000;
 
 async function oneAddress(): Promise<Topology> {
   const group = await RedisReplicas.start();
@@ -40,6 +64,16 @@ async function oneAddress(): Promise<Topology> {
         await sleep(FAULT_MS);
         await demote(group.primary, group.replica);
       },
+      'a replica that hangs for 10 s': async () => {
+        group.replica.freeze();
+        // The signal takes a moment.
+        await sleep(100);
+        const from = performance.now();
+        await sleep(HANG_MS - 100);
+        const to = performance.now();
+        group.replica.thaw();
+        return { from, to };
+      },
     },
     stop: () => group.stop(),
   };
@@ -48,8 +82,13 @@ async function oneAddress(): Promise<Topology> {
 async function sentinel(): Promise<Topology> {
   const group = await RedisSentinel.start();
   const [primary, replica] = group.servers;
+  const setDownAfter = (ms: number): Promise<unknown> =>
+    on(group, (redis) => redis.call('SENTINEL', 'SET', group.options.name, 'down-after-milliseconds', ms));
   // On a busy machine, the Sentinel would take a late answer for a failure.
-  await on(group, (redis) => redis.call('SENTINEL', 'SET', group.options.name, 'down-after-milliseconds', '30000'));
+  await setDownAfter(30_000);
+  // To the clients, this is another Sentinel, and the first that they ask.
+  const first = await TcpProxy.start(group.port);
+  const sentinels = [{ host: '127.0.0.1', port: first.port }, ...group.options.sentinels];
   await group.waitForReplication();
   /** The Sentinel itself makes the old primary a replica only after about 10 s. */
   const failOver = async (demoteAfterMs: number): Promise<void> => {
@@ -60,7 +99,7 @@ async function sentinel(): Promise<Topology> {
     await demote(primary, replica);
   };
   return {
-    address: { redis: () => group.options },
+    address: { redis: () => ({ ...group.options, sentinels }) },
     faults: {
       'a planned switchover': () => failOver(0),
       'a replica that lags': async () => {
@@ -69,8 +108,43 @@ async function sentinel(): Promise<Topology> {
         await failOver(0);
       },
       'an old primary that keeps writing': () => failOver(FAULT_MS),
+      'a server that is killed for 15 s': async () => {
+        await setDownAfter(DOWN_AFTER_MS);
+        await primary.kill();
+        await Promise.all([group.waitForNewPrimary(primary), sleep(KILLED_MS)]);
+        await primary.restart();
+        await demote(primary, replica);
+      },
+      'a primary and a Sentinel that hang': async () => {
+        await setDownAfter(DOWN_AFTER_MS);
+        first.blackhole();
+        primary.freeze();
+        await group.waitForNewPrimary(primary);
+        // The first Sentinel never answers again.
+        primary.thaw();
+        await demote(primary, replica);
+      },
     },
-    stop: () => group.stop(),
+    stop: async () => {
+      await first.close();
+      await group.stop();
+    },
+  };
+}
+
+/** For comparison: independent servers without replicas. */
+async function threeNodes(): Promise<Topology> {
+  const servers = await startRedisNodes(3);
+  return {
+    address: { nodes: servers.map(({ url }) => url) },
+    faults: {
+      'a server that is killed for 15 s': async () => {
+        await servers[0]!.kill();
+        await sleep(KILLED_MS);
+        await servers[0]!.restart();
+      },
+    },
+    stop: () => stopAll(servers),
   };
 }
 
@@ -136,9 +210,35 @@ async function postgres(): Promise<Topology> {
   };
 }
 
+async function pgBouncer(): Promise<Topology> {
+  const pair = await PostgresPair.start('synchronous');
+  const pooler = await PgBouncer.start({ target: pair.primary, poolMode: 'transaction', poolSize: 50 });
+  return {
+    address: { pooler: pooler.url },
+    faults: {
+      'a pooler that is pointed to the new primary': async () => {
+        await sql(pair.standby, 'select pg_promote()');
+        await pooler.pointTo(pair.standby);
+      },
+    },
+    stop: async () => {
+      await pooler.kill();
+      await Promise.all([pooler.stop(), pair.stop()]);
+    },
+  };
+}
+
 async function demote(server: RedisServer, newPrimary: RedisServer): Promise<void> {
   await on(server, (redis) => redis.replicaof('127.0.0.1', newPrimary.port));
   await whenInfoMatches(server, /master_link_status:up/);
 }
 
-export const TOPOLOGIES = { 'one address': oneAddress, Sentinel: sentinel, Cluster: cluster, PostgreSQL: postgres };
+export const TOPOLOGIES = {
+  'one address': oneAddress,
+  Sentinel: sentinel,
+  Cluster: cluster,
+  'three nodes': threeNodes,
+  PostgreSQL: postgres,
+  PgBouncer: pgBouncer,
+};
+export type TopologyName = keyof typeof TOPOLOGIES;

@@ -1,8 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockError } from '../../../../lib/common/errors.js';
+import { LockBusyError, LockError } from '../../../../lib/common/errors.js';
 import type { LockManager } from '../../../../lib/locks/lock-manager.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import type { LockOptions } from '../../../../lib/locks/lock.options.js';
+import { slotOf } from '../../../../lib/stores/redis/replicas/cluster-slots.js';
+import type { Outage } from './topologies.js';
 
 export type Kind = 'waiters' | 'slots' | 'readers' | 'once';
 
@@ -11,6 +13,14 @@ const WORK_MS = 100;
 const OPTIONS = { ttl: '3s', wait: '2s' } as const;
 /** Two primaries that grant a key within the same ms have only their clocks to order the tokens. */
 const CLOCK_RESOLUTION_MS = 2;
+/** The resolution of a pause. */
+const FREE_KEY_EVERY_MS = 50;
+/** In a Cluster of three, the free keys all belong to the first shard, so that the others don't hide its pause. */
+const FIRST_SHARD_SLOTS = 5461;
+
+interface Call extends Outage {
+  readonly outcome: 'granted' | 'busy';
+}
 
 /**
  * Instances that compete for keys, and what went wrong. All run in this process, so one clock shows whether two locks
@@ -26,6 +36,11 @@ export class Workload {
   readonly #completed = new Set<string>();
   /** When each loop last sent a request that got a lock. */
   readonly #lastSuccess = new Map<string, number>();
+  /** When a key was granted that nobody had asked for before. */
+  readonly #freeKeyGrants: number[] = [];
+  #freeKeys = 0;
+  /** The calls without `wait` for a key that all instances ask for. */
+  readonly #contendedCalls: Call[] = [];
   readonly #loops: Promise<void>[] = [];
   readonly #stop = new AbortController();
 
@@ -38,6 +53,7 @@ export class Workload {
   async start(holder: LockManager): Promise<void> {
     this.#record('kept', await holder.acquire('kept', { ttl: '1m', wait: '1m' }), performance.now());
     this.#repeat(undefined, () => this.#work(this.instances[0]!, 'kept', {}));
+    this.#repeat('free keys', () => this.#takeFreeKey(this.instances[1]!), FREE_KEY_EVERY_MS);
     for (const [index, locks] of this.instances.entries()) {
       let calls = 0;
       const steps: Record<Kind, () => Promise<void>> = {
@@ -51,12 +67,25 @@ export class Workload {
           }),
       };
       for (const kind of this.kinds) this.#repeat(`${kind} of instance ${index}`, steps[kind]);
+      this.#repeat(undefined, () => this.#contend(locks));
     }
   }
 
   /** Returns the loops that have got no lock since this time. */
   stalledSince(time: number): string[] {
     return [...this.#lastSuccess].filter(([, at]) => at < time).map(([name]) => name);
+  }
+
+  longestPauseSince(time: number): number {
+    const times = [time, ...this.#freeKeyGrants.filter((at) => at > time)];
+    return Math.max(...times.slice(1).map((at, index) => at - times[index]!));
+  }
+
+  /** Counts the calls for the contended key that began and ended in this time, except the unavailable ones. */
+  outcomesDuring({ from, to }: Outage): Record<Call['outcome'], number> {
+    const counts = { granted: 0, busy: 0 };
+    for (const call of this.#contendedCalls) if (call.from > from && call.to < to) counts[call.outcome]++;
+    return counts;
   }
 
   async stop(): Promise<void> {
@@ -70,7 +99,7 @@ export class Workload {
     return recent[(calls / 2) % recent.length] ?? 'first';
   }
 
-  #repeat(name: string | undefined, step: () => Promise<void>): void {
+  #repeat(name: string | undefined, step: () => Promise<void>, pauseMs?: number): void {
     if (name) this.#lastSuccess.set(name, 0);
     const loop = async (): Promise<void> => {
       while (!this.#stop.signal.aborted) {
@@ -82,10 +111,29 @@ export class Workload {
           if (!(error instanceof LockError)) this.tokenViolations.push(`unexpected error: ${String(error)}`);
         }
         // Stores without a queue would otherwise let one instance keep a key.
-        await sleep(Math.random() * 3 * WORK_MS);
+        await sleep(pauseMs ?? Math.random() * 3 * WORK_MS);
       }
     };
     this.#loops.push(loop());
+  }
+
+  async #takeFreeKey(locks: LockManager): Promise<void> {
+    let key: string;
+    do key = `free-${++this.#freeKeys}`;
+    while (slotOf(key) >= FIRST_SHARD_SLOTS);
+    await locks.withLock(key, { ttl: OPTIONS.ttl }, () => this.#freeKeyGrants.push(performance.now()));
+  }
+
+  async #contend(locks: LockManager): Promise<void> {
+    const from = performance.now();
+    const record = (outcome: Call['outcome']): number =>
+      this.#contendedCalls.push({ from, to: performance.now(), outcome });
+    await locks
+      .withLock('contended', { ttl: OPTIONS.ttl }, () => record('granted'))
+      .catch((error: unknown) => {
+        if (!(error instanceof LockBusyError)) throw error;
+        record('busy');
+      });
   }
 
   async #work(locks: LockManager, key: string, options: LockOptions & { readonly once?: string }): Promise<void> {
