@@ -1,7 +1,7 @@
 import { Catch, HttpException, Logger, type ArgumentsHost, type HttpServer } from '@nestjs/common';
 import { BaseExceptionFilter } from '@nestjs/core';
 import type { ServerResponse } from 'node:http';
-import { EMPTY, throwError, type Observable } from 'rxjs';
+import { of, throwError, type Observable } from 'rxjs';
 import {
   LockBusyError,
   LockError,
@@ -114,11 +114,11 @@ function sendWithoutAdapter(response: PlatformResponse, status: number, body: ob
   else raw.writeHead(status, { 'Content-Type': 'application/json; charset=utf-8' }).end(JSON.stringify(body));
 }
 
-function toRpcReply({ message, grpcStatus }: ErrorResponse, args: readonly unknown[]): Observable<never> {
+function toRpcReply({ message, grpcStatus }: ErrorResponse, args: readonly unknown[]): Observable<undefined> {
   const reply = { status: 'error', message };
   if (!grpcCallOf(args)) return throwError(() => reply);
   const error = { ...reply, code: grpcStatus };
-  return failStreamCall(args, error) ? EMPTY : throwError(() => error);
+  return failStreamCall(args, error) ? of(undefined) : throwError(() => error);
 }
 
 /** Sends an error in the same format as Nest, to a client of `ws` or socket.io. */
