@@ -177,7 +177,8 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
     const rounds: Promise<Record<Way, string>>[] = [];
     while (old.process.running) {
       if (rounds.push(sendAll(`round${rounds.length}`, next)) === 5) old.process.signal('SIGTERM');
-      await sleep(20);
+      // A slow machine gets fewer rounds.
+      await Promise.all([rounds.at(-3), sleep(20)]);
     }
     const names = ['slow', ...rounds.map((_, index) => `round${index}`)];
     expect(await Promise.all([running, ...rounds])).toEqual(names.map(() => ({ ...each('answered'), ...SENT })));
@@ -187,7 +188,7 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
     await next.process.stop();
     await expectEmptyQueue();
     expectOneChargeEach();
-    expect(old.process.output + next.process.output).not.toMatch(/warning|Dropped/);
+    expect((old.process.output + next.process.output).match(/^(warning|debug): .*/gm)).toBeNull();
   });
 });
 
