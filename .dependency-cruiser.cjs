@@ -37,7 +37,7 @@ const JOB_FOLDERS = {
   reporting: ['planning', 'storage', 'record'],
 };
 /** These files connect the folders. */
-const JOB_CONNECTORS = 'scheduled-jobs|job-monitor|job-inspector|job-overview|simulated-downtime';
+const JOB_CONNECTORS = 'scheduled-jobs|job-monitor|job-starter|job-inspector|job-overview|simulated-downtime';
 
 const jobLayers = Object.entries(JOB_FOLDERS).map(([folder, allowed]) => ({
   name: `jobs-${folder}`,

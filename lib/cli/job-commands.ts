@@ -1,4 +1,5 @@
 import { formatCompactDuration } from '../common/format-duration.js';
+import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
 import { describePause, describeProblem, isUnattended } from '../jobs/reporting/job-messages.js';
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../locks/lock-manager.js';
@@ -21,7 +22,7 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   const problemsFirst = jobs.toSorted((one, other) => hasProblem(other) - hasProblem(one));
   const rows = problemsFirst.map(
     ({ name, schedule, overdue, incomplete, resolved, paused, off, lastSuccess, runs: [last], nextAt }) => {
-      const result = incomplete?.result ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
+      const result = (incomplete && stateOf(incomplete)) ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
       const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
       const cells = [
         [off && 'off', paused && 'paused', overdue && 'overdue', result].filter(Boolean).join(', '),
@@ -33,6 +34,11 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
     },
   );
   return alignColumns([head, ...rows]);
+}
+
+function stateOf({ result, retry, requested, attempts }: IncompleteRun): string {
+  if (retry === 'delayed') return retry;
+  return requested && attempts === 0 ? 'requested' : result;
 }
 
 export function formatRuns({ runs, missed }: Pick<JobStatus, 'runs' | 'missed'>): string {
@@ -67,16 +73,24 @@ function formatDistance(time: Date | undefined, now: Date): string {
   return ms > 0 ? `in ${formatCompactDuration(ms)}` : `${formatCompactDuration(-ms)} ago`;
 }
 
-function describeRequest(job: JobStatus): string {
-  if (job.paused) return 'Requested. The retry starts after --resume, unless the next scheduled time comes first.';
+function describeRequest(job: JobStatus, at: Date | undefined): string {
+  const isForEarlierTime = at
+    ? Number(at) !== Number(job.incomplete?.scheduledAt) || job.incomplete?.requested
+    : job.incomplete?.requested;
+  const limit = isForEarlierTime ? '' : ', unless the next scheduled time comes first';
+  if (job.paused) return `Requested. The retry starts after --resume${limit}.`;
+  if (job.incomplete?.blockedBy === 'hanging')
+    return 'Requested, but the last attempt has not returned. The retry starts when its process is restarted, or on another instance.';
   if (isUnattended(job) || job.nextAt === undefined)
     return 'Requested, but no instance runs this job at the moment. The retry starts only when one does. If the job was removed on purpose, use --forget.';
+  if (isForEarlierTime)
+    return 'Requested. Within a minute, an instance that has the job checks the time, and starts the run when its key is free. `jobs` shows the result.';
   return 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.';
 }
 
 export async function jobs(
   locks: LockManager,
-  { key: given, json, forget, retry, resolve, pause, resume, namespace, fallback }: CliArguments,
+  { key: given, json, forget, retry, at, resolve, pause, resume, namespace, fallback }: CliArguments,
   print: (text: string) => void,
 ): Promise<number> {
   const all = await locks.jobs();
@@ -106,8 +120,12 @@ export async function jobs(
     return EXIT.ok;
   }
   if ((retry || resolve) && found.length > 0) {
-    const isRecorded = await (retry ? locks.retryJob(name) : locks.resolveJob(name));
-    const outcome = retry ? describeRequest(found[0]!) : 'Resolved.';
+    const isRecorded = await (resolve
+      ? locks.resolveJob(name)
+      : at
+        ? locks.retryJob(name, { at })
+        : locks.retryJob(name));
+    const outcome = retry ? describeRequest(found[0]!, at) : 'Resolved.';
     print(`${isRecorded ? outcome : 'This job has no failed, lost or missed run for its latest scheduled time.'}\n`);
     return isRecorded ? EXIT.ok : EXIT.notFound;
   }

@@ -32,7 +32,7 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
   nestjs-fenced-lock release <key> [--yes]
-  nestjs-fenced-lock jobs [<name>] [--json] [--retry | --resolve | --forget | --pause | --resume]
+  nestjs-fenced-lock jobs [<name>] [--json] [--retry [--at <time>] | --resolve | --forget | --pause | --resume]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
 
 Lock store, as in forRoot():
@@ -58,6 +58,8 @@ Options of ls, inspect, jobs and status:
   --json                 print JSON, with one lock or job per line.
 Options of jobs:
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
+  --at <time>            with --retry: run this scheduled time instead, also if it is done or was
+                         in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
   --forget               remove this job from the list until it runs again.
   --pause                keep all instances from starting this job.
@@ -112,6 +114,8 @@ export interface CliArguments {
   readonly yes: boolean;
   readonly forget: boolean;
   readonly retry: boolean;
+  /** For `--retry`: the scheduled time. */
+  readonly at: Date | undefined;
   readonly resolve: boolean;
   readonly pause: boolean;
   readonly resume: boolean;
@@ -149,6 +153,7 @@ export const OPTIONS = {
   'node-timeout': { ...STRING, commands: COMMANDS },
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
+  at: { ...STRING, commands: ['jobs'] },
   resolve: { ...FLAG, commands: ['jobs'] },
   forget: { ...FLAG, commands: ['jobs'] },
   pause: { ...FLAG, commands: ['jobs'] },
@@ -162,6 +167,7 @@ export const OPTIONS = {
   'pass-credentials': { ...FLAG, commands: ['run'] },
 } as const;
 
+const TIME_WITH_ZONE = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?)(Z| UTC|[+-]\d\d:\d\d)$/;
 const SECONDS = /^(?:\d+(?:\.\d+)?|\.\d+)$/;
 
 /** Returns undefined if the user asks for help. @throws UsageError */
@@ -182,6 +188,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (command === 'status' && rest.length > 0) throw new UsageError('status takes no key');
   const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
   if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
+  if (values.at !== undefined && !values.retry) throw new UsageError('--at requires --retry');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
   }
@@ -213,6 +220,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     json: values.json ?? false,
     yes: values.yes ?? false,
     retry: values.retry ?? false,
+    at: values.at === undefined ? undefined : parseTime(values.at),
     resolve: values.resolve ?? false,
     forget: values.forget ?? false,
     pause: values.pause ?? false,
@@ -260,6 +268,16 @@ function storeOf({
 function lockOptionsOf(values: object): LockOptions {
   const given = [...LOCK_FLAGS].filter(([flag]) => flag in values);
   return Object.fromEntries(given.map(([flag, name]) => [name, duration(Reflect.get(values, flag) as string)]));
+}
+
+/** Accepts ISO 8601, and the form in warnings. Without a zone, the time would depend on the machine of the operator. */
+function parseTime(text: string): Date {
+  const [, day, clock, zone] = TIME_WITH_ZONE.exec(text) ?? [];
+  const time = new Date(`${day}T${clock}${zone === ' UTC' ? 'Z' : zone}`);
+  // `Date` turns February 30 into a day in March.
+  const isValid = !Number.isNaN(time.getTime()) && new Date(day!).toISOString().startsWith(day!);
+  if (!isValid) throw new UsageError('--at is a date and a time with its zone, such as 2027-01-01T03:00Z');
+  return time;
 }
 
 function duration(text: string | undefined): Duration | undefined {

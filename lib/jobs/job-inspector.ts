@@ -4,24 +4,16 @@ import { JOB_KINDS } from './job-kind.js';
 import { hasMark, type JobContext } from './job.js';
 import type { OwnJobs } from './own-jobs.js';
 import { owedEntries } from './planning/incomplete-run.js';
+import { findHoldings, type Holding } from './planning/job-planner.js';
 import { isSettled, type JobRecord } from './record/job-record.js';
 import { lost, marked, observed, presumed } from './record/job-transitions.js';
-import {
-  hasFailure,
-  isLostExecution,
-  lockKeyOf,
-  tokenOf,
-  type MethodEntry,
-  type TimeEntry,
-} from './record/time-entry.js';
+import { findRequests, requestEnded } from './record/requested-runs.js';
+import { hasFailure, isLostExecution, lockKeyOf, tokenOf, type TimeEntry } from './record/time-entry.js';
 import type { JobState } from './reporting/job-status.js';
 import { toNoteEvent } from './storage/compatibility.js';
 import { runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
-
-/** An execution that holds a key, by the record or by the history. */
-type Holding = Pick<MethodEntry, 'token' | 'key' | 'holder' | 'at'>;
 
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
 export class JobInspector {
@@ -79,9 +71,7 @@ export class JobInspector {
 
   async #findGoneTokens(job: KnownJob): Promise<Set<number>> {
     const runs = runsOf(withRecordedEnds(job)).filter(({ type }) => type === 'running');
-    const entries = job.record.times
-      .filter((entry) => entry.type === 'method')
-      .filter(({ state }) => state === 'running');
+    const entries = findHoldings(job.record);
     const holdings = new Map([...runs.map(toHolding), ...entries].map((holding) => [holding.token, holding]));
     const gone = [...holdings.values()].map(async (each) => ((await this.hasLostKey(job, each)) ? each.token : []));
     return new Set((await Promise.all(gone)).flat());
@@ -93,13 +83,17 @@ export class JobInspector {
     for (const entry of times) {
       if (isLostExecution(entry, gone, now)) this.records.change(label, (record, at) => lost(record, entry, at));
     }
+    for (const request of findRequests(job.record, 'running')) {
+      if (gone.has(request.token))
+        this.records.change(label, (record, at) => requestEnded(record, request, 'lost', at));
+    }
     this.records.change(label, () => this.#observed(job));
     const view = this.view(job);
     const unsettled = owedEntries(view, now).filter((entry) => entry.state !== 'running' && !isSettled(view, entry));
     const notes = await Promise.all(unsettled.map((entry) => this.#addMark(job, entry)));
     // New times can have pushed the end of a run out of the record.
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
-      gone.has(token) ? 'lost' : times.find((entry) => tokenOf(entry) === token)?.state,
+      gone.has(token) ? 'lost' : findState({ ...job.record, times }, token),
     );
     return { record: this.view(job), events, now };
   }
@@ -140,12 +134,17 @@ function toHolding({ run }: RunEvent): Holding {
   return { token: run.token, key: run.key || undefined, holder: holderOf(run), at: run.startedAt };
 }
 
+/** Returns the state that the record has for the execution with this token. */
+function findState({ times, requests }: JobRecord, token: number): string | undefined {
+  return (times.find((entry) => tokenOf(entry) === token) ?? requests?.find((each) => each.token === token))?.state;
+}
+
 function withRecordedEnds({ record, events }: KnownJob): JobEvents {
-  return withEnds(events, (token) => record.times.find((entry) => tokenOf(entry) === token)?.state);
+  return withEnds(events, (token) => findState(record, token));
 }
 
 /** Adds the end of runs whose process could not write it to the history. */
-function withEnds(events: JobEvents, endOf: (token: number) => TimeEntry['state'] | undefined): JobEvents {
+function withEnds(events: JobEvents, endOf: (token: number) => string | undefined): JobEvents {
   const open = new Set(runsOf(events).flatMap(({ type, run }) => (type === 'running' ? run : [])));
   return events.flatMap((event) => {
     const type = event.run && open.has(event.run) ? endOf(event.run.token) : undefined;

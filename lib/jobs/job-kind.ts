@@ -30,5 +30,5 @@ export function isJobKind(value: unknown): value is JobKind {
   return typeof value === 'string' && Object.hasOwn(JOB_KINDS, value);
 }
 
-/** A loop holds no lock that would show its crash. It is lost if it does not renew its entry within this time. */
-export const LOOP_LEASE_MS = 30_000;
+/** Code without a lock, such as a loop, has nothing that would show its crash. So it renews its entry within this time. */
+export const RUN_LEASE_MS = 30_000;

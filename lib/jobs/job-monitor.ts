@@ -4,6 +4,7 @@ import type { JobLabel } from './job-identity.js';
 import type { JobInspector } from './job-inspector.js';
 import { JOB_KINDS } from './job-kind.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
+import { JobStarter } from './job-starter.js';
 import type { JobContext } from './job.js';
 import type { OwnJob, OwnJobs } from './own-jobs.js';
 import {
@@ -12,12 +13,13 @@ import {
   planJob,
   URGENT_CHECK_MS,
   WATCH_MS,
+  type Holding,
   type Plan,
 } from './planning/job-planner.js';
 import { withAbandonedRun } from './record/abandoned-run.js';
 import { recordIdOf, type JobRecord } from './record/job-record.js';
 import { settled } from './record/job-transitions.js';
-import { isLostExecution, type MethodEntry, type TimeEntry } from './record/time-entry.js';
+import { isLostExecution, type TimeEntry } from './record/time-entry.js';
 import { JobWarnings } from './reporting/job-warnings.js';
 import type { RunObserver } from './running/run-observer.js';
 import { toAnnouncement } from './storage/compatibility.js';
@@ -50,7 +52,7 @@ interface Agenda {
   readAt: number;
   /** When to read the record, the history and the marks. */
   inspectAt: number;
-  running: readonly MethodEntry[];
+  running: readonly Holding[];
   /** What the last inspection has found. */
   incomplete: Plan['incomplete'];
   registeredAt: number | undefined;
@@ -61,6 +63,7 @@ interface Agenda {
 /** Reads the records, plans, and acts: reports incomplete runs, and starts those that are to be repeated. */
 export class JobMonitor implements RunObserver {
   readonly #warnings: JobWarnings;
+  readonly #starter: JobStarter;
   readonly #agendas = new Map<string, Agenda>();
   readonly #timer: DeadlineTimer;
   #readAllAt = Infinity;
@@ -68,6 +71,7 @@ export class JobMonitor implements RunObserver {
 
   constructor(private readonly jobs: MonitorContext) {
     this.#warnings = new JobWarnings(jobs.context);
+    this.#starter = new JobStarter(jobs.context, jobs.records, jobs.ownJobs, jobs.stopped);
     // A repeated run must not inherit the request or the transaction of the code that has caused the check.
     const checkInOwnContext = AsyncResource.bind(() => void this.#check());
     this.#timer = new DeadlineTimer(jobs.context.runtime, checkInOwnContext);
@@ -132,6 +136,7 @@ export class JobMonitor implements RunObserver {
       this.#wakeAt(times.reduce((one, other) => Math.min(one, other), this.#readAllAt));
     } catch {
       // The store logs its outage. Afterwards, anything may have changed.
+      this.#starter.forgetWaits();
       this.#readAllAt = this.#now + URGENT_CHECK_MS;
       this.#wakeAt(this.#readAllAt);
     } finally {
@@ -201,6 +206,7 @@ export class JobMonitor implements RunObserver {
       // The next time of a backlog needs its entry first.
       view.times.length !== job.record.times.length ||
       view.times.some(isLost) ||
+      (view.requests ?? []).some(({ token }) => goneTokens.includes(token)) ||
       view.schedules[0]?.seenAt !== job.record.schedules[0]?.seenAt
     );
   }
@@ -218,23 +224,26 @@ export class JobMonitor implements RunObserver {
       return job ? { ...each, job, plan: this.#plan(job, each.record) } : [];
     });
     this.#warnings.report(
-      planned.map(({ id, status, attention, plan }) => ({
+      planned.map(({ id, status, attention, record, plan }) => ({
         id,
         job: { ...status, ...attention },
         earlier: plan.earlier,
+        record,
+        timeAfter: ownJobs.find(id)?.schedule.timeAfter,
       })),
     );
-    const actions = planned.map(async ({ id, job, events, plan }) => {
+    const actions = planned.map(async ({ job, plan, ...listedJob }) => {
+      const { id } = job;
       const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
       this.#agendaOf(id).registeredAt = job.record.schedules[0]?.since;
-      await Promise.all([own && this.#store(own, job, events, plan), this.#act(job, plan)]);
+      await Promise.all([own && this.#store(own, job, listedJob, plan), this.#act(job, plan)]);
     });
     await Promise.all(actions);
   }
 
   /** Writes what the inspection has found, and what the store has lost. */
-  async #store(own: OwnJob, { id, record }: KnownJob, events: JobEvents, plan: Plan): Promise<void> {
+  async #store(own: OwnJob, { id, record }: KnownJob, { events, status }: ListedJob, plan: Plan): Promise<void> {
     const { history, records, ownJobs } = this.jobs;
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
     // Nobody may read the log of a script.
@@ -245,7 +254,7 @@ export class JobMonitor implements RunObserver {
     }
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
     if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
-    if (own.switch?.isOn) this.#warnings.reportLeftBacklog(id, record, own.schedule);
+    if (own.switch?.isOn) this.#warnings.reportLeftTimes(id, status.name, record, own.schedule, history.now);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
       own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, events),
@@ -267,19 +276,8 @@ export class JobMonitor implements RunObserver {
   }
 
   async #act(job: KnownJob, plan: Plan): Promise<void> {
-    const { context, ownJobs, stopped } = this.jobs;
     this.#follow(job, plan);
-    const own = ownJobs.find(job.id);
-    if (!own || !plan.start || !ownJobs.host!.isReady()) return;
-    const activity = ownJobs.activityOf(own.job);
-    if (activity.locks.size > 0 || this.#now < activity.pausedUntil) return;
-    // A loop has other keys in each call.
-    const key = JOB_KINDS[own.job.kind].isLoop ? undefined : own.job.key;
-    const isLocked = key !== undefined && (await context.store.inspect?.(key))?.locked;
-    if (isLocked || stopped.aborted || !own.trigger.switch()?.isOn) return;
-    // Another decorator may keep the tick from the method, and must not be called every few seconds.
-    activity.pausedUntil = this.#now + IDLE_CHECK_MS;
-    void own.trigger.fire(plan.start);
+    if (await this.#starter.act(job, plan)) this.check(job.record.label, 0);
   }
 
   /** A record says nothing about the time after it was read. */
@@ -294,7 +292,7 @@ export class JobMonitor implements RunObserver {
   #follow({ id, record }: KnownJob, { running, checkAt }: Plan): void {
     const agenda = this.#agendaOf(id);
     const { locks } = this.jobs.ownJobs.activityOf(record.label);
-    const tokens = new Set([...locks].map(({ fencingToken }) => fencingToken));
+    const tokens = new Set([...locks].filter(({ loss }) => !loss).map(({ fencingToken }) => fencingToken));
     agenda.running = running.filter(({ token }) => !tokens.has(token));
     agenda.watchAt = agenda.running.length > 0 ? Math.min(agenda.watchAt, this.#now + WATCH_MS) : Infinity;
     agenda.readAt = this.#now + checkAt - this.jobs.history.now + TIMER_SLACK_MS;

@@ -1,15 +1,17 @@
+import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../common/errors.js';
 import type { JobInspector } from './job-inspector.js';
 import { JOB_KINDS } from './job-kind.js';
 import type { JobContext } from './job.js';
 import type { OwnJobs } from './own-jobs.js';
-import { latestEntry, toIncompleteRun } from './planning/incomplete-run.js';
+import { canRetry, latestEntry, toIncompleteRun } from './planning/incomplete-run.js';
 import { withResolvedRun } from './record/abandoned-run.js';
-import { CLOCK_TOLERANCE_MS, type Decision, type JobRecord } from './record/job-record.js';
+import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from './record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from './record/job-transitions.js';
+import { findDisplacedRequest, findRequest, requested, requestEnded } from './record/requested-runs.js';
 import { tokenOf } from './record/time-entry.js';
 import { toAttention, type Attention, type WatchedJob } from './reporting/job-attention.js';
-import { describeIgnoredPause, RETRY_REMEDY } from './reporting/job-messages.js';
+import { describeFullRequests, describeIgnoredPause, RETRY_REMEDY } from './reporting/job-messages.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from './reporting/job-status.js';
 import { isPauseIgnored, toNoteEvent } from './storage/compatibility.js';
 import type { JobHistory } from './storage/job-history.js';
@@ -87,21 +89,57 @@ export class JobOverview {
     const job = await this.#find(name);
     if (!job) return undefined;
     const shownTime = Number(job.status.incomplete?.scheduledAt);
-    if (
-      kind === 'resolved' &&
-      shownTime === job.record.abandoned?.time &&
-      shownTime === Number(expected ?? shownTime)
-    ) {
-      const record = this.records.change(job.record.label, withResolvedRun);
-      await this.#save(job);
-      return record;
+    const isShown = shownTime === Number(expected ?? shownTime);
+    if (isShown && job.status.incomplete?.requested) {
+      if (kind === 'retry') return this.#change(job, (record, now) => requested(record, shownTime, now));
+      return this.#change(job, (record, now) => requestEnded(record, findRequest(record, shownTime)!, 'resolved', now));
     }
+    if (isShown && kind === 'resolved' && shownTime === job.record.abandoned?.time)
+      return this.#change(job, withResolvedRun);
+    return this.#decideOnLatest(job, kind, expected);
+  }
+
+  /** Records that an operator asks for a run for this time. Returns undefined if there is no job with this name. */
+  async request(name: string, scheduledAt: Date): Promise<JobRecord | undefined> {
+    const time = isDate(scheduledAt) ? scheduledAt.getTime() : NaN;
+    const job = await this.#find(name);
+    if (!(time > 0 && time + START_GRACE_MS <= this.history.now))
+      throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
+    if (!job) return undefined;
+    if (!canRetry(job.record)) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
+    const latest = await this.#decideOnLatest(job, 'retry', scheduledAt);
+    if (latest) return latest;
+    const states = [findTime(job.record, time)?.state, findRequest(job.record, time)?.state];
+    if (states.includes('running'))
+      throw new LockOptionsError('time of the retry', scheduledAt, 'its run has not ended yet.');
+    const displaced = findDisplacedRequest(job.record, time);
+    if (displaced) throw new LockOptionsError('retry of job', name, describeFullRequests(displaced.time));
+    return this.#change(job, (record, now) => requested(record, time, now));
+  }
+
+  /** @param by undefined resumes the job. Returns undefined if there is no job with this name. */
+  async setPause(name: string, by: string | undefined): Promise<JobRecord | undefined> {
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const change: Transition = (current, now) =>
+      by === undefined ? resumed(current, now) : paused(current, by.slice(0, LONGEST_REQUESTER), now);
+    const record = await this.#change(job, change);
+    if (by !== undefined && isPauseIgnored(job.events)) this.context.log.warn(describeIgnoredPause(name));
+    return record;
+  }
+
+  async #decideOnLatest(
+    job: ListedJob,
+    kind: Decision['kind'],
+    expected: Date | undefined,
+  ): Promise<JobRecord | undefined> {
     // A run that was resolved by mistake can still be repeated.
     const undecided = { ...job.record, decision: undefined };
     const entry = latestEntry(undecided, job.now);
     const incomplete = entry && toIncompleteRun(undecided, entry, job.now);
     if (!incomplete || entry.time !== Number(expected ?? entry.time)) return undefined;
-    if (kind === 'retry' && incomplete.resolveOnly) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
+    if (kind === 'retry' && incomplete.resolveOnly)
+      throw new LockOptionsError('retry of job', job.status.name, RETRY_REMEDY);
     const [{ time }, afterToken] = [entry, tokenOf(entry)];
     const last = job.events.at(-1);
     if (last) {
@@ -120,20 +158,14 @@ export class JobOverview {
     return job.record;
   }
 
-  /** @param by undefined resumes the job. Returns undefined if there is no job with this name. */
-  async setPause(name: string, by: string | undefined): Promise<JobRecord | undefined> {
-    const job = await this.#find(name);
-    if (!job) return undefined;
-    const change: Transition = (current, now) =>
-      by === undefined ? resumed(current, now) : paused(current, by.slice(0, LONGEST_REQUESTER), now);
-    const record = this.records.change(job.record.label, change);
-    await this.#save(job);
-    if (by !== undefined && isPauseIgnored(job.events)) this.context.log.warn(describeIgnoredPause(name));
-    return record;
-  }
-
   async #find(name: string): Promise<ListedJob | undefined> {
     return (await this.readAll()).find(({ status }) => status.name === name);
+  }
+
+  async #change(job: ListedJob, transition: Transition): Promise<JobRecord> {
+    const record = this.records.change(job.record.label, transition);
+    await this.#save(job);
+    return record;
   }
 
   async #save({ record }: ListedJob): Promise<void> {

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { types } from 'node:util';
 import { formatDuration } from '../common/format-duration.js';
 import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
@@ -15,6 +16,14 @@ export interface JobSchedule {
   readonly timeAfter?: (time: number) => number;
   readonly zone?: string;
   readonly intervalMs?: number;
+  /** Returns the times of another cron expression. Undefined if the scheduler does not accept it. */
+  readonly read?: (text: string, zone: string) => OtherSchedule | undefined;
+}
+
+export interface OtherSchedule {
+  readonly timeAfter: (time: number) => number;
+  /** Whether it is only another spelling of the schedule that has read it. */
+  readonly hasSameTimes: boolean;
 }
 
 /** The text of the schedule of a job that runs only once. */
@@ -49,6 +58,8 @@ export interface Repeat {
   readonly afterToken: number;
   /** Set if a loop is repeated. It has a record for each method that it calls, and one of them asks for the execution. */
   readonly loop?: { readonly recordId: string; readonly execution: number };
+  /** Set if the execution is for a `RequestedRun`. */
+  readonly requestedAt?: number;
   /** Whether that execution has left the marks of the scheduled time. */
   readonly hasFailed?: boolean;
 }
@@ -61,9 +72,12 @@ export interface SchedulerScope {
   readonly tick: Tick;
   /** The scheduled method once it has been called, and the tick for its next call if the last one has thrown. */
   owner?: { readonly method: object; retryTick?: Tick | undefined };
-  /** Resolves with the outcome of the scheduled code. Undefined if that code has returned no promise. */
-  ended?: Promise<PromiseSettledResult<unknown>>;
+  /** Resolves with the outcome of the scheduled code. Undefined unless `runScheduledCode` has called that code. */
+  ended?: Promise<CodeOutcome>;
 }
+
+/** How the code that a scheduler has called has ended. */
+export type CodeOutcome = PromiseSettledResult<unknown> | { readonly status: 'no promise' };
 
 /** A tick, as the code inside of a run sees it. Only one instance runs this code. */
 export interface RunScope {
@@ -86,13 +100,33 @@ export function findSchedulerScope(): SchedulerScope | undefined {
   return scope?.type === 'scheduler' ? scope : undefined;
 }
 
-/** Makes the promise a part of the scheduled code, which has failed if any of its parts rejects. */
-export function addScheduledWork(scope: SchedulerScope, work: PromiseLike<unknown>): void {
-  const earlier = scope.ended;
-  scope.ended = Promise.allSettled([work]).then(async ([result]) => {
-    const first = await earlier;
-    return first?.status === 'rejected' ? first : result;
-  });
+/** Calls code for the current tick, and makes its outcome that of the tick. Returns or throws as the code does. */
+export function runScheduledCode<T>(code: () => T): T {
+  const scope = findSchedulerScope();
+  if (!scope) return code();
+  try {
+    const result = code();
+    if (!types.isPromise(result)) {
+      addOutcome(scope, { status: 'no promise' });
+      return result;
+    }
+    addOutcome(
+      scope,
+      Promise.allSettled([result]).then(([outcome]) => outcome),
+    );
+    // A new promise, so that a rejection stays unhandled if the scheduler does not handle it.
+    return result.then() as T;
+  } catch (reason) {
+    addOutcome(scope, { status: 'rejected', reason });
+    throw reason;
+  }
+}
+
+/** The first outcome is that of the application, and later ones are those of wrappers or further callbacks. */
+function addOutcome(scope: SchedulerScope, outcome: CodeOutcome | Promise<CodeOutcome>): void {
+  scope.ended = Promise.all([scope.ended, outcome]).then(([first, next]) =>
+    next.status === 'rejected' ? next : (first ?? next),
+  );
 }
 
 /** What the decorators of a method say about its runs. */
@@ -175,6 +209,7 @@ export interface JobLock {
   readonly key: string;
   readonly fencingToken: number;
   readonly loss: Error | undefined;
+  readonly signal: AbortSignal;
   readonly isReleased: boolean;
   readonly isTransferred: boolean;
   renew(): Promise<void>;
@@ -207,9 +242,12 @@ export interface RunOutcome {
  * Why the method of a job was not called, although its lock was not refused.
  * - `done`: a mark or the record shows that another instance has had the run.
  * - `waiting`: `catchUp` has to run an earlier time first.
+ * - `started before`: a call without `catchUp` has started on another instance, and was not completed.
+ * - `unscheduled`: an operator has asked for a time that the job does not have.
  * - `not repeated`: `catchUp` repeats the loop for another method.
  */
-export type SkipReason = 'done' | 'paused' | 'waiting' | 'false start' | 'not repeated';
+export type SkipReason =
+  'done' | 'paused' | 'waiting' | 'false start' | 'started before' | 'unscheduled' | 'not repeated';
 
 /** What has become of one call of the method of a job. */
 export type CallOutcome =

@@ -3,6 +3,7 @@ import { JOB_KINDS } from './job-kind.js';
 import type { Job, JobContext, JobHost, JobLock, JobSchedule, JobTrigger, Switch } from './job.js';
 import { recordIdOf } from './record/job-record.js';
 import type { ScheduledJob } from './record/job-transitions.js';
+import { withStoredSpelling } from './record/replaced-schedules.js';
 import { findFormerNames } from './storage/compatibility.js';
 import type { JobRecords } from './storage/job-records.js';
 
@@ -79,9 +80,10 @@ export class OwnJobs {
     return hasChangingKey ? { ...job, variant: undefined, hasChangingKey } : job;
   }
 
-  /** Returns the job with the schedule of a tick, as transitions and events take it. */
+  /** Returns the job with its schedule, in the spelling that its record has for these times. */
   scheduled(job: Job, schedule: JobSchedule): ScheduledJob {
-    return { job, schedule };
+    const record = this.records.find(recordIdOf(job))?.record;
+    return { job, schedule: record ? withStoredSpelling(record, schedule) : schedule };
   }
 
   activityOf(job: JobLabel): Activity {
@@ -108,8 +110,7 @@ export class OwnJobs {
     const correctionMs = Math.round(this.context.store.clockCorrection?.() ?? 0);
     return [
       {
-        job,
-        schedule,
+        ...this.scheduled(job, schedule),
         trigger,
         hasOwnZone,
         refusal: activity.refusal,

@@ -27,6 +27,7 @@ import { JobOutages } from './running/job-outages.js';
 import { Loops } from './running/loops.js';
 import { MethodSteps } from './running/method-steps.js';
 import { OverlappingRuns } from './running/overlapping-runs.js';
+import { RequestSteps } from './running/request-steps.js';
 import { describeDoubleRegistration, describeEveryInstance, describeRepeatedCall } from './running/run-messages.js';
 import { isFromMonitor, type JobInvocation, type RunContext } from './running/run-steps.js';
 import { ScheduledRun } from './running/scheduled-run.js';
@@ -108,8 +109,10 @@ export class ScheduledJobs {
     const job = this.#parts.ownJobs.place(described);
     const scope = findSchedulerScope();
     const call: JobInvocation = { job, tick, scope, keys, settings, callback };
-    if (!JOB_KINDS[job.kind].isLoop)
-      return new ScheduledRun(this.#runs, call, new MethodSteps(this.#runs, call)).start();
+    if (!JOB_KINDS[job.kind].isLoop) {
+      const Steps = tick.repeat?.requestedAt === undefined ? MethodSteps : RequestSteps;
+      return new ScheduledRun(this.#runs, call, new Steps(this.#runs, call)).start();
+    }
     const loop = this.#loops.join(job, scope!);
     if (!loop) return { type: 'skipped', reason: 'not repeated' };
     // If `catchUp` repeats the loop, each of its calls is made as in the first execution.
@@ -180,6 +183,13 @@ export class ScheduledJobs {
   /** Records the decision of an operator about the incomplete run of a job. */
   async decide(name: string, decision: Decision['kind'], scheduledAt: Date | undefined): Promise<boolean> {
     const record = await this.#parts.overview.decide(name, decision, scheduledAt);
+    if (record) this.#monitor.check(record.label, 0);
+    return record !== undefined;
+  }
+
+  /** Records that an operator asks for a run for this time. Returns false if there is no job with this name. */
+  async request(name: string, scheduledAt: Date): Promise<boolean> {
+    const record = await this.#parts.overview.request(name, scheduledAt);
     if (record) this.#monitor.check(record.label, 0);
     return record !== undefined;
   }

@@ -271,8 +271,17 @@ export class LockManager {
    * @returns whether the job has such a run
    * @throws LockUnavailableError; LockOptionsError unless the job is a `@Cron` method that runs once for each time.
    */
-  retryJob(name: string, scheduledAt?: Date): Promise<boolean> {
-    return this.scheduledJobs.decide(name, 'retry', scheduledAt);
+  retryJob(name: string, scheduledAt?: Date): Promise<boolean>;
+  /**
+   * Asks for a run for any scheduled time that has passed: one that was given up, one in a pause, or one that is done
+   * already. An instance that has the job starts it once, and `jobs()` shows it. Resolves when the request is stored.
+   * @returns whether there is a job with this name
+   * @throws as above, and LockOptionsError if the time has not passed, or if its run has not ended.
+   */
+  retryJob(name: string, options: { readonly at: Date }): Promise<boolean>;
+  retryJob(name: string, time?: Date | { readonly at: Date }): Promise<boolean> {
+    if (typeof time === 'object' && time !== null && 'at' in time) return this.scheduledJobs.request(name, time.at);
+    return this.scheduledJobs.decide(name, 'retry', time);
   }
 
   /** Like `retryJob`, but marks the run as resolved: it is neither reported nor repeated any more. */

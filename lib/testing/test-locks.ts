@@ -1,7 +1,7 @@
 import { AssertionError } from 'node:assert';
 import { toMs, type Duration } from '../common/duration.js';
 import type { Runtime } from '../common/runtime.js';
-import { runWithTick, type Tick } from '../jobs/job.js';
+import { runScheduledCode, runWithTick, type Tick } from '../jobs/job.js';
 import { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
 import { PostponedError, type QueueJob } from '../nest/calls/postponed-job.js';
@@ -74,12 +74,14 @@ export class TestLocks {
    * The method gets its `@ScheduledTime()`, and is skipped if its run for this time is done.
    */
   async runScheduled<T>(time: Date | string, call: () => Promise<T>): Promise<T | undefined> {
-    return runWithTick(tickAt(time), call);
+    return runWithTick(tickAt(time), () => runScheduledCode(call));
   }
 
   /** Like `runScheduled`, but as another attempt, as after a crash. The method also runs if it has completed before. */
   async repeatScheduled<T>(time: Date | string, call: () => Promise<T>): Promise<T | undefined> {
-    return runWithTick({ ...tickAt(time), repeat: { reason: 'test', afterToken: ++this.repeats } }, call);
+    return runWithTick({ ...tickAt(time), repeat: { reason: 'test', afterToken: ++this.repeats } }, () =>
+      runScheduledCode(call),
+    );
   }
 
   /**

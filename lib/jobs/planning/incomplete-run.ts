@@ -1,11 +1,20 @@
 import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { DATE_SCHEDULE } from '../job.js';
-import { findTime, isInPause, isSettled, scheduleIdOf, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import {
+  findTime,
+  isInPause,
+  isSettled,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+  type Obstacle,
+} from '../record/job-record.js';
 import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
+import { isOpenRequest } from '../record/requested-runs.js';
 import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEntry } from '../record/time-entry.js';
 
-/** The latest scheduled time of a job, if it has no completed run. */
+/** A scheduled time that a job still owes, usually the latest one. */
 export interface IncompleteRun {
   /** For an `@Interval` method, the start of the run. */
   readonly scheduledAt: Date;
@@ -26,8 +35,22 @@ export interface IncompleteRun {
   readonly otherSchedule?: string;
   /** How often the job has started for this time. */
   readonly attempts: number;
-  /** Why an instance will start another attempt: the option `catchUp`, or `retryJob()`. Undefined if none will. */
-  readonly retry?: 'catchUp' | 'requested';
+  /**
+   * Why an instance will start an attempt. Undefined if none will.
+   * - `catchUp`: the option asks for it.
+   * - `requested`: an operator has asked for it with `retryJob()`.
+   * - `delayed`: an instance has waited for the lock store since the scheduled time, and still tries.
+   */
+  readonly retry?: 'catchUp' | 'requested' | 'delayed';
+  /**
+   * Why an attempt does not start, although `catchUp` or an operator asks for it:
+   * - `hanging`: the previous attempt has lost its lock and has not returned, and no other instance takes over.
+   * - `unscheduled`: the requested time is not a scheduled time of the job.
+   * - `unknown`: no attempt has started for two minutes, although the key is free.
+   */
+  readonly blockedBy?: 'hanging' | 'unscheduled' | 'unknown';
+  /** An operator has asked for this time with `retryJob(name, { at })`. Until the run starts, `result` is `missed`. */
+  readonly requested?: true;
   /** `retryJob()` can't start this job: it is an `@Interval` method, or has a date, or its own `once` or `oncePerTick`. */
   readonly resolveOnly?: true;
 }
@@ -71,22 +94,70 @@ export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun
 
 /** Returns undefined if the time is completed, resolved, or still running. */
 export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun | undefined {
-  const { time, state, executions, aliveUntil = 0 } = entry;
-  if (state === 'running' || state === 'done' || isSettled(record, entry) || now < aliveUntil) return undefined;
-  // What a lost loop leaves behind are missing calls.
-  const result = entry.type === 'loop' && state === 'lost' ? 'missed' : state;
+  const { time, state, executions } = entry;
+  if (state === 'running' || state === 'done' || !isIncomplete(record, entry, now)) return undefined;
   const otherSchedule = describeOtherSchedule(record, entry, now);
-  const run = {
+  return {
     scheduledAt: new Date(time),
-    result,
+    // What a lost loop leaves behind are missing calls.
+    result: entry.type === 'loop' && state === 'lost' ? 'missed' : state,
     ...(entry.type === 'unstarted' && entry.cause && state === 'missed' && { cause: entry.cause }),
     ...(otherSchedule && { otherSchedule }),
     attempts: executions,
+    ...toOutlook(record, entry, findRetry(record, entry, now)),
+    ...(!canRetry(record) && { resolveOnly: true }),
   };
-  const hasDate = record.schedules[0]?.text === DATE_SCHEDULE;
-  const catchUp = isCaughtUp(record, entry, now) && { retry: 'catchUp' as const };
-  if (!JOB_KINDS[record.label.kind].hasOneRun || hasDate) return { ...run, ...catchUp, resolveOnly: true };
-  return isRequested(record, entry) ? { ...run, retry: 'requested' } : { ...run, ...catchUp };
+}
+
+/** Returns why an instance starts this time again. Both the planner and all reports take their answer from here. */
+export function findRetry(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun['retry'] {
+  if (!isIncomplete(record, entry, now)) return undefined;
+  if (canRetry(record) && isRequested(record, entry)) return 'requested';
+  if (isCaughtUp(record, entry, now)) return 'catchUp';
+  return now < (entry.aliveUntil ?? 0) ? 'delayed' : undefined;
+}
+
+/** Whether an operator can ask for a run of this job. */
+export function canRetry({ label, schedules }: JobRecord): boolean {
+  return JOB_KINDS[label.kind].hasOneRun && schedules[0]?.text !== DATE_SCHEDULE;
+}
+
+/** Returns why a start for this entry or request does not come, if an instance has found that out. */
+export function findObstacle(
+  { obstacle }: JobRecord,
+  { time, at }: Pick<TimeEntry, 'time' | 'at'>,
+): Obstacle['reason'] | undefined {
+  return obstacle?.time === time && obstacle.at > at ? obstacle.reason : undefined;
+}
+
+/** Returns the first request for an earlier time that has a problem, or else the first one that waits. */
+export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
+  const open = record.requests?.filter((each) => isOpenRequest(each) && each.state !== 'running') ?? [];
+  const request = open.find(({ state }) => state !== 'waiting') ?? open[0];
+  if (!request) return undefined;
+  const { time, state } = request;
+  const run = { scheduledAt: new Date(time), requested: true } as const;
+  if (state === 'failed' || state === 'lost') return { ...run, result: state, attempts: 1 };
+  const outlook = state === 'waiting' ? toOutlook(record, request, 'requested') : { blockedBy: 'unscheduled' as const };
+  return { ...run, result: 'missed', attempts: 0, ...outlook };
+}
+
+function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean {
+  if (entry.state === 'running' || isSettled(record, entry)) return false;
+  // An instance that waits for the store has not started the run, so its time stays visible.
+  const isDelayed = entry.type === 'unstarted' || (entry.type === 'method' && entry.state === 'lost');
+  return isDelayed || now >= (entry.aliveUntil ?? 0);
+}
+
+/** A start that does not come is not promised any more. */
+function toOutlook(
+  record: JobRecord,
+  owed: Pick<TimeEntry, 'time' | 'at'>,
+  retry: IncompleteRun['retry'],
+): Pick<IncompleteRun, 'retry' | 'blockedBy'> {
+  if (!retry) return {};
+  const blockedBy = findObstacle(record, owed);
+  return blockedBy ? { blockedBy } : { retry };
 }
 
 function describeOtherSchedule(record: JobRecord, { state, schedule }: TimeEntry, now: number): string | undefined {

@@ -4,6 +4,7 @@ import type { JobSchedule, TimedTick } from '../job.js';
 import { asRepeatSeesIt } from '../record/changing-keys.js';
 import {
   findTime,
+  hasCommonTimes,
   isInPause,
   isPaused,
   isSettled,
@@ -11,8 +12,8 @@ import {
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
-import { hasCommonTimes } from '../record/job-transitions.js';
 import { findOtherInCharge } from '../record/replaced-schedules.js';
+import { findRequests } from '../record/requested-runs.js';
 import {
   asLost,
   handoversOf,
@@ -22,7 +23,14 @@ import {
   type MethodEntry,
   type TimeEntry,
 } from '../record/time-entry.js';
-import { decidingEntry, latestEntry, owedEntries, toIncompleteRun, type IncompleteRun } from './incomplete-run.js';
+import {
+  decidingEntry,
+  findRetry,
+  latestEntry,
+  owedEntries,
+  toIncompleteRun,
+  type IncompleteRun,
+} from './incomplete-run.js';
 
 /** How often all jobs are read. */
 export const IDLE_CHECK_MS = 60_000;
@@ -45,9 +53,14 @@ export interface ActiveJob {
   readonly doneBefore: number;
 }
 
+/** An execution that holds a key. */
+export type Holding = Pick<MethodEntry, 'token' | 'key' | 'holder' | 'at'>;
+
 export interface Plan {
   /** The execution that this instance can start. */
   readonly start: TimedTick | undefined;
+  /** The entry or the request whose start is due on any instance. A person is told if that start does not come. */
+  readonly due: Pick<TimeEntry, 'time' | 'at'> | undefined;
   /** The problem of the latest scheduled time. */
   readonly incomplete: IncompleteRun | undefined;
   /** The problems of earlier times. After their report, the times before `settledBefore` are settled. */
@@ -55,7 +68,7 @@ export interface Plan {
   readonly earlierEntries: readonly TimeEntry[];
   readonly settledBefore: number;
   /** The executions that are lost if their lock ends. */
-  readonly running: readonly MethodEntry[];
+  readonly running: readonly Holding[];
   /** When to read the record again. Infinity if the next read of all jobs is enough. */
   readonly checkAt: number;
 }
@@ -71,26 +84,33 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const earlierEntries = [...earlierTimes]
     .map((time) => decidingEntry(entries, time))
     .filter((entry) => toIncompleteRun(record, entry, now));
+  const [request] = findRequests(record, 'waiting');
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
     // A tick has found no way to start, but another instance still can.
     ...record.times.map(({ time, executions }) => (executions === 0 ? time + START_GRACE_MS : Infinity)),
-    active && !isPaused(record) && (next || (latest && awaitsOperator(record, latest, now)))
+    active && !isPaused(record) && (next || request || (latest && awaitsOperator(record, latest, now)))
       ? now + URGENT_CHECK_MS
       : Infinity,
     (next && retryTimeOf(next)) ?? Infinity,
   ];
-  const toStart = findOwnRepeat(record, active?.key, now);
   return {
-    start: active && toStart && !isPaused(record) ? toRepeat(record, toStart, active.schedule, now) : undefined,
+    start: active && !isPaused(record) ? findStart(record, active, now) : undefined,
+    due: isPaused(record) ? undefined : findDue(record, now),
     incomplete,
     earlier: earlierEntries.map((entry) => toIncompleteRun(record, entry, now)!),
     earlierEntries,
     settledBefore,
-    running: entries.filter((entry) => entry.type === 'method').filter(({ state }) => state === 'running'),
+    running: findHoldings({ ...record, times: entries }),
     checkAt: Math.min(...checks.filter((at) => at > now)),
   };
+}
+
+/** Returns the executions that are lost if their lock ends. */
+export function findHoldings(record: JobRecord): Holding[] {
+  const entries = record.times.filter((entry) => entry.type === 'method').filter(({ state }) => state === 'running');
+  return [...entries, ...findRequests(record, 'running')];
 }
 
 /** Whether a pause keeps the job from starting for this time. */
@@ -116,13 +136,13 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   if (!JOB_KINDS[record.label.kind].hasOneRun || tick.isSimulated) return true;
   if (!found) return reason === undefined || reason === 'decorator';
   const entry = asLost(found);
-  const incomplete = toIncompleteRun(record, entry, now);
+  const retry = findRetry(record, entry, now);
   if (reason === 'decorator') return !isSettled(record, entry);
-  if (!incomplete) return false;
+  if (!toIncompleteRun(record, entry, now)) return false;
   // A run for a later time may have covered the work, for example in another time zone.
   if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
-  if (reason !== undefined) return incomplete.retry === reason && tokenOf(entry) === tick.repeat!.afterToken;
-  if (entry.executions === 0 || incomplete.retry === 'catchUp') return true;
+  if (reason !== undefined) return retry === reason && tokenOf(entry) === tick.repeat!.afterToken;
+  if (entry.executions === 0 || retry === 'catchUp') return true;
   // Without `catchUp`, an execution is handed over only if its method was not called.
   const hasNotStarted = handoversOf(entry) === entry.executions;
   return (mayRerun || hasNotStarted) && entry.state === 'lost' && entry.catchUpUntil === undefined;
@@ -136,10 +156,36 @@ function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry
 function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
   const latestTime = latestEntry(record, now)?.time;
   return owedEntries(record, now).find(
-    (entry) =>
-      (entry.time === latestTime || isInBacklog(record, entry)) &&
-      toIncompleteRun(record, entry, now)?.retry === 'catchUp',
+    (entry) => (entry.time === latestTime || isInBacklog(record, entry)) && findRetry(record, entry, now) === 'catchUp',
   );
+}
+
+/** The times that the job owes come before the earlier ones that an operator has asked for. */
+function findStart(record: JobRecord, { key, schedule }: ActiveJob, now: number): TimedTick | undefined {
+  const entry = findOwnRepeat(record, key, now);
+  const repeat = entry && toRepeat(record, entry, schedule, now);
+  const [request] = findRequests(record, 'waiting');
+  if (repeat || !request || !schedule.timeAfter) return repeat;
+  const { time, requestedAt } = request;
+  return {
+    time,
+    nextTime: schedule.timeAfter(time),
+    schedule,
+    repeat: { reason: 'requested', afterToken: 0, requestedAt },
+  };
+}
+
+/** Nothing is due while an execution runs, or during the pause after an error. */
+function findDue(record: JobRecord, now: number): Plan['due'] {
+  if (record.times.some(({ state }) => state === 'running') || findRequests(record, 'running').length > 0)
+    return undefined;
+  const latest = latestEntry(record, now);
+  const isRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
+  const entry = findNextCatchUp(record, now) ?? (isRequested ? latest : undefined);
+  if (!entry) return findRequests(record, 'waiting')[0];
+  // The report about a loop can come from any of its entries.
+  const at = Math.max(...record.times.filter(({ time }) => time === entry.time).map((each) => each.at));
+  return now < Math.max(entry.time, retryTimeOf(entry) ?? 0) ? undefined : { time: entry.time, at };
 }
 
 /** Returns the entry that an instance with this key would repeat. It leaves the runs of other regions to their instances. */
@@ -151,14 +197,14 @@ function findOwnRepeat(record: JobRecord, key: string | undefined, now: number):
 
 function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, now: number): TimedTick | undefined {
   const [{ time }, afterToken, retryAt = 0] = [entry, tokenOf(entry), retryTimeOf(entry)];
-  const reason = toIncompleteRun(record, entry, now)?.retry;
-  if (!reason || !schedule.timeAfter || now < time) return undefined;
+  const reason = findRetry(record, entry, now);
+  if (!reason || reason === 'delayed' || !schedule.timeAfter || now < time) return undefined;
   const nextTime = schedule.timeAfter(time);
   // A request can be for a run of an earlier schedule, whose next time says nothing.
   if (reason === 'requested') return { time, nextTime, schedule, repeat: { reason, afterToken } };
   const isInTurn = isInBacklog(record, entry)
     ? !record.times.some((other) => other.time < time && other.state === 'running')
-    : now < nextTime;
+    : now < nextTime || isInPause(record, nextTime);
   if (!isInTurn || now < retryAt) return undefined;
   // A frequent job does not wait, because its later times would have to wait too.
   if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsOtherSchedule(record, now)) return undefined;

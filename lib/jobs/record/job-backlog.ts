@@ -1,13 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
-import {
-  isInPause,
-  isSameSchedule,
-  scheduleIdOf,
-  START_GRACE_MS,
-  type JobRecord,
-  type ScheduleName,
-} from './job-record.js';
+import { scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
@@ -50,18 +43,6 @@ export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: nu
     return merge(record, [{ times: [{ ...last, time, catchUpUntil: last.catchUpUntil! - last.time + time }] }], now);
   }
   return undefined;
-}
-
-/** Returns the first time that an earlier schedule with `times: 'all'` still owed when this one took over. */
-export function findLeftBacklog(record: JobRecord, own: ScheduleName): { text: string; time: number } | undefined {
-  const stored = record.schedules.find((each) => isSameSchedule(each, own));
-  const previous = record.schedules.toSorted((one, other) => (other.lastRun ?? 0) - (one.lastRun ?? 0))[0];
-  if (!stored || previous === stored || previous?.lastRun === undefined || !previous.catchesUpAll) return undefined;
-  const waiting = record.times.find((entry) => isWaiting(entry) && entry.schedule === scheduleIdOf(previous));
-  const { text, nextAt = Infinity } = previous;
-  const time = waiting?.time ?? nextAt;
-  const tookOverAt = stored.returnedAt ?? stored.since;
-  return time + START_GRACE_MS <= tookOverAt && !isInPause(record, time) ? { text, time } : undefined;
 }
 
 /** Returns the entry without its window, so that the time is reported and not caught up. */

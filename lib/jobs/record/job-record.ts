@@ -1,4 +1,5 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
+import { JOB_KINDS } from '../job-kind.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
@@ -68,6 +69,33 @@ export interface AbandonedRun {
   readonly isResolved?: boolean | undefined;
 }
 
+/** If two copies of a record have different states for one request, the later state in this list counts. */
+export const REQUEST_STATES = ['waiting', 'running', 'lost', 'unscheduled', 'failed', 'done', 'resolved'] as const;
+export const MOST_REQUESTS = 10;
+
+/** A run that an operator has asked for, for a time that has no place in `times` any more. It starts at most once. */
+export interface RequestedRun {
+  readonly time: number;
+  readonly requestedAt: number;
+  readonly state: (typeof REQUEST_STATES)[number];
+  /** When it has started, or else when it was requested. */
+  readonly at: number;
+  /** The fencing token of its execution, or 0. */
+  readonly token: number;
+  /** The key and the process are stored only while it runs. */
+  readonly key?: string | undefined;
+  readonly holder?: string | undefined;
+}
+
+export const OBSTACLE_REASONS = ['hanging', 'unknown'] as const;
+
+/** An instance has found that a run does not start again, although it should. Any later entry of its time ends that. */
+export interface Obstacle {
+  readonly at: number;
+  readonly time: number;
+  readonly reason: (typeof OBSTACLE_REASONS)[number];
+}
+
 export interface JobRecord {
   readonly label: JobLabel & { readonly at: number };
   /** The one that was confirmed last comes first. Empty if the job is not registered. */
@@ -85,6 +113,9 @@ export interface JobRecord {
   readonly pause?: Pause | undefined;
   /** The last run that was given up. */
   readonly abandoned?: AbandonedRun | undefined;
+  /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
+  readonly requests?: readonly RequestedRun[] | undefined;
+  readonly obstacle?: Obstacle | undefined;
 }
 
 type PausedTime = Pick<Pause, 'since' | 'until'>;
@@ -111,6 +142,11 @@ export function emptyRecord({ id, variant, name, kind, key, hasChangingKey, give
 /** Returns the entry of a scheduled time itself, and not of one of its calls. */
 export function findTime({ times }: JobRecord, time: number): RunEntry | undefined {
   return times.find((entry): entry is RunEntry => entry.time === time && entry.type !== 'call');
+}
+
+/** A loop with an interval has no common times either. */
+export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
+  return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
 
 export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): boolean {

@@ -9,6 +9,7 @@ import {
   emptyRecord,
   findSuspensions,
   findTime,
+  hasCommonTimes,
   isPaused,
   isSameSchedule,
   isSuspended,
@@ -16,6 +17,7 @@ import {
   START_GRACE_MS,
   type Decision,
   type JobRecord,
+  type Obstacle,
   type RecordedSchedule,
   type RecordPart,
   type ScheduleName,
@@ -210,6 +212,34 @@ export function withEntry(record: JobRecord, entry: TimeEntry, now: number): Job
   return isDone && last.token !== tokenOf(entry) ? record : merge(record, [{ times: [entry] }], now);
 }
 
+/**
+ * The store was unavailable at this time, and the method has not been called.
+ * @param aliveUntil until when this instance tries again. Undefined if it has given up.
+ */
+export function delayed(
+  record: JobRecord,
+  own: ScheduledJob,
+  time: number,
+  aliveUntil: number | undefined,
+  now: number,
+): JobRecord {
+  const entry = findTime(record, time) ?? newEntry(record, own, time, now);
+  const change = { aliveUntil, at: Math.max(entry.at + 1, now) };
+  if (entry.type === 'unstarted') return withEntry(record, { ...entry, ...change, cause: 'unavailable' }, now);
+  const hasNotStarted = entry.state === 'lost' && entry.handovers === entry.executions;
+  return hasNotStarted ? withEntry(record, { ...entry, ...change }, now) : record;
+}
+
+/** A start that is due for this entry or request has not come. */
+export function blocked(
+  record: JobRecord,
+  { time, at }: Pick<TimeEntry, 'time' | 'at'>,
+  reason: Obstacle['reason'],
+  now: number,
+): JobRecord {
+  return merge(record, [{ obstacle: { at: Math.max(at + 1, nextStamp(record, now)), time, reason } }], now);
+}
+
 export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: number): JobRecord {
   return merge(record, [{ decision: { ...decision, at: nextStamp(record, now) } }], now);
 }
@@ -244,11 +274,6 @@ export function emptied(record: JobRecord): JobRecord {
     schedules: record.schedules.map(({ text, zone, lastRun }) => ({ text, zone, lastRun, since: 0, seenAt: 0 })),
     times: record.times.map((entry) => ({ ...entry, catchUpUntil: undefined })),
   };
-}
-
-/** A loop with an interval has no common times either. */
-export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
-  return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
 
 /** A schedule is not registered if the store has lost it, or if only a wrong clock has confirmed it. */
@@ -414,7 +439,8 @@ function overdueTime({ timeAfter }: JobSchedule, now: number, durationMs: number
 }
 
 /** Returns a time that makes a new fact replace those in the record, also if clocks differ a little. */
-function nextStamp({ label, schedules, success, decision, pause, forgottenAt }: JobRecord, now: number): number {
-  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, pause?.at, forgottenAt];
+export function nextStamp(record: JobRecord, now: number): number {
+  const { label, schedules, success, decision, pause, obstacle, forgottenAt } = record;
+  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, pause?.at, obstacle?.at, forgottenAt];
   return Math.max(now, ...stamps.map((stamp = 0) => stamp + 1));
 }

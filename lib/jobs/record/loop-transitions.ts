@@ -1,4 +1,4 @@
-import { LOOP_LEASE_MS } from '../job-kind.js';
+import { RUN_LEASE_MS } from '../job-kind.js';
 import { findTime, type JobRecord } from './job-record.js';
 import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
 import { handoversOf, type CallEntry, type LoopEntry } from './time-entry.js';
@@ -66,6 +66,6 @@ function toLoopEntry(record: JobRecord, { own, time, execution }: LoopExecution,
     state: 'running',
     executions: execution,
     handovers: last ? handoversOf(last) : 0,
-    aliveUntil: now + LOOP_LEASE_MS,
+    aliveUntil: now + RUN_LEASE_MS,
   };
 }

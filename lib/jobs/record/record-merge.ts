@@ -2,14 +2,19 @@ import {
   CLOCK_TOLERANCE_MS,
   findTime,
   isSettled,
+  MOST_REQUESTS,
+  REQUEST_STATES,
   type JobRecord,
   type RecordedSchedule,
   type RecordPart,
+  type RequestedRun,
 } from './job-record.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
 const MOST_SCHEDULES = 4;
 const MOST_PAST_TIMES = 5;
+/** A backlog also needs the first and the last of its waiting times, and of those that it has given up. */
+const MOST_PAST_TIMES_WITH_BACKLOG = 12;
 const MOST_FUTURE_TIMES = 3;
 const MOST_CALLS = 5;
 const MOST_KEYS = 5;
@@ -23,7 +28,9 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
   const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
-  const latestFact = <Name extends 'success' | 'decision' | 'pause' | 'abandoned'>(name: Name): JobRecord[Name] => {
+  const latestFact = <Name extends 'success' | 'decision' | 'pause' | 'abandoned' | 'obstacle'>(
+    name: Name,
+  ): JobRecord[Name] => {
     const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
     return highest(facts, ({ at }) => [at]) as JobRecord[Name];
   };
@@ -33,6 +40,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     .flatMap((part) => part.schedules ?? [])
     .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
   const times = all.flatMap((part) => part.times ?? []);
+  const requests = all.flatMap((part) => part.requests ?? []);
   const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   const merged: JobRecord = {
     label: {
@@ -53,6 +61,8 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     decision: latestFact('decision'),
     pause: latestFact('pause'),
     abandoned: latestFact('abandoned'),
+    requests: mergeRequests(requests.filter(({ requestedAt }) => requestedAt >= forgottenAt)),
+    obstacle: latestFact('obstacle'),
   };
   return compact(merged, now);
 }
@@ -66,6 +76,14 @@ function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[]
   // Short-lived schedules, such as those of canaries, must not push out the schedule that does the work.
   const working = highest(schedules, ({ lastRun = 0, seenAt }) => [lastRun, seenAt]);
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
+}
+
+function mergeRequests(copies: readonly RequestedRun[]): RequestedRun[] | undefined {
+  if (copies.length === 0) return undefined;
+  return groupBy(copies, ({ time }) => String(time))
+    .map((same) => highest(same, ({ requestedAt, state }) => [requestedAt, REQUEST_STATES.indexOf(state)])!)
+    .sort((one, other) => one.requestedAt - other.requestedAt || one.time - other.time)
+    .slice(-MOST_REQUESTS);
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
@@ -91,7 +109,8 @@ function compact(record: JobRecord, now: number): JobRecord {
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ executions }) => executions > 0);
   const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
-  const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, MOST_PAST_TIMES));
+  const mostTimes = record.schedules[0]?.catchesUpAll ? MOST_PAST_TIMES_WITH_BACKLOG : MOST_PAST_TIMES;
+  const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, mostTimes));
   const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
   const times = [
     ...past.filter(({ time }) => time >= settledBefore),

@@ -1,10 +1,24 @@
+import type { JobSchedule, OtherSchedule } from '../job.js';
 import type { TimeAfter } from '../scheduled-times.js';
-import { isSameSchedule, isSuspended, type JobRecord, type RecordedSchedule, type ScheduleName } from './job-record.js';
+import {
+  hasCommonTimes,
+  isInPause,
+  isSameSchedule,
+  isSuspended,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+  type RecordedSchedule,
+  type ScheduleName,
+} from './job-record.js';
 
 /*
  * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
  * them is in charge: the one with the last run, or before the first run, the one that was registered first.
  */
+
+/** An instance has checked its jobs within this time after its start. */
+const FIRST_CHECK_MS = 60_000;
 
 /**
  * Whether another schedule has had the job since this one was last seen. That is so unless it is the current one or in
@@ -18,7 +32,7 @@ export function isReplaced(record: JobRecord, schedule: RecordedSchedule, timeAf
 
 /** Returns the schedule in charge, if that is not the current one. */
 export function findOtherInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
-  const inCharge = record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
+  const inCharge = findScheduleInCharge(record, now);
   return inCharge === record.schedules[0] ? undefined : inCharge;
 }
 
@@ -39,6 +53,57 @@ export function findOffSchedules(record: JobRecord, own: ScheduleName, now: numb
   // Only an instance with that schedule can add the times that it has missed until now.
   const owesTime = (other: RecordedSchedule): boolean => isInCharge(record, other, now) && other.nextAt! <= now;
   return others.filter((other) => !owesTime(other));
+}
+
+/** Two spellings of the same times are one schedule, so an instance uses the one that the record knows. */
+export function withStoredSpelling({ schedules }: JobRecord, own: JobSchedule): JobSchedule {
+  const [stored] = schedules
+    .filter((each) => isSameSchedule(each, own) || readSchedule(own, each)?.hasSameTimes)
+    .sort((one, other) => (other.lastRun ?? 0) - (one.lastRun ?? 0) || one.since - other.since);
+  return stored && !isSameSchedule(stored, own) ? { ...own, text: stored.text, zone: stored.zone! } : own;
+}
+
+/** Whether the time is one of this schedule, or of another one that the record has. */
+export function isScheduledTime({ schedules }: JobRecord, own: JobSchedule, time: number): boolean {
+  return [own, ...schedules.map((each) => readSchedule(own, each))].some(
+    (each) => each?.timeAfter?.(time - 1) === time,
+  );
+}
+
+/** Returns the first time that the previous schedule still owed when this one took over. */
+export function findLeftTime(
+  record: JobRecord,
+  own: ScheduleName,
+  now: number,
+): { text: string; time: number } | undefined {
+  const stored = record.schedules.find((each) => isSameSchedule(each, own));
+  if (!stored) return undefined;
+  const tookOverAt = stored.returnedAt ?? stored.since;
+  // The first run of a new schedule can come before the first check of its instance.
+  const hasJustRun = now - tookOverAt < FIRST_CHECK_MS && (stored.lastRun ?? 0) >= tookOverAt - START_GRACE_MS;
+  const schedules = record.schedules.map((each) =>
+    each === stored && hasJustRun ? { ...each, lastRun: undefined } : each,
+  );
+  const previous = findScheduleInCharge({ ...record, schedules }, now);
+  if (!previous || isSameSchedule(previous, own)) return undefined;
+  const unstarted = record.times.filter(
+    ({ executions, schedule }) => executions === 0 && schedule === scheduleIdOf(previous),
+  );
+  const isOwed = (time: number): boolean =>
+    time + START_GRACE_MS <= tookOverAt &&
+    !isInPause(record, time) &&
+    !(record.decision?.kind === 'resolved' && record.decision.time === time) &&
+    !record.requests?.some((request) => request.time === time);
+  const time = [...unstarted.map((entry) => entry.time), previous.nextAt ?? Infinity].find(isOwed);
+  return time === undefined || !hasCommonTimes(record, previous) ? undefined : { text: previous.text, time };
+}
+
+function readSchedule(own: JobSchedule, { text, zone }: ScheduleName): OtherSchedule | undefined {
+  return zone === undefined ? undefined : own.read?.(text, zone);
+}
+
+function findScheduleInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
+  return record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
 }
 
 function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {

@@ -24,8 +24,8 @@ export interface EntryBase {
    */
   readonly backlog?: number | undefined;
   /**
-   * Until this time, code that holds no lock can still complete the run: a loop, or a decorator that repeats a failed
-   * method.
+   * Until this time, code that holds no lock can still complete the run: a loop, a decorator that repeats a failed
+   * method, or an instance that waits for the store.
    */
   readonly aliveUntil?: number | undefined;
 }

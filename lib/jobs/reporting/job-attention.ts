@@ -27,7 +27,8 @@ export function toAttention(
   const frequent = runsAgainSoon(record, time);
   // An instance without the job knows only that another one has just planned the next execution.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
-  const healsItself = frequent || isRepeated;
+  // No later run replaces one that an operator has asked for.
+  const healsItself = (frequent && !incomplete?.requested) || isRepeated || incomplete?.retry === 'delayed';
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
   return { hasJob, isFrequent: frequent, needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff) };
 }

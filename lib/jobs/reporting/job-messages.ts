@@ -2,6 +2,7 @@ import { formatTime } from '../../common/errors.js';
 import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
+import { MOST_REQUESTS } from '../record/job-record.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
 
@@ -28,10 +29,22 @@ export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
   return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
 }
 
+const OBSTACLES = {
+  hanging:
+    'It does not start again, because that attempt has lost its lock and has not returned. Restart its process, and let the method stop when its signal aborts.',
+  unknown:
+    'It should start again, but has not for two minutes, although its key is free. Look for errors in the log of the instances, and for a decorator or `waitForCompletion` that keeps the call from the method. The instances keep trying.',
+  unscheduled:
+    'It does not start, because that is not a scheduled time of the job. Check the time zone, and ask again.',
+};
+
 /** Returns why the run is incomplete, and whether it will be repeated. */
 export function explainIncomplete({ incomplete, runs }: JobStatus): string {
-  const { attempts, retry, result, otherSchedule } = incomplete!;
+  const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
+  if (retry === 'delayed')
+    return 'it is delayed, because the lock store was unavailable. An instance keeps trying to start it.';
   const cause = explainCause(runs, incomplete!);
+  if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
   if (retry === 'catchUp' && result === 'failed')
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
   if (retry === 'catchUp' && otherSchedule)
@@ -45,13 +58,15 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
 
 /** Returns sentences that each begin with a space. */
 function adviseOnIncomplete(job: ReportedJob, flags: string): string {
-  const { retry, resolveOnly } = job.incomplete!;
+  const { retry, blockedBy, requested, resolveOnly } = job.incomplete!;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
+  if (retry === 'delayed') return '';
+  if (blockedBy) return ` To give this run up, run \`${command} --resolve\`.`;
   if (isUnattended(job))
     return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
   if (retry) return job.hasJob ? '' : ` ${removal}`;
-  if (job.isFrequent && !job.overdue) return ' The job runs again within minutes.';
+  if (job.isFrequent && !job.overdue && !requested) return ' The job runs again within minutes.';
   const isOff = job.nextAt === undefined;
   const action =
     resolveOnly || isOff
@@ -71,10 +86,14 @@ const MISS_CAUSES = {
 };
 
 function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): string {
-  const { result, attempts, resolveOnly, cause } = incomplete;
+  const { result, attempts, requested, resolveOnly, cause } = incomplete;
+  if (requested && attempts === 0) return 'an operator has asked for it.';
   if (result === 'missed' && resolveOnly && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
   const { pod, pid, error, key } = findRun(runs, incomplete) ?? {};
+  // A loop that throws between its calls has no run in the history.
+  if (result === 'failed' && resolveOnly && pod === undefined)
+    return 'it has failed, or the job that calls it has thrown before its last call. The log of the instances has the error.';
   const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
   return {
@@ -148,12 +167,19 @@ export function describeRecovery(name: string): string {
   return `The scheduled job ${name} runs again.`;
 }
 
-/** For a time that is not the latest one any more, so that neither `catchUp` nor a retry starts it. */
-export function describeEarlierRun({ name, runs }: JobStatus, incomplete: IncompleteRun): string {
-  const { scheduledAt, retry, result, attempts } = incomplete;
+/** Returns what to do about a time that only an operator can still start. */
+function adviseOnEarlierTime(name: string, time: number, canRetry: boolean, flags: string): string {
+  const byHand = 'call the method yourself with that time';
+  if (!canRetry) return byHand;
+  return `run \`${commandFor(name, flags)} --retry --at ${new Date(time).toISOString()}\`, or ${byHand}`;
+}
+
+/** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
+export function describeEarlierRun({ name, runs }: JobStatus, incomplete: IncompleteRun, flags: string): string {
+  const { scheduledAt, retry, result, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
-  const advice = `${check}If later runs do not cover its work, call the method yourself with that time.`;
+  const advice = `${check}If later runs do not cover its work, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
   if (retry === 'requested')
     return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
   const run = findRun(runs, incomplete);
@@ -164,11 +190,35 @@ export function describeEarlierRun({ name, runs }: JobStatus, incomplete: Incomp
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause} It does not start again, because a later scheduled time has come. ${advice}`;
 }
 
-export function describeLeftBacklog(name: string, schedule: string, time: number): string {
+/** Follows `describeEarlierRun` if that run stands for several. */
+export function describeFurtherMisses(until: number): string {
+  return `The same applies to each later time before ${formatTime(new Date(until))}.`;
+}
+
+/** Scheduled times that follow each other, and that have had no run. */
+export interface GivenUpTimes {
+  readonly name: string;
+  readonly first: number;
+  readonly canRetry: boolean;
+}
+
+export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, last: number, flags: string): string {
+  const times = [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
   return (
-    `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(time))} until the change have had no run, and this instance does not catch them up. ` +
-    'Unless an instance with that schedule runs them, call the method yourself with each of these times.'
+    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It starts a time only inside of \`within\`, at most 100 of a downtime, and none that another schedule may have covered. ` +
+    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times.`
   );
+}
+
+export function describeLeftTimes({ name, first, canRetry }: GivenUpTimes, schedule: string, flags: string): string {
+  return (
+    `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(first))} until the change have had no run, and this instance does not catch them up. ` +
+    `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times.`
+  );
+}
+
+export function describeFullRequests(oldestTime: number): string {
+  return `a job keeps ${MOST_REQUESTS} requests, and the one for ${formatTime(new Date(oldestTime))} is still open. Wait for its run, or resolve it.`;
 }
 
 export function describePause({ name, paused }: JobStatus): string {

@@ -1,5 +1,11 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { findAbandonedRun, findIncompleteRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
+import {
+  findAbandonedRun,
+  findIncompleteRun,
+  findRequestedRun,
+  latestEntry,
+  type IncompleteRun,
+} from '../planning/incomplete-run.js';
 import {
   isInPause,
   isPaused,
@@ -57,8 +63,8 @@ export interface JobStatus {
   /** No run has succeeded for two periods and a minute, and no operator has resolved the latest one. */
   readonly overdue: boolean;
   /**
-   * Set if the latest scheduled time has no completed run, and none is running. With `times: 'all'`, it can also be the
-   * last earlier run that was given up.
+   * Set if the latest scheduled time has no completed run, and none is running. Otherwise, it can be an earlier time that
+   * an operator has asked for, or with `times: 'all'`, the last earlier run that was given up.
    */
   readonly incomplete?: IncompleteRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
@@ -100,7 +106,8 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const nextAt = isSuspended(record, current) ? undefined : current.nextAt;
   const runs = runsOf(events);
   const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
-  const incomplete = withLostCall(findIncompleteRun(record, now), runs) ?? findAbandonedRun(record);
+  const incomplete =
+    withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record) ?? findAbandonedRun(record);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
   // An interval has no later times that would end the effect of the decision.
@@ -159,7 +166,8 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
 
 /** The first time of a job has no run before it that would reveal it. */
 function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun | undefined): readonly MissedTimes[] {
-  if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0) return missed;
+  if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0 || incomplete.requested)
+    return missed;
   return [{ result: 'missed', scheduledAt: incomplete.scheduledAt }];
 }
 

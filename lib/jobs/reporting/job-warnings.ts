@@ -1,14 +1,16 @@
 import { isFrequent, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
-import type { IncompleteRun } from '../planning/incomplete-run.js';
-import { findLeftBacklog } from '../record/job-backlog.js';
+import { canRetry, type IncompleteRun } from '../planning/incomplete-run.js';
 import { isPaused, isSameSchedule, type JobRecord, type ScheduleName } from '../record/job-record.js';
-import { describeDifference } from '../record/replaced-schedules.js';
+import { describeDifference, findLeftTime } from '../record/replaced-schedules.js';
+import type { TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
   describeCloseRuns,
   describeEarlierRun,
-  describeLeftBacklog,
+  describeFurtherMisses,
+  describeGivenUpTimes,
+  describeLeftTimes,
   describeMissedJobs,
   describeProblem,
   describeRecovery,
@@ -18,7 +20,7 @@ import {
 } from './job-messages.js';
 
 /** A record has fewer times than this. */
-const REMEMBERED_TIMES = 10;
+const REMEMBERED_TIMES = 20;
 
 /** What one check has found out about a job. */
 export interface Finding {
@@ -26,6 +28,9 @@ export interface Finding {
   readonly job: WatchedJob;
   /** The incomplete runs before the latest scheduled time. */
   readonly earlier: readonly IncompleteRun[];
+  readonly record: JobRecord;
+  /** Undefined if this instance does not have the job. */
+  readonly timeAfter: TimeAfter | undefined;
 }
 
 /** A problem that this instance has not logged yet. */
@@ -36,16 +41,24 @@ interface News {
   readonly missed?: IncompleteRun | undefined;
 }
 
+interface TimeReport {
+  readonly state: string;
+  /** What a warning has said about the time. `nothing`: a similar warning was logged within an hour. */
+  readonly told: 'nothing' | 'starts again' | 'stays incomplete';
+}
+
 /** What this instance has logged about one job. */
 interface Logged {
   /** Set while the job is overdue. `lastSuccess` is 0 if it has had none. */
   overdue: { readonly lastSuccess: number } | undefined;
   hasZones: boolean;
-  hasLeftBacklog: boolean;
+  hasLeftTimes: boolean;
   /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
   lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
   /** The last report for each scheduled time. */
-  readonly times: Map<number, string>;
+  readonly times: Map<number, TimeReport>;
+  /** The last time of a backlog that was named as given up. */
+  givenUpUntil: number;
   /** For each kind of report, the scheduled time that was logged last. */
   readonly kinds: Map<string, number>;
 }
@@ -115,23 +128,49 @@ export class JobWarnings {
   }
 
   /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */
-  reportLeftBacklog(id: string, record: JobRecord, schedule: JobSchedule): void {
+  reportLeftTimes(id: string, name: string, record: JobRecord, schedule: JobSchedule, now: number): void {
     const logged = this.#loggedOf(id);
-    const left = logged.hasLeftBacklog ? undefined : findLeftBacklog(record, schedule);
+    const left = logged.hasLeftTimes ? undefined : findLeftTime(record, schedule, now);
     if (!left) return;
-    logged.hasLeftBacklog = true;
-    this.context.log.warn(describeLeftBacklog(record.label.name, left.text, left.time));
+    logged.hasLeftTimes = true;
+    const times = { name, first: left.time, canRetry: canRetry(record) };
+    this.context.log.warn(describeLeftTimes(times, left.text, this.context.warnings.commandFlags));
   }
 
-  #findEarlierNews({ id, job, earlier }: Finding): News[] {
+  /** With `times: 'all'`, no later run covers a time, so each one that is given up is named, however frequent the job is. */
+  #findEarlierNews(finding: Finding): News[] {
+    const { job, earlier, record } = finding;
+    const isBacklog = record.schedules[0]?.catchesUpAll === true;
+    const isGivenUp = ({ attempts, retry }: IncompleteRun): boolean =>
+      isBacklog && attempts === 0 && retry !== 'requested';
+    const others = earlier
+      .filter((run) => !isGivenUp(run))
+      .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
+    const logged = this.#loggedOf(finding.id);
+    const times = earlier.filter(isGivenUp).map(({ scheduledAt }) => Number(scheduledAt));
+    const [first, last] = [times[0]!, times.at(-1) ?? 0];
+    if (last <= logged.givenUpUntil) return others;
+    logged.givenUpUntil = last;
+    const givenUp = { name: job.name, first, canRetry: canRetry(record) };
+    return [...others, { job, text: describeGivenUpTimes(givenUp, last, this.context.warnings.commandFlags) }];
+  }
+
+  #toEarlierNews({ id, job, record, timeAfter }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
     const logged = this.#loggedOf(id);
-    return earlier.flatMap((run) => {
-      const isDropped = run.retry === 'requested';
-      if (!isDropped && (logged.times.has(Number(run.scheduledAt)) || hasOtherReport(job, run))) return [];
-      const kind = isDropped ? 'dropped' : run.result;
-      if (!isNews(logged, run, kind, kind)) return [];
-      return { job, text: describeEarlierRun(job, run), missed: !isDropped && isMissed(run) ? run : undefined };
-    });
+    const time = Number(run.scheduledAt);
+    const told = logged.times.get(time)?.told;
+    const isDropped = run.retry === 'requested';
+    const mustBeNamed = told === 'starts again' || (isBacklog && told !== 'stays incomplete');
+    if (!isDropped && !mustBeNamed && (told !== undefined || hasOtherReport(job, run))) return [];
+    const kind = isDropped ? 'dropped' : run.result;
+    if (!isNews(logged, { ...run, retry: undefined }, kind, kind) && !mustBeNamed) return [];
+    logged.times.set(time, { state: kind, told: 'stays incomplete' });
+    // The record has only the first and the last of successive times without a run.
+    const next = record.times.find((entry) => entry.time > time);
+    const hasMore = run.attempts === 0 && next?.executions === 0 && (timeAfter?.(time) ?? Infinity) < next.time;
+    const text = describeEarlierRun(job, run, this.context.warnings.commandFlags);
+    const missed = !isDropped && !mustBeNamed && isMissed(run) ? run : undefined;
+    return [{ job, text: hasMore ? `${text} ${describeFurtherMisses(next.time)}` : text, missed }];
   }
 
   /** A job that is both overdue and incomplete has one problem. */
@@ -139,6 +178,8 @@ export class JobWarnings {
     const logged = this.#loggedOf(id);
     const { overdue, incomplete, paused } = job;
     if (paused) return [];
+    // A run that fails again after a request is news, although its report is the same.
+    if (incomplete?.requested && incomplete.retry) logged.times.delete(Number(incomplete.scheduledAt));
     const lastSuccess = Number(job.lastSuccess ?? 0);
     const wasOverdue = logged.overdue;
     logged.overdue = overdue ? (wasOverdue ?? { lastSuccess }) : undefined;
@@ -147,6 +188,7 @@ export class JobWarnings {
     const isNewRun =
       incomplete !== undefined &&
       incomplete.retry !== 'requested' &&
+      incomplete.retry !== 'delayed' &&
       !hasOtherReport(job, incomplete) &&
       isNews(logged, incomplete, `latest ${incomplete.result}`, stateOf(incomplete));
     // The warning about the incomplete run of a rare job has had all advice already.
@@ -162,9 +204,10 @@ export class JobWarnings {
     const logged = this.#jobs.get(id) ?? {
       overdue: undefined,
       hasZones: false,
-      hasLeftBacklog: false,
+      hasLeftTimes: false,
       lastCheck: undefined,
       times: new Map(),
+      givenUpUntil: 0,
       kinds: new Map(),
     };
     this.#jobs.set(id, logged);
@@ -177,8 +220,8 @@ function stateOf(run: IncompleteRun): string {
   return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined });
 }
 
-function isMissed({ result, attempts }: IncompleteRun): boolean {
-  return result === 'missed' && attempts === 0;
+function isMissed({ result, attempts, blockedBy }: IncompleteRun): boolean {
+  return result === 'missed' && attempts === 0 && !blockedBy;
 }
 
 /** Overlaps and outages have warnings of their own, and a frequent job that no instance has is overdue soon. */
@@ -187,13 +230,22 @@ function hasOtherReport(job: WatchedJob, { result, cause }: IncompleteRun): bool
 }
 
 /** Another state of a reported time is news. Another time is, unless the same happened to one within an hour of it. */
-function isNews({ times, kinds }: Logged, { scheduledAt }: IncompleteRun, kind: string, state: string): boolean {
-  const time = Number(scheduledAt);
-  const isNew = times.has(time)
-    ? times.get(time) !== state
-    : Math.abs(time - (kinds.get(kind) ?? Infinity)) >= QUIET_MS;
+function isNews(
+  { times, kinds }: Logged,
+  run: { scheduledAt: Date; retry?: string | undefined; requested?: true },
+  kind: string,
+  state: string,
+): boolean {
+  const time = Number(run.scheduledAt);
+  const last = times.get(time);
+  const isNew = last
+    ? last.state !== state
+    : run.requested || Math.abs(time - (kinds.get(kind) ?? Infinity)) >= QUIET_MS;
   if (isNew) kinds.set(kind, time);
-  times.set(time, state);
-  if (times.size > REMEMBERED_TIMES) times.delete(Math.min(...times.keys()));
+  const told = run.retry ? 'starts again' : 'stays incomplete';
+  // The order of the map is that of the reports, because an operator can ask for any earlier time.
+  times.delete(time);
+  times.set(time, { state, told: isNew ? told : (last?.told ?? 'nothing') });
+  if (times.size > REMEMBERED_TIMES) times.delete(times.keys().next().value!);
   return isNew;
 }

@@ -1,11 +1,13 @@
 import { LONGEST_MS } from '../../common/duration.js';
+import { toUnavailableError } from '../../common/errors.js';
 import { markName } from '../job-identity.js';
-import type { CallOutcome, Job, JobLock, SkipReason } from '../job.js';
+import { hasMark, type CallOutcome, type Job, type JobLock, type SkipReason } from '../job.js';
 import { markOwnersOf } from '../storage/compatibility.js';
 import type { RecordedRun } from '../storage/job-events.js';
 import { toEvent } from '../storage/job-history.js';
 import type { Loop } from './loop.js';
 import {
+  ignoresMarks,
   toSkippedCall,
   type Ending,
   type JobInvocation,
@@ -40,12 +42,16 @@ export class CallSteps implements RunSteps {
   /** The lease of the loop covers the delay. */
   delay(): void {}
 
-  async start(lock: JobLock, run: RecordedRun): Promise<Started | SkipReason> {
+  async start(lock: JobLock, run: RecordedRun, marks: readonly string[]): Promise<Started | SkipReason> {
     const { history } = this.jobs;
     const { own } = this.loop;
+    if (this.#mustStartOnce && marks.length > 0 && !(await this.#markStart(lock, marks))) {
+      await this.loop.foundInterrupted(lock.key, marks[0]!);
+      return 'started before';
+    }
     if (lock.loss) throw lock.loss;
     void history.record(own.job.name, 'running', toEvent(own, run.startedAt, run));
-    this.loop.startCall();
+    this.loop.startCall(lock);
     return { run, attempt: this.loop.execution };
   }
 
@@ -70,6 +76,22 @@ export class CallSteps implements RunSteps {
     if (isFoundDone && settings.once !== undefined && tick.time !== undefined) this.loop.foundWorkDone();
     const mustFollow = outcome.type === 'refused' && tick.time !== undefined && !tick.repeat;
     this.loop.finishCall(outcome, mustFollow ? toSkippedCall(this.call, marks) : undefined);
+  }
+
+  get #mustStartOnce(): boolean {
+    const { job, tick } = this.call;
+    return job.catchUpMs === undefined && job.options?.onBusy !== 'rerun' && !ignoresMarks(tick.repeat);
+  }
+
+  /**
+   * The record has no room for the start of each call, so that is a mark. Returns false if the call has it already.
+   * @throws LockUnavailableError
+   */
+  async #markStart(lock: JobLock, marks: readonly string[]): Promise<boolean> {
+    const mark = `start of ${marks.at(-1)}`;
+    if (await hasMark(this.jobs.context, lock.key, mark)) return false;
+    if (await lock.addMark(mark)) return true;
+    throw toUnavailableError(lock.key, 'the lock was lost before the start of the call was stored');
   }
 }
 

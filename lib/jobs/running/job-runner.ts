@@ -55,7 +55,9 @@ export class JobRunner {
   }
 
   async #execute(lock: JobLock, { run, attempt }: Started, marks: readonly string[]): Promise<RunOutcome> {
-    const { context, stopped } = this.jobs;
+    const { context, monitor, stopped } = this.jobs;
+    // The method may never return, so the loss of its lock must not wait for its end.
+    lock.signal.addEventListener('abort', () => lock.loss && monitor.check(this.call.job));
     const { clock } = context.runtime;
     const handOver = (): void => this.steps.handOver();
     const startedAt = clock.monotonic();
@@ -112,7 +114,8 @@ export class JobRunner {
     // Logged as a warning, so that it appears beside the earlier warning about this run. A frequent job can have hundreds.
     const level = isFrequent(time, tick.nextTime) && repeat?.reason === 'catchUp' ? 'debug' : 'warn';
     if (state === 'done' && isFromMonitor(tick)) context.log[level](describeCompletion(job.name, time));
-    if (ending.isHandedOver && job.catchUpMs) context.log.warn(describeHandover(job.name, time));
+    if (ending.isHandedOver && job.catchUpMs && !repeat?.requestedAt)
+      context.log.warn(describeHandover(job.name, time));
     if (state === 'lost' || marks.length === 0) return;
     if (ignoresMarks(repeat)) await Promise.allSettled(marks.map((each) => lock.addMark(each)));
     if (state === 'failed') await this.steps.markFailure(lock, ending, marks).catch(() => undefined);

@@ -1,8 +1,8 @@
 import { LockShutdownError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
-import { LOOP_LEASE_MS } from '../job-kind.js';
+import { RUN_LEASE_MS } from '../job-kind.js';
 import { QUIET_MS } from '../job-periods.js';
-import type { CallOutcome, Job, SchedulerScope, SkipReason } from '../job.js';
+import type { CallOutcome, CodeOutcome, Job, JobLock, SchedulerScope, SkipReason } from '../job.js';
 import { hasEarlierWork, isHeldBack } from '../planning/job-planner.js';
 import { findTime, isInPause, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { reached, succeeded, type ScheduledJob, type Transition } from '../record/job-transitions.js';
@@ -21,13 +21,20 @@ import { isFinalFailure, lockKeyOf } from '../record/time-entry.js';
 import { LONGEST_REQUEST_MS } from '../storage/job-history.js';
 import { ifShort } from '../storage/record-format.js';
 import { findRetryTime } from './retry-time.js';
-import { describeInterruptedCaller, describeOmittedCall } from './run-messages.js';
+import {
+  describeInterruptedCall,
+  describeInterruptedCaller,
+  describeMissingPromise,
+  describeOmittedCall,
+} from './run-messages.js';
 import type { RunContext } from './run-steps.js';
 import type { SkippedCall } from './skipped-calls.js';
 
-const HEARTBEAT_MS = LOOP_LEASE_MS / 3;
+const HEARTBEAT_MS = RUN_LEASE_MS / 3;
 /** A loop that takes longer until its first call records that it has begun. Otherwise its time would count as missed. */
 const PREPARATION_MS = 1000;
+/** Another instance gets this long for a call, also if the loop has already passed its next scheduled time. */
+const SHORTEST_FOLLOW_MS = 60_000;
 
 /** What all loops of an instance share. */
 export interface SharedByLoops {
@@ -45,8 +52,9 @@ export interface SharedByLoops {
  */
 type Phase = 'preparing' | 'working' | 'declined' | 'interrupted' | 'ended';
 
-/** What has become of the calls of a loop on this instance. */
-type CallFact = CallOutcome['type'] | 'succeeded' | 'found done' | 'omitted' | 'handed over' | 'refused by shutdown';
+/** What has happened at least once in a loop on this instance. */
+type LoopFact =
+  'code ended' | CallOutcome['type'] | 'succeeded' | 'found done' | 'omitted' | 'handed over' | 'refused by shutdown';
 
 /**
  * The calls of one method that the code of a scheduled job makes on this instance for one tick. Each instance runs the
@@ -57,9 +65,11 @@ export class Loop {
   readonly execution: number;
   readonly #time: number;
   readonly #admission: Promise<SkipReason | undefined>;
-  readonly #facts = new Set<CallFact>();
+  readonly #facts = new Set<LoopFact>();
   readonly #callCounts = new Map<string, number>();
   readonly #failedKeys = new Set<string | undefined>();
+  /** The locks of the running calls, by their keys. */
+  readonly #locks = new Map<string, JobLock>();
   #phase: Phase = 'preparing';
   /** The calls whose outcome is not known yet. A skipped call counts until its mark is found or reported as missing. */
   #openCalls = 0;
@@ -90,6 +100,7 @@ export class Loop {
   /** Must be called before each call, and be followed by `finishCall`. All calls get the same answer. */
   admitCall(): Promise<SkipReason | undefined> {
     this.#delayMs ??= this.jobs.context.runtime.clock.wall() - this.#time;
+    if (this.#facts.has('code ended')) this.#warnOfMissingPromise();
     this.#openCalls++;
     return this.#admission;
   }
@@ -102,7 +113,8 @@ export class Loop {
   }
 
   /** Makes a shutdown wait for the loop, which holds no lock between its calls. */
-  startCall(): void {
+  startCall(lock: JobLock): void {
+    this.#locks.set(lock.key, lock);
     if (this.#phase !== 'preparing') return;
     const { context, history } = this.jobs;
     this.#phase = 'working';
@@ -116,10 +128,17 @@ export class Loop {
 
   /** Must be called at the end of each call that has run on this instance. Never rejects. */
   async endCall(call: CallResult): Promise<void> {
+    this.#locks.delete(call.key!);
     if (call.state === 'done') this.#noteSuccess();
     else this.#failedKeys.add(call.key);
     // A decorator can repeat a call that has failed.
     if (call.state !== 'done' || this.#failedKeys.delete(call.key)) await this.#recordCall(call);
+  }
+
+  /** Reports a call that has started elsewhere, and has lost its lock without a mark. Never rejects. */
+  async foundInterrupted(key: string, mark: string): Promise<void> {
+    this.#warnOfKey(describeInterruptedCall(this.job.name, key, this.#time));
+    await this.#recordCall({ state: 'lost', token: 0, key, mark });
   }
 
   /** The work that the method names with `once` was done already, so no instance may have a run to show for this time. */
@@ -160,6 +179,8 @@ export class Loop {
     // The execution also counts if the process crashes before its first call.
     if (this.#isRepeated) void this.#admission.then(() => this.#phase === 'preparing' && this.#renewLease());
     const result = await this.scope.ended;
+    if (result) this.#facts.add('code ended');
+    if (result?.status === 'no promise' && this.#delayMs !== undefined) this.#warnOfMissingPromise();
     if (this.#phase === 'preparing' && this.#facts.has('refused') && !this.job.catchUpMs) {
       // The keys can stay taken for long. If another instance has them for this loop, its entry replaces this one.
       this.#cancelHeartbeat?.();
@@ -205,14 +226,16 @@ export class Loop {
     this.#cancelHeartbeat?.();
     if (this.#phase !== 'preparing' && this.#phase !== 'working') return;
     this.#cancelHeartbeat = context.runtime.timers.start(() => this.#renewLease(), HEARTBEAT_MS);
+    // A call that hangs after the end of its lock, as after `maxHold`, must not keep the loop alive.
+    if ([...this.#locks.values()].some(({ loss }) => loss)) return;
     const isWorking = this.#phase === 'working';
     if (isWorking) void history.note(this.own, { kind: 'heartbeat', scheduledAt: this.#time });
     const execution = isWorking || this.#isRepeated ? this.execution : 0;
     void this.#update((record, now) => loopRenewed(record, { ...this.#current, execution }, HEARTBEAT_MS / 2, now));
   }
 
-  /** @param result undefined if the scheduled code has returned no promise */
-  async #end(result: PromiseSettledResult<unknown> | undefined): Promise<void> {
+  /** @param result undefined if the scheduler hides the end of its code */
+  async #end(result: CodeOutcome | undefined): Promise<void> {
     this.#cancelHeartbeat?.();
     if (await this.#admission) return;
     const isRejected = result?.status === 'rejected';
@@ -269,7 +292,8 @@ export class Loop {
       const noted = this.jobs.history.note(this.own, { kind: 'omitted', scheduledAt: this.#time, mark }, key);
       await Promise.all([noted, this.#recordCall({ state: 'missed', token: 0, key, mark })]);
     };
-    return this.jobs.skippedCalls.follow({ ...call, onMissing });
+    const until = Math.max(call.until, this.jobs.context.runtime.clock.wall() + SHORTEST_FOLLOW_MS);
+    return this.jobs.skippedCalls.follow({ ...call, until, onMissing });
   }
 
   async #recordCall({ key, mark, ...call }: CallResult): Promise<void> {
@@ -279,6 +303,10 @@ export class Loop {
     if (further && (isFinalFailure(further) || !isFinalFailure(call))) return;
     const names = further ? { key: FURTHER_CALLS } : { key: ifShort(key), mark: ifShort(key) && ifShort(mark) };
     await this.#update((record, now) => callEnded(record, this.#current, { ...call, ...names }, now));
+  }
+
+  #warnOfMissingPromise(): void {
+    this.jobs.warnOnce(describeMissingPromise(this.job.name));
   }
 
   /** Logs all keys of one scheduled time, and then none for an hour. */

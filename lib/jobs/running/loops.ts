@@ -16,7 +16,8 @@ export class Loops {
   /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
   ticked(scope: SchedulerScope): void {
     const { time, caller, isFalseStart, repeat } = scope.tick;
-    if (time === undefined || caller === undefined || isFalseStart) return;
+    // With `waitForCompletion`, the scheduler has ticks for which it calls no code.
+    if (time === undefined || caller === undefined || isFalseStart || !scope.ended) return;
     const variant = toVariant(caller);
     for (const { job } of this.jobs.ownJobs.all) {
       const isDue = !repeat || repeat.loop?.recordId === recordIdOf(job);

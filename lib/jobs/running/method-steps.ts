@@ -1,12 +1,13 @@
 import { LockBusyError, LockShutdownError, toUnavailableError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
 import { holderOf, markName } from '../job-identity.js';
-import { JOB_KINDS, LOOP_LEASE_MS } from '../job-kind.js';
+import { JOB_KINDS, RUN_LEASE_MS } from '../job-kind.js';
 import type { CallOutcome, JobLock, Repeat, SkipReason } from '../job.js';
 import { hasEarlierWork, isHeldBack, mayStart } from '../planning/job-planner.js';
 import { asRepeatSeesIt, findRunsWithOtherKeys, withoutOtherKeys } from '../record/changing-keys.js';
-import { recordIdOf, START_GRACE_MS } from '../record/job-record.js';
+import { findTime, recordIdOf, START_GRACE_MS } from '../record/job-record.js';
 import {
+  delayed,
   ended,
   foundDone,
   handedOver,
@@ -61,10 +62,9 @@ export class MethodSteps implements RunSteps {
     return { names: markOwnersOf(job, id, formerNames).map((name) => markName(name, time)), rememberForMs: 0 };
   }
 
-  delay(): void {
-    const { job, tick } = this.call;
-    // The time can count as missed while this instance still tries.
-    this.jobs.ownJobs.activityOf(job).refusal = { time: tick.time!, cause: 'unavailable' };
+  /** The monitor writes this when the store responds, so that no instance calls the time missed while this one tries. */
+  delay(pauseMs: number): void {
+    this.#noteDelay(this.jobs.history.now + pauseMs + RUN_LEASE_MS);
   }
 
   async start(lock: JobLock, run: RecordedRun, marks: readonly string[]): Promise<Started | SkipReason> {
@@ -118,7 +118,7 @@ export class MethodSteps implements RunSteps {
     const decoratorEnded = state === 'failed' && job.isWrapped ? scope?.ended : undefined;
     if (!decoratorEnded) return this.#update(end);
     // A failure is final only when the decorator has given up. Its next execution has a higher token, and replaces both.
-    const pending = { ...entry, aliveUntil: history.now + LOOP_LEASE_MS };
+    const pending = { ...entry, aliveUntil: history.now + RUN_LEASE_MS };
     const written = this.#update((record, now) => ended(record, pending, state, now));
     void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(job));
     return written;
@@ -212,6 +212,7 @@ export class MethodSteps implements RunSteps {
     const { history, ownJobs, skippedCalls } = this.jobs;
     const { job, settings } = this.call;
     if (error instanceof LockShutdownError) return;
+    if (findTime(this.jobs.records.of(job).record, time)?.aliveUntil) this.#noteDelay(undefined);
     // The record shows the time as missed, unless the store has lost it during the outage.
     if (!(error instanceof LockBusyError)) return this.#recordMiss(time, job.catchUpMs, 'unavailable');
     ownJobs.activityOf(job).refusal = { time, cause: 'busy' };
@@ -221,6 +222,12 @@ export class MethodSteps implements RunSteps {
     if (!job.catchUpMs || !mayHaveRunUnrecorded(error, time, settings.minHoldMs ?? 0)) return;
     void history.note(this.#own, { kind: 'unclear', scheduledAt: time });
     this.#recordMiss(time, undefined, 'busy');
+  }
+
+  #noteDelay(until: number | undefined): void {
+    const { job, tick } = this.call;
+    this.jobs.records.change(job, (record, now) => delayed(record, this.#own, tick.time!, until, now));
+    this.jobs.monitor.changed(job);
   }
 
   /** Any run for this time replaces the entry. */

@@ -64,6 +64,24 @@ export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time:
     return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
   return (
     fact +
-    'To outlast other work with this key, or a crashed holder, give its @WithLock a `wait` longer than that work and the `ttl`. A call that has crashed then starts again.'
+    'To outlast other work with this key, give its @WithLock a `wait` longer than that work. A call that has crashed starts again only with `catchUp`.'
   );
+}
+
+export function describeInterruptedCall(name: string, key: string, time: number): string {
+  return (
+    `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} has started before, and was interrupted. Without \`catchUp\`, it does not start again. ` +
+    'Check what was done. If work is left, call the method yourself with that time.'
+  );
+}
+
+export function describeMissingPromise(name: string): string {
+  return (
+    `The scheduled job that calls ${name} does not wait for these calls. So it counts as done too early, and after a crash or an error, its remaining calls are neither reported nor caught up. ` +
+    'Let the @Cron method or `onTick` return the promise of its work, as in `onTick: () => this.billAll()`, and await each call.'
+  );
+}
+
+export function describeSkipByHand(name: string, situation: string): string {
+  return `Skipped a call of ${name} that the scheduler has not made, and nothing repeats it. ${situation} To get an error for a refused lock instead, give its @WithLock \`onBusy: 'throw'\`.`;
 }

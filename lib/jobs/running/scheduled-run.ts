@@ -99,7 +99,9 @@ export class ScheduledRun {
       : lasting(Math.max(job.options?.retryFor ?? 0, LONGEST_WAIT_MS));
     const rememberForMs = Math.max(usualMs, job.catchUpMs ? lasting(job.catchUpMs) : 0, marks.rememberForMs);
     // A failed run has its marks already.
-    const name = ignoresMarks(repeat) ? { once: `${aliases[0]} after ${repeat!.afterToken}` } : { once, aliases };
+    const name = ignoresMarks(repeat)
+      ? { once: `${aliases[0]} after ${repeat!.requestedAt ?? repeat!.afterToken}` }
+      : { once, aliases };
     return { ...name, usesFirstKeyOnly: keys.length === 1, rememberForMs, reentrant: false };
   }
 

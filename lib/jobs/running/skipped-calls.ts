@@ -7,12 +7,14 @@ import type { RunObserver } from './run-observer.js';
 export interface SkippedCall {
   readonly keys: JobKeys;
   readonly mark: string;
-  /** The next scheduled time. */
+  /** Until then, the holder of the key has time to complete the call. */
   readonly until: number;
   onDone?(): void;
-  /** @param isHeld whether the holder may still do the work, which this instance can't wait for because it shuts down */
+  /** @param isHeld whether the holder may still do the work, although this instance does not wait for it any longer */
   onMissing?(isHeld: boolean): Promise<void>;
 }
+
+type CallState = 'done' | 'held' | 'missing' | 'unknown';
 
 /** Waits until the keys of skipped calls are free, and looks for their marks. */
 export class SkippedCalls {
@@ -38,22 +40,23 @@ export class SkippedCalls {
       await pause(context.runtime, WATCH_MS, stopped, true);
       let isAvailable = true;
       for (const [call, end] of this.#calls) {
-        let isSettled = context.runtime.clock.wall() >= call.until;
-        if (!isSettled && isAvailable) isSettled = await this.#settle(call).catch(() => (isAvailable = false));
-        if (!isSettled && !stopped.aborted) continue;
+        // After one failure, the other calls of this round don't wait for the store.
+        const state: CallState = isAvailable ? await this.#findState(call).catch(() => 'unknown' as const) : 'unknown';
+        isAvailable = state !== 'unknown';
+        const isOpen = state === 'held' || state === 'unknown';
+        if (isOpen && !stopped.aborted && context.runtime.clock.wall() < call.until) continue;
+        if (state === 'done') call.onDone?.();
+        else await call.onMissing?.(isOpen);
         this.#calls.delete(call);
         end();
       }
     }
   }
 
-  /** Returns false if the holder of the key may still complete the call. */
-  async #settle(call: SkippedCall): Promise<boolean> {
-    const { locked, released } = await this.context.capabilities.require('inspect').inspect(call.keys[0]);
-    const isHeld = locked && !released;
-    if (await isWorkDone(this.context, call.keys, call.mark)) call.onDone?.();
-    else if (isHeld && !this.stopped.aborted) return false;
-    else await call.onMissing?.(isHeld);
-    return true;
+  /** The key is read first, because its holder writes the mark before the release. */
+  async #findState({ keys, mark }: SkippedCall): Promise<CallState> {
+    const { locked, released } = await this.context.capabilities.require('inspect').inspect(keys[0]);
+    if (await isWorkDone(this.context, keys, mark)) return 'done';
+    return locked && !released ? 'held' : 'missing';
   }
 }

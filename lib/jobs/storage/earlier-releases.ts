@@ -1,6 +1,6 @@
 import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
 import { holderOf } from '../job-identity.js';
-import { JOB_KINDS, LOOP_LEASE_MS } from '../job-kind.js';
+import { JOB_KINDS, RUN_LEASE_MS } from '../job-kind.js';
 import {
   CLOCK_TOLERANCE_MS,
   scheduleIdOf,
@@ -182,6 +182,6 @@ function importCalls(events: JobEvents, time: number, record: JobRecord): Stored
   );
   if (!lastSign || notesOf(events, time, 'finished').length > 0)
     return [{ ...base, state: 'done' }, ...problems, ...ends];
-  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? LOOP_LEASE_MS : 0);
+  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? RUN_LEASE_MS : 0);
   return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems, ...ends];
 }

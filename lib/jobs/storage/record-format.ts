@@ -1,6 +1,17 @@
 import type { JobLabel } from '../job-identity.js';
 import { isJobKind, type JobKind } from '../job-kind.js';
-import type { AbandonedRun, Decision, JobRecord, Pause, RecordedSchedule, RecordPart } from '../record/job-record.js';
+import {
+  OBSTACLE_REASONS,
+  REQUEST_STATES,
+  type AbandonedRun,
+  type Decision,
+  type JobRecord,
+  type Obstacle,
+  type Pause,
+  type RecordedSchedule,
+  type RecordPart,
+  type RequestedRun,
+} from '../record/job-record.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
@@ -73,6 +84,20 @@ const ITEMS = {
     executions: Number.isInteger,
     isResolved: isFlag,
   } satisfies Fields<AbandonedRun>,
+  request: {
+    time: isTime,
+    requestedAt: isTime,
+    state: (value) => REQUEST_STATES.some((state) => state === value),
+    at: isTime,
+    token: Number.isFinite,
+    key: optional(isText),
+    holder: optional(isText),
+  } satisfies Fields<RequestedRun>,
+  obstacle: {
+    at: isTime,
+    time: isTime,
+    reason: (value) => OBSTACLE_REASONS.some((reason) => reason === value),
+  } satisfies Fields<Obstacle>,
   success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,
   schedule: {
     text: isText,
@@ -115,7 +140,7 @@ export function ifShort(text: string | undefined): string | undefined {
 
 /** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
-  const { label, times, decision, pause, abandoned, success, schedules } = record;
+  const { label, times, decision, pause, abandoned, requests = [], obstacle, success, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -126,6 +151,8 @@ export function encodeRecord(record: JobRecord): string[] {
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
+    ...requests.map((request) => encodeItem('request', { ...request, key: ifShort(request.key) })),
+    ...(obstacle ? [encodeItem('obstacle', obstacle)] : []),
     ...(success ? [encodeItem('success', success)] : []),
     ...schedules.map((schedule) => encodeItem('schedule', schedule)),
     encodeItem('limits', record),
@@ -167,6 +194,9 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
       return { times: [fromStoredEntry(fields as StoredEntry, kind)] };
     case 'schedule':
       return { schedules: [fields as RecordedSchedule] };
+    case 'request':
+      return { requests: [fields as RequestedRun] };
+    case 'obstacle':
     case 'decision':
     case 'pause':
     case 'abandoned':

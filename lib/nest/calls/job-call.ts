@@ -3,6 +3,7 @@ import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../co
 import { parallelOption, toKeys } from '../../common/lock-key.js';
 import { JOB_KINDS } from '../../jobs/job-kind.js';
 import { currentTick, type SkipReason, type Tick, type TickScope } from '../../jobs/job.js';
+import { describeSkipByHand } from '../../jobs/running/run-messages.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import type { HeldLock } from '../../locks/holding/held-lock.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
@@ -20,6 +21,8 @@ const SKIP_REASONS: Record<SkipReason, string> = {
   paused: 'it is paused',
   waiting: '`catchUp` runs an earlier time first',
   'false start': 'no run is due when the clocks change',
+  'started before': 'it has started before and was interrupted',
+  unscheduled: 'the requested time is not one of its schedule',
   'not repeated': '`catchUp` repeats its loop for another method',
 };
 
@@ -84,17 +87,19 @@ export class JobCall {
 
   /** Logs why the method was not called, although the lock was not refused. */
   reportSkip(): void {
-    logger.debug(
-      `Skipped ${this.#name}, because ${this.#skipReason ? SKIP_REASONS[this.#skipReason] : 'its work is done'}.`,
-    );
+    const reason = this.#skipReason ? SKIP_REASONS[this.#skipReason] : 'its work is done';
+    if (this.#isByHand) logger.warn(describeSkipByHand(this.#name, `The reason: ${reason}.`));
+    else logger.debug(`Skipped ${this.#name}, because ${reason}.`);
   }
 
   /** Logs that the refused call of a job is skipped, or throws `error` if the caller must know about it. */
   skipOrThrow(error: unknown): void {
     const [name, jobs, tick] = [this.#name, this.#jobs, this.#tick];
     if (this.method.onBusy === 'throw') throw removeAdvice(error);
-    if (error instanceof LockBusyError) {
-      this.storeResponded();
+    if (error instanceof LockBusyError) this.storeResponded();
+    if (this.#isByHand && (error instanceof LockBusyError || error instanceof LockUnavailableError)) {
+      logger.warn(describeSkipByHand(name, error instanceof LockBusyError ? error.situation : error.message));
+    } else if (error instanceof LockBusyError) {
       if (tick && jobs?.reportOverlap(name, tick, error)) return;
       logger.debug(`Skipped ${name}, because its lock is taken. ${error.situation}`);
     } else if (error instanceof LockShutdownError) {
@@ -111,6 +116,12 @@ export class JobCall {
   /** Returns the refusal of a call that is no job, without advice that would make each instance repeat scheduled work. */
   withSafeAdvice(error: unknown): unknown {
     return this.#runsOnEachInstance ? removeAdvice(error) : error;
+  }
+
+  /** The application has called a scheduled method itself. No other instance makes that call, and no record has it. */
+  get #isByHand(): boolean {
+    const { schedule } = roleOf(this.method);
+    return schedule !== undefined && this.#tick === undefined && this.#jobs !== undefined;
   }
 
   get #mayBeMeantToRunOnce(): boolean {

@@ -1,11 +1,11 @@
-import { types } from 'node:util';
 import {
-  addScheduledWork,
   DATE_SCHEDULE,
   findSchedulerScope,
+  runScheduledCode,
   runWithTick,
   type JobSchedule,
   type JobTrigger,
+  type OtherSchedule,
   type SchedulerScope,
   type Switch,
   type Tick,
@@ -47,6 +47,8 @@ export interface CronTime {
   /** Returns the six fields, each as `*` or a list of numbers. */
   toJSON(): readonly string[];
 }
+
+const WEEK_MS = 604_800_000;
 
 type CronSchedule = JobSchedule & { readonly zoned?: ZonedSchedule | undefined };
 
@@ -156,12 +158,7 @@ function isKnownCronTime(cronTime: Partial<CronTime> | undefined): boolean {
 function observeEnd(callbacks: NonNullable<CronJob['_callbacks']>): void {
   for (const [index, callback] of callbacks.entries()) {
     callbacks[index] = function (...args) {
-      const result = callback.apply(this, args);
-      const scope = findSchedulerScope();
-      if (!scope || !types.isPromise(result)) return result;
-      addScheduledWork(scope, result);
-      // A new promise, so that a rejection stays unhandled if the scheduler does not handle it.
-      return result.then();
+      return runScheduledCode(() => callback.apply(this, args));
     };
   }
 }
@@ -184,7 +181,7 @@ export function tickAt(cronTime: CronTime, startedAt: number, schedule = toSched
  * by two hours, as in Antarctica/Troll.
  */
 export function enforceSchedule(cronTime: CronTime): CronSchedule {
-  const schedule = toSchedule(cronTime);
+  const schedule = withReader(cronTime, toSchedule(cronTime));
   const { zoned } = schedule;
   if (!zoned) return schedule;
   const sendAt = cronTime.sendAt.bind(cronTime);
@@ -196,6 +193,38 @@ export function enforceSchedule(cronTime: CronTime): CronSchedule {
     return Date.now() < dueAt && dueAt < planned.toMillis() ? planned.plus(dueAt - planned.toMillis()) : planned;
   };
   return schedule;
+}
+
+/** Adds `read`, which parses the stored schedules of a job with the same version of `cron`. */
+function withReader(cronTime: CronTime, own: CronSchedule): CronSchedule {
+  const Time = cronTime.constructor as new (text: string, zone?: string, utcOffset?: number) => CronTime;
+  const parse = (text: string, zone: string): OtherSchedule | undefined => {
+    try {
+      const other = Number.isFinite(Number(zone)) ? new Time(text, undefined, Number(zone)) : new Time(text, zone);
+      const timeAfter = toSchedule(other).timeAfter!;
+      const hasSameFields = other.toJSON().join(' ') === cronTime.toJSON().join(' ');
+      return {
+        timeAfter,
+        hasSameTimes: hasSameFields && (zone === own.zone || agreeForAYear(timeAfter, own.timeAfter!)),
+      };
+    } catch {
+      // Any process can have written the text.
+      return undefined;
+    }
+  };
+  const results = new Map<string, OtherSchedule | undefined>();
+  const read = (text: string, zone: string): OtherSchedule | undefined => {
+    const name = `${text} in ${zone}`;
+    if (!results.has(name)) results.set(name, parse(text, zone));
+    return results.get(name);
+  };
+  return own.timeAfter ? { ...own, read } : own;
+}
+
+/** Two zones whose clocks change on different days differ for at least a week. */
+function agreeForAYear(one: TimeAfter, other: TimeAfter): boolean {
+  const weeks = Array.from({ length: 53 }, (_, week) => Date.now() + week * WEEK_MS);
+  return weeks.every((time) => one(time) === other(time));
 }
 
 function toSchedule(cronTime: CronTime): CronSchedule {

@@ -1,7 +1,7 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { toVariant } from '../../jobs/job-identity.js';
-import { intervalSchedule, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
+import { intervalSchedule, runScheduledCode, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
 import { describeMethod } from '../locked-method.js';
 import { instancesOf, type NestModule } from './container.js';
 import { observeCronJob, type CronJob, type CronListener } from './cron-job.js';
@@ -17,6 +17,8 @@ interface Registry {
 
 interface Explorer {
   lookupSchedulers(instance: object, method: string): unknown;
+  /** Returns a function that calls the method, and logs its error instead of throwing it. */
+  wrapFunctionInTryCatchBlocks?(method: (...args: unknown[]) => unknown, instance: object): unknown;
 }
 
 interface CronOptions {
@@ -33,6 +35,9 @@ interface Orchestrator {
 
 const UNOBSERVED_METHODS =
   'A locked `@Interval` method can run on each instance in turn, and missed runs are neither reported nor caught up.';
+
+const UNOBSERVED_ERRORS =
+  'A `@Cron` method that throws between its calls of a method with `oncePerTick` counts as done.';
 
 const MOST_CALLERS = 2000;
 
@@ -140,6 +145,7 @@ export class SchedulerObserver {
       if (known.length < added.length) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
       return known;
     };
+    this.observeErrors(explorer);
     this.silentExplorers.add(explorer);
     explorer.lookupSchedulers = (instance, method) => {
       const result = lookupSchedulers(instance, method);
@@ -159,6 +165,14 @@ export class SchedulerObserver {
       for (const [name, job] of newJobs) this.startWhenObserved(name, job);
       return result;
     };
+  }
+
+  /** The scheduler catches the errors of a method, so its job would seem to have succeeded. */
+  private observeErrors(explorer: Explorer): void {
+    const wrap = explorer.wrapFunctionInTryCatchBlocks?.bind(explorer);
+    if (!wrap) return this.warnOnce('@nestjs/schedule', UNOBSERVED_ERRORS);
+    explorer.wrapFunctionInTryCatchBlocks = (method, instance) =>
+      wrap((...args) => runScheduledCode(() => toNativePromise(method.apply(instance, args))), instance);
   }
 
   /**
@@ -200,6 +214,11 @@ function findRegistry(module: NestModule): Registry | undefined {
 
 function findInstance<T>(module: NestModule, ...members: string[]): T | undefined {
   return instancesOf([module]).find((instance) => members.every((member) => member in instance)) as T | undefined;
+}
+
+/** The scheduler awaits any object with `then`. Returns other results as they are. */
+function toNativePromise(result: unknown): unknown {
+  return typeof (result as PromiseLike<unknown> | undefined)?.then === 'function' ? Promise.resolve(result) : result;
 }
 
 /** False for a `Map`, whose entries `Object.entries` would not find. */

@@ -1,4 +1,5 @@
 import { expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
@@ -44,7 +45,7 @@ it('The page on scheduled jobs shows a job that can be repeated, and its test', 
   );
 });
 
-it('The page on scheduled jobs shows a schedule from the configuration that is caught up', async () => {
+async function startReports() {
   const snippets = new Snippets('docs/scheduled-jobs.md');
   await snippets.write();
   const { ReportsService } = await snippets.claim('class ReportsService').load<any>();
@@ -55,10 +56,35 @@ it('The page on scheduled jobs shows a schedule from the configuration that is c
   }).compile();
   onTestFinished(() => Promise.all([app.close(), snippets.remove()]).then(() => log.mockRestore()));
   await app.init();
+  return { app, log, reports: app.get(ReportsService) };
+}
+
+it('The page on scheduled jobs shows a schedule from the configuration that is caught up', async () => {
+  const { app, log } = await startReports();
   await app.get(TestLocks).catchUp('ReportsService.send', '2d', { caller: 'reports' });
   expect(log.mock.calls.flat()).toEqual(
     ['30', '31'].flatMap((day) =>
       ['north', 'south'].map((tenant) => `Report of ${tenant} for 2029-12-${day}T03:00:00.000Z`),
     ),
   );
+});
+
+it('The page on scheduled jobs shows a loop that finishes the other tenants, and reports each one that fails', async () => {
+  const { app, log, reports } = await startReports();
+  const errors = jest.spyOn(Logger, 'error').mockReturnValue();
+  onTestFinished(async () => errors.mockRestore());
+  reports.tenants.unshift('east', 'west');
+  log.mockImplementation((line: string) => {
+    if (/east|west/.test(line)) throw new RangeError('no account');
+  });
+  await app.get(TestLocks).catchUp('ReportsService.send', '1d', { caller: 'reports' });
+  const [job] = await app.get(LockManager).jobs();
+  expect(job!.incomplete).toMatchObject({ result: 'failed' });
+  expect(job!.runs.map(({ key, result }) => `${key} ${result}`).sort()).toEqual([
+    'report:east failed',
+    'report:north done',
+    'report:south done',
+    'report:west failed',
+  ]);
+  expect(errors.mock.calls.flat()).toEqual(['east', 'west'].map((tenant) => expect.stringContaining(tenant)));
 });

@@ -4,6 +4,7 @@ import { configuration } from './advice/configuration.js';
 import { incompleteRuns } from './advice/incomplete-runs.js';
 import { findMessageSources } from './advice/message-sources.js';
 import { readMessages } from './advice/operator.js';
+import { owedTimes } from './advice/owed-times.js';
 import { stoppedJobs } from './advice/stopped-jobs.js';
 import { twoSchedules } from './advice/two-schedules.js';
 
@@ -24,6 +25,7 @@ const EXEMPT = [
 
 describe('A report ends, and no work is done twice, after', () => {
   incompleteRuns();
+  owedTimes();
   stoppedJobs();
   callingJobs();
   configuration();

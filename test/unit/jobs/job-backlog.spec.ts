@@ -3,10 +3,11 @@ import type { JobSchedule } from '../../../lib/jobs/job.js';
 import { findAbandonedRun, type IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
 import { hasEarlierWork, planJob } from '../../../lib/jobs/planning/job-planner.js';
 import { withAbandonedRun, withResolvedRun } from '../../../lib/jobs/record/abandoned-run.js';
-import { advanceBacklog, findBacklogStart, findLeftBacklog } from '../../../lib/jobs/record/job-backlog.js';
+import { advanceBacklog, findBacklogStart } from '../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../lib/jobs/record/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../lib/jobs/record/job-transitions.js';
 import { merge } from '../../../lib/jobs/record/record-merge.js';
+import { findLeftTime } from '../../../lib/jobs/record/replaced-schedules.js';
 import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../lib/jobs/storage/stored-entry.js';
 import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from './record-fixtures.js';
@@ -128,11 +129,16 @@ describe('The backlog of a previous schedule', () => {
     ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
     ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
     ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
-    ["needs `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, undefined],
-    ['is not that of a visitor', { schedules: [previous({ lastRun: undefined }), changed()] }, undefined],
+    ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],
+    ['nor a run', { schedules: [changed(), previous({ lastRun: undefined })] }, T],
+    [
+      'is not that of a canary',
+      { schedules: [previous({ lastRun: undefined }), changed({ since: 1, returnedAt: NOW })] },
+      undefined,
+    ],
     ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
   ])('%s', (_, changes, time) => {
-    expect(findLeftBacklog(record(changes), EAST)?.time).toBe(time);
+    expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
   });
 });
 

@@ -7,6 +7,7 @@ import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lo
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { formatTime } from '../../../lib/common/errors.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -163,10 +164,8 @@ describe("`times: 'all'`", () => {
     await start(all({ within: within as '3h' }));
     await pass(400_000);
     expect(starts.slice(1)).toEqual(Array.from({ length: hours - first + 1 }, (_, index) => String(first + index)));
-    for (const hour of [1, first - 1]) {
-      const time = new Date(Number(DUE) + hour * HOUR_MS).toISOString().slice(0, 19).replace('T', ' ');
-      expect(linesWith(`${time} UTC was not completed`)).toHaveLength(1);
-    }
+    const [from, to] = [1, first - 1].map((hour) => formatTime(new Date(Number(DUE) + hour * HOUR_MS)));
+    expect(linesWith('has given up')).toEqual([expect.stringContaining(`${from} to ${to}`)]);
   });
 
   it('runs no time from before it was deployed, except the latest', async () => {

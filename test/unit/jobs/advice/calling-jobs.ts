@@ -4,6 +4,7 @@ import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { DUE, jobClass, pass, sleep, UTC } from '../job-application.js';
 import {
   bill,
+  crashDuringRun,
   expectEnd,
   follow,
   PERIOD_MS,
@@ -20,12 +21,16 @@ import {
 const TENANTS = ['a', 'b', 'c'];
 const billedAt = (minute: number) => TENANTS.map((tenant) => `${minute}${tenant}`);
 
+type Loop = (billOne: (tenant: string) => Promise<void>) => unknown;
+
+const billAll: Loop = async (billOne) => {
+  for (const tenant of TENANTS) await billOne(tenant);
+};
+
 /** Starts a job without a lock, which calls a locked method for each tenant. */
-async function startLoop(options: WithLockDecoratorOptions = {}, shutdownTimeout = 1) {
+async function startLoop(options: WithLockDecoratorOptions = {}, shutdownTimeout = 1, loop: Loop = billAll) {
   const Billing = jobClass(NAME, [WithLock('tenant:{2}', { oncePerTick: true, ...options })], bill, PARAMETERS);
-  const Tasks = jobClass('Tasks.tick', [Cron(RARE, UTC)], async () => {
-    for (const tenant of TENANTS) await billOne(tenant);
-  });
+  const Tasks = jobClass('Tasks.tick', [Cron(RARE, UTC)], () => loop(billOne));
   const instance = await world.start([Billing, Tasks], { shutdownTimeout });
   const billing = instance.app.get(Billing);
   const billOne = (tenant: string, time?: Date): Promise<void> => billing.bill(time, undefined, tenant);
@@ -51,6 +56,40 @@ export function callingJobs(): void {
       await follow(report, '--resolve');
       await expectEnd(instance);
       expect(work.done).toEqual(billedAt(0));
+    });
+
+    it('doing the rest, and --resolve, after the job has thrown between two calls', async () => {
+      const instance = await startLoop({}, 1, (billOne) => billOne('a').then(() => Promise.reject(new RangeError())));
+      await passUntil(5000);
+      const report = readLog('has thrown before its last call');
+      await Promise.all([instance.billOne('b', DUE), instance.billOne('c', DUE), pass(1000)]);
+      await follow(report, '--resolve');
+      await expectEnd(instance);
+      expect(work.done).toEqual(billedAt(0));
+    });
+
+    it('calling the method, and --resolve, after a call has crashed', async () => {
+      const first = await startLoop();
+      const second = await startLoop({}, 1, (billOne) => sleep(20_000).then(() => billAll(billOne)));
+      await crashDuringRun(first);
+      await passUntil(25_000);
+      readLog('has started before');
+      await Promise.all([second.billOne('a', DUE), pass(1000)]);
+      await follow(readLog('--resolve'), '--resolve');
+      await expectEnd(second);
+      expect(work.done.sort()).toEqual(billedAt(0));
+    });
+
+    it('returning the promise, if the job does not wait for its calls', async () => {
+      const first = await startLoop({}, 1, (billOne) => void billAll(billOne));
+      await passUntil(5000);
+      readLog('return the promise of its work');
+      await stopAll(first);
+      await passUntil(PERIOD_MS - 5000);
+      const second = await startLoop();
+      await pass(10_000);
+      expect([world.lines, work.done]).toEqual([[], [...billedAt(0), ...billedAt(20)]]);
+      await expectEnd(second);
     });
 
     it('--resolve and `wait`, after a call has found its key taken', async () => {

@@ -114,3 +114,7 @@ export async function stopAll(...instances: Instance[]): Promise<void> {
   for (const instance of instances) await instance.stop();
   world.lines.length = 0;
 }
+
+/** Runs the command with `--at` that a report suggests. */
+export const followAt = (report: string): Promise<void> =>
+  follow(report.replace(/ --retry (--at \S+)`/, ' $1 --retry`'), '--retry');

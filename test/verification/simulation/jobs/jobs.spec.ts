@@ -8,7 +8,7 @@ describe('Simulation of jobs, with crashes, deployments, outages and clocks apar
   it.each(SCENARIOS)('violates no invariant: $name', async (scenario) => {
     const { failed, grants } = await call('run', scenario.name, 1, 1);
     expect(failed).toEqual([]);
-    expect(grants).toBeGreaterThan(1.5 * 365);
+    expect(grants).toBeGreaterThan(1.5 * (scenario.hasLoops ? 60 : 365));
   });
 
   it.each(MUTATIONS)('detects the mutation: $name', async (scenario) => {

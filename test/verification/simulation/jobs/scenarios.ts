@@ -5,18 +5,25 @@ import type { MemoryStore } from '../../../../lib/stores/memory.store.js';
 export interface Scenario {
   readonly name: string;
   /** The fault of each night. Default: a random one. */
-  readonly night?: 'visit' | 'poison' | 'slow start';
+  readonly night?: 'visit' | 'poison' | 'slow start' | 'error' | 'hang';
   /** A visitor comes in each night, in addition to its fault. */
   readonly hasVisitors?: true;
+  /** The instances also run two loops over tenants, for 60 days instead of a year. */
+  readonly hasLoops?: true;
   /** Replaces methods of the store, which takes a rule out of the code above it. */
   readonly mutate?: (store: MemoryStore) => Partial<LockStore>;
   /** Each instance says that its application has started. */
   readonly ignoresStartup?: true;
+  /** The scheduler catches the error of a loop before the package sees it. */
+  readonly hidesLoopErrors?: true;
+  /** The scheduler does not start a loop again when the monitor asks it to. */
+  readonly ignoresRepeats?: true;
 }
 
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'a year of daily jobs' },
   { name: 'daily jobs with a visitor in each night', hasVisitors: true },
+  { name: 'daily jobs and loops over tenants', hasLoops: true },
 ];
 
 /** Changes fields, by their positions, of each item of this type that is written to a record. */
@@ -38,4 +45,12 @@ export const MUTATIONS: readonly Scenario[] = [
   },
   { name: 'daily jobs, a crashed run counts as running', mutate: () => ({ inspect: async () => ({ locked: true }) }) },
   { name: 'daily jobs, `catchUp` does not wait for the startup', night: 'slow start', ignoresStartup: true },
+  { name: 'daily loops, errors between calls are hidden', hasLoops: true, night: 'error', hidesLoopErrors: true },
+  { name: 'daily loops, a promised start does not come', hasLoops: true, night: 'poison', ignoresRepeats: true },
+  {
+    name: 'daily loops, the start of a call is not stored',
+    hasLoops: true,
+    night: 'poison',
+    mutate: (store) => ({ isDone: async (key, work) => !work.startsWith('start of') && store.isDone(key, work) }),
+  },
 ];

@@ -11,6 +11,8 @@ import type { RunResult, Trace } from '../campaign.js';
 import { Prng } from '../prng.js';
 import { SimulatedProcess } from '../simulated-process.js';
 import { EPOCH_MS, Timeline } from '../timeline.js';
+import { SimulatedLoops } from './loops.js';
+import { PromisedStarts } from './promised-starts.js';
 import type { Scenario } from './scenarios.js';
 
 const DAY_MS = 86_400_000;
@@ -49,7 +51,14 @@ const NIGHTS = {
   'slow start': 2,
   'days off': 1,
   pause: 1,
+  hang: 1,
 };
+/** Loops have their errors and crashes between calls in these nights. */
+const LOOP_NIGHTS = { ...NIGHTS, calm: 2, error: 6, poison: 6 };
+/** In these nights, instances and the store are there to keep a promise at once. */
+const ATTENDED = ['calm', 'crash', 'error', 'poison', 'hang'];
+/** Longer than a run takes, unless it hangs. */
+const SETTINGS = { maxHoldMs: 15_000, waitMs: 0 };
 
 const RECOVERABLE = ['calm', 'crash', 'deploy', 'downtime', 'visit', 'rollback', 'slow start', 'days off', 'pause'];
 
@@ -95,6 +104,12 @@ class Simulation {
   #warnings: string[] = [];
   /** The jobs whose last run is not completed. A new instance reports that again. */
   readonly #hadProblem = new Set<Key>();
+  readonly #promises = new PromisedStarts();
+  readonly #loops: SimulatedLoops | undefined;
+  /** The warnings of all nights. */
+  readonly #allWarnings: string[] = [];
+  /** The scheduled times whose tenants are checked after the next night, when `catchUp` has had its pauses. */
+  #owedByLoops: { time: number; night: Night }[] = [];
   #processes = 0;
 
   constructor(
@@ -104,13 +119,20 @@ class Simulation {
   ) {
     this.#server = new SimulatedProcess('store', 1, this.#timeline, prng);
     this.#store = new MemoryStore(this.#server);
+    const { violations } = this;
+    const started = (job: string, time: number) => this.#promises.started(job, time, this.#timeline.nowMs);
+    const log = (event: string) => this.#log(event);
+    this.#loops =
+      scenario.hasLoops && new SimulatedLoops({ prng, scenario, violations, night: () => this.#night, started, log });
   }
 
   async run() {
-    const pickNight = this.prng.weightedPicker(NIGHTS);
+    const pickNight = this.prng.weightedPicker(this.#loops ? LOOP_NIGHTS : NIGHTS);
     for (let count = 0; count < 3; count++) this.#start();
-    for (let day = 0; day < 365 && this.violations.length === 0; day++) {
-      this.#night = this.scenario.night ?? pickNight();
+    for (let day = 0; day < (this.#loops ? 60 : 365) && this.violations.length === 0; day++) {
+      // A loop is known from its first call on.
+      this.#night = this.#loops && day === 0 ? 'calm' : (this.scenario.night ?? pickNight());
+      this.#loops?.beginNight();
       this.#warnings = [];
       this.#log(`a night with: ${this.#night}`);
       const firstDay = day;
@@ -119,6 +141,8 @@ class Simulation {
       await this.#advance(AWAKE_MS);
       for (const key of ['billing', 'report'] as const) this.#check(key, EPOCH_MS + day * DAY_MS + DUE_MS);
       this.#checkLedger(firstDay, day);
+      this.#checkLoops(firstDay, day);
+      this.#checkPromises();
       // A crash loop would go on for the whole day.
       if (this.violations.length > 0) return;
       for (const { process } of this.#instances) process.pause(DAY_MS - AWAKE_MS);
@@ -152,6 +176,29 @@ class Simulation {
       if (!['data loss', 'snapshot'].includes(this.#night)) this.violations.push('run was not caught up: ledger');
       else if (!isReported) this.violations.push('run is neither completed nor reported: ledger');
     }
+  }
+
+  #checkLoops(firstDay: number, lastDay: number) {
+    for (const { time, night } of this.#owedByLoops) {
+      const hasKeptData = ![night, this.#night].some((each) => ['data loss', 'snapshot'].includes(each));
+      this.#loops?.check(time, this.#allWarnings, hasKeptData);
+    }
+    const days = Array.from({ length: lastDay - firstDay + 1 }, (_, index) => firstDay + index);
+    this.#owedByLoops = days.map((day) => ({ time: EPOCH_MS + day * DAY_MS + DUE_MS, night: this.#night }));
+  }
+
+  #checkPromises() {
+    for (const job of this.#promises.findBroken(this.#timeline.nowMs))
+      this.violations.push(`promised start has not come: ${job}`);
+  }
+
+  #notePromise(line: string) {
+    const { nowMs } = this.#timeline;
+    // The processes sleep after a night, and the pause after an error can last until then.
+    const isAwake = nowMs % DAY_MS < AWAKE_MS - 50_000;
+    const isPrompt = ATTENDED.includes(this.#night) && isAwake && !line.includes('after a delay');
+    this.#promises.warned(line, nowMs, isPrompt ? undefined : DAY_MS);
+    if (isPrompt) this.#timeline.schedule(46_000, () => this.#checkPromises());
   }
 
   /** Returns the number of days without any instance. */
@@ -249,7 +296,11 @@ class Simulation {
     const process = new SimulatedProcess(`p${++this.#processes}`, 1, this.#timeline, this.prng);
     process.skewMs = Math.round(this.prng.between(-8000, 8000));
     const warn = (line: string) => {
-      if (!isVisitor) this.#warnings.push(line);
+      if (!isVisitor) {
+        this.#warnings.push(line);
+        this.#allWarnings.push(line);
+        this.#notePromise(line);
+      }
       this.#log(`${process.name}: ${line}`);
     };
     const locks = new LockManager(this.#connect(process), { defaults: { ttl: 10 }, log: { warn } }, process);
@@ -257,10 +308,12 @@ class Simulation {
     this.#log(`${process.name} starts with the schedule ${schedule.text} ${schedule.zone}`);
     process.timers.start(() => (instance.isReady = true), startupMs);
     if (!isVisitor) this.#instances.add(instance);
+    const crash = () => void this.#replace(instance, 'crash', 3000);
+    const callers = isVisitor ? undefined : this.#loops?.schedule({ process, locks, crash }, schedule);
     locks.scheduledJobs.start(
       {
         jobs: KEYS.map((key) => this.#schedule(instance, key, schedule)),
-        findCaller: () => undefined,
+        findCaller: (name) => callers?.get(name),
         isReady: () => instance.isReady || this.scenario.ignoresStartup === true,
       },
       { warn, error: warn, debug: () => undefined },
@@ -281,9 +334,7 @@ class Simulation {
     });
     const job: Job = { ...identity, key, ...CATCH_UPS[key], kind: 'cron' };
     const fire = (tick: Tick) =>
-      locks.scheduledJobs
-        .run(job, tick, [key], {}, (lock) => this.#work(instance, key, tick, lock as HeldLock))
-        .catch(() => undefined);
+      locks.scheduledJobs.run(job, tick, [key], SETTINGS, (lock) => this.#work(instance, key, tick, lock as HeldLock));
     const plan = (time: number) =>
       process.timers.start(() => {
         plan(timeAfter(time));
@@ -298,6 +349,7 @@ class Simulation {
     const run = this.#runOf(key, time!);
     const violation = (text: string) => this.violations.push(`${text}: ${key}`);
     this.grants++;
+    this.#promises.started(key, time!, this.#timeline.nowMs);
     this.#log(`${instance.process.name} starts ${key} for ${formatTime(new Date(time!))}`);
     // No store can know what it has lost.
     const mayRepeat = key !== 'report' && ['snapshot', 'data loss'].includes(this.#night);
@@ -313,11 +365,19 @@ class Simulation {
     if (key === 'billing') instance.billing = run;
     if (key === 'billing' && instance.isStopping) run.handovers++;
     try {
+      if (key === 'ledger' && this.#night === 'hang') await this.#hang(instance);
       await this.#doSteps(instance, signal, key === 'ledger' && run.starts > 1);
       run.isCompleted = true;
+      this.#promises.started(key, time!, this.#timeline.nowMs);
     } finally {
       if (key === 'billing') instance.billing = undefined;
     }
+  }
+
+  /** Ignores the loss of the lock until late in the night, so that at last no instance can repeat the run. */
+  #hang({ process }: Instance) {
+    const leftMs = AWAKE_MS - 30_000 - (this.#timeline.nowMs % DAY_MS);
+    return new Promise<void>((resolve) => process.timers.start(resolve, leftMs));
   }
 
   async #doSteps(instance: Instance, signal: AbortSignal, isRepaired: boolean) {
@@ -326,7 +386,9 @@ class Simulation {
       signal.throwIfAborted();
       if (isRepaired) continue;
       if (this.#night === 'error') throw new RangeError();
-      if (this.#night === 'poison') await new Promise(() => void this.#replace(instance, 'crash', 3000));
+      // Otherwise the methods would end each instance before its loops get far.
+      if (this.#night === 'poison' && !this.#loops)
+        await new Promise(() => void this.#replace(instance, 'crash', 3000));
     }
   }
 

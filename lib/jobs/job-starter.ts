@@ -1,0 +1,75 @@
+import { JOB_KINDS } from './job-kind.js';
+import type { JobContext } from './job.js';
+import type { OwnJob, OwnJobs } from './own-jobs.js';
+import { findObstacle } from './planning/incomplete-run.js';
+import { IDLE_CHECK_MS, type Plan } from './planning/job-planner.js';
+import { recordIdOf, type Obstacle } from './record/job-record.js';
+import { blocked } from './record/job-transitions.js';
+import type { JobRecords, KnownJob } from './storage/job-records.js';
+
+/** Another instance starts a run within 5 s, if the one whose attempt hangs can't. */
+const HANGING_PATIENCE_MS = 10_000;
+/** This is longer than any start waits for a reason of its own, such as another schedule. */
+const PATIENCE_MS = 120_000;
+
+/** Starts the executions that the planner asks for, and records it if a start that is due does not come. */
+export class JobStarter {
+  /** For each job, the start that is due, and since when on the monotonic clock nothing has explained its delay. */
+  readonly #waits = new Map<string, { readonly start: string; readonly since: number }>();
+
+  constructor(
+    private readonly context: JobContext,
+    private readonly records: JobRecords,
+    private readonly ownJobs: OwnJobs,
+    private readonly stopped: AbortSignal,
+  ) {}
+
+  /**
+   * Returns whether it has added an obstacle to the record.
+   * @throws LockUnavailableError
+   */
+  async act({ id }: KnownJob, { start, due }: Plan): Promise<boolean> {
+    const own = this.ownJobs.find(id);
+    const isActive = own?.switch?.isOn === true && this.ownJobs.host!.isReady();
+    if (!isActive || !(start ?? due) || (await this.#isBusy(own)) || this.stopped.aborted) {
+      this.#waits.delete(id);
+      return false;
+    }
+    const activity = this.ownJobs.activityOf(own.job);
+    const isHanging = activity.locks.size > 0;
+    if (start && !isHanging && this.#now >= activity.pausedUntil && own.trigger.switch()?.isOn) {
+      // Another decorator may keep the tick from the method, and must not be called every few seconds.
+      activity.pausedUntil = this.#now + IDLE_CHECK_MS;
+      void own.trigger.fire(start);
+    }
+    return due !== undefined && this.#noteWait(own, due, isHanging ? 'hanging' : 'unknown');
+  }
+
+  /** Must be called if the store has not answered, which explains any delay. */
+  forgetWaits(): void {
+    this.#waits.clear();
+  }
+
+  get #now(): number {
+    return this.context.runtime.clock.monotonic();
+  }
+
+  /** Whether any work holds the key of the job. A loop has other keys in each call, so only its own calls count. */
+  async #isBusy({ job }: OwnJob): Promise<boolean> {
+    const hasHolder = (): boolean => [...this.ownJobs.activityOf(job).locks].some(({ loss }) => !loss);
+    if (hasHolder()) return true;
+    const key = JOB_KINDS[job.kind].isLoop ? undefined : job.key;
+    return (key !== undefined && (await this.context.store.inspect?.(key))?.locked === true) || hasHolder();
+  }
+
+  #noteWait({ job }: OwnJob, due: NonNullable<Plan['due']>, reason: Obstacle['reason']): boolean {
+    const [id, start] = [recordIdOf(job), `${due.time} ${due.at}`];
+    const last = this.#waits.get(id);
+    const since = last?.start === start ? last.since : this.#now;
+    this.#waits.set(id, { start, since });
+    const isOver = this.#now - since >= (reason === 'hanging' ? HANGING_PATIENCE_MS : PATIENCE_MS);
+    if (!isOver || findObstacle(this.records.of(job).record, due)) return false;
+    this.records.change(job, (record, now) => blocked(record, due, reason, now));
+    return true;
+  }
+}

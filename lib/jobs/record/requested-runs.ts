@@ -1,0 +1,49 @@
+import { withResolvedRun } from './abandoned-run.js';
+import { MOST_REQUESTS, type JobRecord, type RequestedRun } from './job-record.js';
+import { nextStamp, type Execution } from './job-transitions.js';
+import { merge } from './record-merge.js';
+
+/** An operator has asked for a run for this time. That replaces an earlier request for it. */
+export function requested(record: JobRecord, time: number, now: number): JobRecord {
+  const requestedAt = Math.max(nextStamp(record, now), (record.requests?.at(-1)?.requestedAt ?? 0) + 1);
+  return withRequest(record, { time, requestedAt, state: 'waiting', at: requestedAt, token: 0 }, now);
+}
+
+export function requestStarted(record: JobRecord, request: RequestedRun, execution: Execution, now: number): JobRecord {
+  return withRequest(record, { ...request, ...execution, state: 'running', at: now }, now);
+}
+
+export function requestEnded(
+  record: JobRecord,
+  request: RequestedRun,
+  state: Exclude<RequestedRun['state'], 'waiting' | 'running'>,
+  now: number,
+): JobRecord {
+  const next = withRequest(record, { ...request, state, key: undefined, holder: undefined }, now);
+  const isSettled = state === 'done' || state === 'resolved';
+  return isSettled && record.abandoned?.time === request.time ? withResolvedRun(next, now) : next;
+}
+
+export function findRequest({ requests }: JobRecord, time: number): RequestedRun | undefined {
+  return requests?.find((request) => request.time === time);
+}
+
+export function findRequests({ requests = [] }: JobRecord, state: RequestedRun['state']): RequestedRun[] {
+  return requests.filter((request) => request.state === state);
+}
+
+export function isOpenRequest({ state }: RequestedRun): boolean {
+  return state !== 'done' && state !== 'resolved';
+}
+
+/** Returns the open request that a request for this time would push out of the record. */
+export function findDisplacedRequest(record: JobRecord, time: number): RequestedRun | undefined {
+  const { requests = [] } = record;
+  const [oldest] = requests;
+  const isFull = requests.length >= MOST_REQUESTS && !findRequest(record, time);
+  return isFull && isOpenRequest(oldest!) ? oldest : undefined;
+}
+
+function withRequest(record: JobRecord, request: RequestedRun, now: number): JobRecord {
+  return merge(record, [{ requests: [request] }], now);
+}

@@ -1,0 +1,82 @@
+import { holderOf, markName } from '../job-identity.js';
+import type { JobLock, SkipReason } from '../job.js';
+import { isPaused, type RequestedRun } from '../record/job-record.js';
+import { isScheduledTime } from '../record/replaced-schedules.js';
+import { findRequest, findRequests, requestEnded, requestStarted } from '../record/requested-runs.js';
+import type { EndState } from '../record/time-entry.js';
+import { markOwnersOf } from '../storage/compatibility.js';
+import type { RecordedRun } from '../storage/job-events.js';
+import { toEvent } from '../storage/job-history.js';
+import type { Ending, JobInvocation, RunContext, RunMarks, RunSteps, Started } from './run-steps.js';
+
+/** The steps of a run that an operator has asked for, for an earlier time. The record has it apart from the other times. */
+export class RequestSteps implements RunSteps {
+  /** The request, from its start on. */
+  #request: RequestedRun | undefined;
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly call: JobInvocation,
+  ) {}
+
+  /** Only an instance with the job can read its expression, so the time is checked here. */
+  async admit(): Promise<SkipReason | undefined> {
+    const { job, tick } = this.call;
+    const request = this.#findWaitingRequest();
+    if (!request) return 'done';
+    // A run for another time would have another idempotency key.
+    if (isScheduledTime(this.jobs.records.of(job).record, tick.schedule, request.time)) return undefined;
+    await this.#end(request, 'unscheduled');
+    return 'unscheduled';
+  }
+
+  nameMarks(id: string, time: number): RunMarks {
+    return { names: markOwnersOf(this.call.job, id, []).map((name) => markName(name, time)), rememberForMs: 0 };
+  }
+
+  /** The monitor starts the run again after an outage. */
+  delay(): void {}
+
+  async start(lock: JobLock, run: RecordedRun): Promise<Started | SkipReason> {
+    const { history, records, ownJobs } = this.jobs;
+    const { job, tick } = this.call;
+    await this.jobs.inspect([records.of(job)]);
+    const request = this.#findWaitingRequest();
+    if (!request) return 'done';
+    if (isPaused(records.of(job).record)) return 'paused';
+    const execution = { time: request.time, token: run.token, key: run.key, holder: holderOf(run) };
+    const record = records.change(job, (current, now) => requestStarted(current, request, execution, now));
+    this.#request = findRequest(record, request.time);
+    const event = toEvent(ownJobs.scheduled(job, tick.schedule), run.startedAt, run);
+    await Promise.all([records.save(job), history.append(job.name, 'running', event)]);
+    if (lock.loss) throw lock.loss;
+    return { run, attempt: 1 };
+  }
+
+  /** An interrupted run is reported, and the operator decides again. */
+  handOver(): void {}
+
+  end({ state }: Ending): Promise<void> {
+    return this.#end(this.#request!, state);
+  }
+
+  markFailure(lock: JobLock): Promise<void> {
+    return lock.complete();
+  }
+
+  finish(): void {
+    this.jobs.monitor.check(this.call.job);
+  }
+
+  #findWaitingRequest(): RequestedRun | undefined {
+    const { job, tick } = this.call;
+    const waiting = findRequests(this.jobs.records.of(job).record, 'waiting');
+    return waiting.find(({ requestedAt }) => requestedAt === tick.repeat!.requestedAt);
+  }
+
+  #end(request: RequestedRun, state: EndState | 'unscheduled'): Promise<void> {
+    const { history, records } = this.jobs;
+    records.change(this.call.job, (record, now) => requestEnded(record, request, state, now));
+    return history.inBackground(() => records.save(this.call.job));
+  }
+}

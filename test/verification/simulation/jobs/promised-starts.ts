@@ -1,0 +1,40 @@
+const PROMISE =
+  /An instance that has the job (starts|repeats) it|another instance starts it again|`catchUp` starts them again/;
+const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/;
+/** A warning can come from a read that was made before the start. */
+const STALE_MS = 5000;
+/** Longer than the `ttl` of a crashed holder and the lease of a loop. */
+const PATIENCE_MS = 45_000;
+
+/** Checks that each start that a warning promises happens, or that a later warning withdraws the promise. */
+export class PromisedStarts {
+  /** By the job and the scheduled time: until when the start has to come. */
+  readonly #deadlines = new Map<string, number>();
+  readonly #starts = new Map<string, number>();
+
+  /** @param limitMs how long a start can take. Default: as long as it does if the instances and the store are there. */
+  warned(line: string, now: number, limitMs = PATIENCE_MS): void {
+    // A list of several jobs has one outlook for all of them.
+    const mentions = line.startsWith('These jobs') ? line.split('), ') : [line];
+    for (const mention of mentions) {
+      const [job, time] = [/(?:Jobs|Tasks|Loops)\.(\w+)/.exec(mention)?.[1], TIME.exec(mention)];
+      if (!job || !time) continue;
+      const run = `${job} ${Date.parse(`${time[1]}T${time[2]}Z`)}`;
+      if (!PROMISE.test(line)) this.#deadlines.delete(run);
+      else if (!this.#deadlines.has(run) && now - (this.#starts.get(run) ?? -Infinity) > STALE_MS) {
+        this.#deadlines.set(run, now + limitMs);
+      }
+    }
+  }
+
+  /** Must also be called when a run is completed, because a stale warning can promise one that has long started. */
+  started(job: string, time: number, now: number): void {
+    this.#starts.set(`${job} ${time}`, now);
+    this.#deadlines.delete(`${job} ${time}`);
+  }
+
+  /** Returns the jobs whose promised start is overdue. */
+  findBroken(now: number): string[] {
+    return [...this.#deadlines].filter(([, deadline]) => deadline < now).map(([run]) => run.split(' ')[0]!);
+  }
+}
