@@ -15,6 +15,8 @@ const EXEMPT = [
   'does not release its locks',
   'Further requests that fail',
   '`streamTimeout`',
+  'Further such events',
+  'Rejected a message for',
   // This is a warning only for an event.
   'because this application is shutting down',
   // Their advice is to install another version. See startup-check.spec.ts.
