@@ -8,15 +8,16 @@ export interface JobOptions {
    * What happens to a call while the key is busy:
    * - `'throw'`: the call rejects with `LockBusyError`. This is the default for most methods.
    * - `'skip'`: the method doesn't run, and the call resolves with undefined. This is the default for methods with
-   *   `@Cron`, `@Interval`, `@Timeout` or `@OnEvent`, which also skip calls during a shutdown.
+   *   `@Cron`, `@Interval` or `@Timeout`, which also skip calls during a shutdown. Listeners such as `@OnEvent` methods
+   *   do the same by default, but warn once unless this option is set.
    * - `'rerun'`: like `'skip'`, but if the previous run of a `@Cron` method has taken longer than until the next scheduled
    *   time, the method runs once more after it, however many times it has missed.
    * - `'postpone'`: for `process` of a BullMQ processor. The job goes back to its queue with a growing delay, and uses no
    *   attempt. The same happens while the lock store is unavailable. Later jobs can overtake it.
    *
    * If the lock store is unavailable, calls reject with `LockUnavailableError`. Only methods with `@Cron`, `@Interval`
-   * or `@Timeout` skip these calls too, unless this option is `'throw'`, and log the outage once. For `@OnEvent`
-   * methods with `suppressErrors: false`, `emitAsync` rejects, and `emit` causes an unhandled rejection.
+   * or `@Timeout` skip these calls too, unless this option is `'throw'`, and log the outage once. The error of a
+   * listener goes to the log if nobody reads its result.
    */
   readonly onBusy?: 'throw' | 'skip' | 'rerun' | 'postpone';
   /**
