@@ -218,7 +218,7 @@ export class RedisNode implements LockNode {
       this.#releases.requestNotSent(request);
       return queueMicrotask(() => handler.onFailure(this, reason));
     }
-    if (this.#releases.requestSent(request)) primaries?.releaseSent();
+    if (this.#releases.requestSent(request, primaries?.mayHaveReplicas)) primaries?.releaseSent();
     const tellsTime = verb === 'isDone' || verb === 'ping';
     const compareClock = tellsTime ? this.clock?.requestSent() : undefined;
     const guarded = acknowledgments?.guard(request, timeoutMs, handler) ?? handler;

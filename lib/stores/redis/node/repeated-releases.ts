@@ -18,6 +18,8 @@ const LIMITS_IF_MISSED: Limits = { release: 4096, unshare: 4096, undo: 4096, lea
 const LIMITS_IF_REFUSED: Limits = { release: 1024, unshare: 1024, undo: 64, leave: 64 };
 /** The attempts and releases of about 4,000 locks. */
 const RECENT_REQUESTS = 8192;
+/** Keeping many costs time in each garbage collection. A few are kept, because a replica may have joined unnoticed. */
+const RECENT_WITHOUT_REPLICAS = 256;
 /** An attempt that is not recorded costs one unnecessary message. */
 const MAX_UNASKED = 65_536;
 
@@ -46,15 +48,18 @@ export class RepeatedReleases {
     private readonly timers: Timers,
   ) {}
 
-  /** Returns whether the request is a release that a failover could take back. */
-  requestSent(request: NodeRequest): boolean {
+  /**
+   * Returns whether the request is a release that a failover could take back.
+   * @param mayHaveReplicas must not change back to false, because the ring can only grow
+   */
+  requestSent(request: NodeRequest, mayHaveReplicas = true): boolean {
     const { verb } = request;
     const isRelease = freesKey(verb);
     if (!isRelease && !takesKey(verb)) return false;
     // In an outage, attempts that fail at once would displace the releases that matter.
     if (this.#unasked.size > 0 && this.#unasked.delete(lockOf(request)) && verb === 'undo') return false;
     this.#recent[this.#next] = request;
-    this.#next = (this.#next + 1) % RECENT_REQUESTS;
+    this.#next = (this.#next + 1) % (mayHaveReplicas ? RECENT_REQUESTS : RECENT_WITHOUT_REPLICAS);
     return isRelease;
   }
 

@@ -50,7 +50,6 @@ export class Primaries {
   readonly #keyPrefix: string;
   #samples: readonly { readonly name: string; readonly slot: number }[] | undefined;
   #hasOutage = false;
-  /** It stays true, because a promoted replica gets replicas of its own only later. */
   #mayHaveReplicas: boolean;
   #firstCheck: Promise<unknown> = Promise.resolve();
   /** The number of checks since the last release. */
@@ -66,6 +65,11 @@ export class Primaries {
   ) {
     this.#keyPrefix = keyPrefixOf(client);
     this.#mayHaveReplicas = settings.replicas > 0;
+  }
+
+  /** It stays true, because a promoted replica gets replicas of its own only later. */
+  get mayHaveReplicas(): boolean {
+    return this.#mayHaveReplicas;
   }
 
   /** Empty if no primary has replicas, or needs them. */

@@ -151,6 +151,13 @@ describe('Releases that a primary has got', () => {
     expect([sent.length, sent[0], sent.at(-1)]).toEqual([4096, 'release 5904', 'release 9999']);
   });
 
+  it('are fewer until a replica is known, and keep their order then', () => {
+    const { releases, sentBy } = setUp();
+    for (let index = 0; index < 2000; index++) releases.requestSent(request('release', String(index)), index >= 1000);
+    // The places of the small ring that came after the 1000th release were overwritten.
+    expect(sentBy('primaryChanged')).toEqual(Array.from({ length: 1232 }, (_, index) => `release ${768 + index}`));
+  });
+
   it('are not displaced by attempts that fail at once', () => {
     const { releases, sentBy } = setUp();
     releases.requestSent(request('release'));
