@@ -22,7 +22,6 @@ import { LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import type { DashboardSettings } from './lock-dashboard.options.js';
 import { LockMonitor } from './lock-monitor.js';
 import { dashboardPage, pageHeaders } from './page.js';
-import { CURRENT_FIELDS_QUERY } from './protocol.js';
 import {
   DashboardRequestGuard,
   isNavigation,
@@ -31,6 +30,7 @@ import {
   parseReleaseRequest,
   type DashboardRequest,
 } from './request-checks.js';
+import { FIELDS } from './viewers.js';
 
 /** Express passes the response of Node itself, Fastify has it in `raw`. */
 type AnyResponse = ServerResponse | { readonly raw: ServerResponse; hijack(): unknown };
@@ -65,7 +65,8 @@ export class DashboardRoutes {
     // The client has disconnected, or requests several streams on one HTTP/1.1 connection, which can only send one after the other.
     if (raw.destroyed || !raw.socket) throw new BadRequestException('Open a separate connection for each stream.');
     if ('hijack' in response) response.hijack();
-    const fields = request.url?.split(/[?&]/).includes(CURRENT_FIELDS_QUERY) ? 'current' : 'all';
+    const query = request.url?.split(/[?&]/) ?? [];
+    const fields = FIELDS.find((each) => query.includes(`fields=${each}`)) ?? 'all';
     this.monitor.addViewer(raw, request.ip ?? '', fields);
   }
 

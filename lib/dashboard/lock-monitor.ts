@@ -8,6 +8,7 @@ import type { LockManager } from '../locks/lock-manager.js';
 import { podName } from '../stores/support/owner.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { withDeprecatedFields } from './deprecated-fields.js';
+import { JobTable } from './job-table.js';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from './lock-table.js';
 import { ProcessStatistics, recordLockEvents } from './process-statistics.js';
 import type { JobRequest, JobRow, ServerInfo, Update } from './protocol.js';
@@ -32,6 +33,8 @@ const PAUSE_FACTOR = 4;
 const PAUSE_AFTER_ERROR_MS = 2000;
 const HEALTH_INTERVAL_MS = 3000;
 const JOBS_INTERVAL_MS = 10_000;
+/** Each failed read of the jobs doubles the pause, up to this one. */
+const MAX_JOBS_PAUSE_MS = 60_000;
 
 /** Reads the locks while the dashboard is open in a browser, and sends the changes to all viewers. */
 export class LockMonitor {
@@ -49,8 +52,8 @@ export class LockMonitor {
   private health: Update['health'];
   private healthVersion = 0;
   private nextHealthCheckAt = 0;
-  private jobs: readonly JobRow[] = [];
-  private jobsVersion = 0;
+  private readonly jobs = new JobTable();
+  private jobsPauseMs = JOBS_INTERVAL_MS;
   private nextJobsReadAt = 0;
   private isClosed = false;
 
@@ -196,15 +199,13 @@ export class LockMonitor {
     this.nextJobsReadAt = Number.POSITIVE_INFINITY;
     try {
       const jobs = (await this.locks.jobs()).map((job) => toJobRow(job, this.locks.context.warnings.commandFlags));
-      if (JSON.stringify(jobs) !== JSON.stringify(this.jobs)) {
-        this.jobs = jobs;
-        this.jobsVersion++;
-        if (this.lastRead) this.sendChanges();
-      }
+      this.jobsPauseMs = JOBS_INTERVAL_MS;
+      if (this.jobs.update(jobs) && this.lastRead) this.sendChanges();
     } catch {
       // The store has no history, or is unavailable, which the health shows. The page keeps the last known jobs.
+      this.jobsPauseMs = Math.min(2 * this.jobsPauseMs, MAX_JOBS_PAUSE_MS);
     } finally {
-      this.nextJobsReadAt = this.runtime.clock.monotonic() + JOBS_INTERVAL_MS;
+      this.nextJobsReadAt = this.runtime.clock.monotonic() + this.jobsPauseMs;
     }
   }
 
@@ -220,7 +221,7 @@ export class LockMonitor {
       history: this.history.version,
       statistics: this.statistics.versionAt(now),
       health: this.healthVersion,
-      jobs: this.jobsVersion,
+      jobs: this.jobs.version,
     };
     const update: Update = {
       now,
@@ -230,7 +231,7 @@ export class LockMonitor {
       pastHolds: this.history.since(sent.history),
       ...(sent.statistics === versions.statistics ? {} : { statistics: this.statistics.snapshot(now) }),
       ...(sent.health === versions.health || !this.health ? {} : { health: this.health }),
-      ...(sent.jobs === versions.jobs ? {} : { jobs: this.jobs }),
+      ...this.jobs.changesSince(sent.jobs, sent.fields === 'changes'),
     };
     const message = sent.fields === 'all' ? withDeprecatedFields(update, this.lastReadMs) : update;
     return { json: JSON.stringify(message), versions };

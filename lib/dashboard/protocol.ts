@@ -5,8 +5,8 @@ import type { StoreHealth } from '../stores/lock-store.js';
 /** The header that a release request needs. HTML forms can't send it, and browsers send it to another site only if that site allows it. */
 export const RELEASE_HEADER = { name: 'x-lock-dashboard', value: 'release' } as const;
 
-/** With this query parameter, the event stream leaves out the deprecated fields, which double its size. */
-export const CURRENT_FIELDS_QUERY = 'fields=current';
+/** The page gets no deprecated fields, which double the size of the stream, and only the jobs that have changed. */
+export const PAGE_FIELDS_QUERY = 'fields=changes';
 
 /** Upper limits of the buckets of `Statistics.waitHistogram`. The last bucket has no limit. */
 export const WAIT_LIMITS_MS = [1, 3, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000] as const;
@@ -35,6 +35,9 @@ export interface Update {
   readonly health?: StoreHealth & { readonly clockProblem?: string };
   /** The scheduled jobs of all instances, by name. */
   readonly jobs?: readonly JobRow[];
+  /** With `fields=changes`, these two replace `jobs` once the viewer has the list. */
+  readonly changedJobs?: readonly JobRow[];
+  readonly removedJobs?: readonly string[];
   readonly statistics?: Statistics;
 }
 

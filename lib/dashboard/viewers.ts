@@ -73,8 +73,8 @@ class EventStream {
   }
 }
 
-const FIELDS = ['current', 'all'] as const;
-/** The fields of the updates that a viewer gets. `all` includes the deprecated ones. */
+export const FIELDS = ['changes', 'current', 'all'] as const;
+/** The fields of the updates that a viewer gets. `all` includes the deprecated ones, and `changes` has `changedJobs`. */
 export type Fields = (typeof FIELDS)[number];
 
 /** The versions of the data that a viewer was sent last. `table` is undefined if it was sent nothing yet. */

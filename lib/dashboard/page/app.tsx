@@ -1,5 +1,5 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
-import { CURRENT_FIELDS_QUERY, type JobRequest, type LockRow } from '../protocol.js';
+import { PAGE_FIELDS_QUERY, type JobRequest, type LockRow } from '../protocol.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
@@ -20,7 +20,7 @@ import { WaitTimesCard } from './wait-times-card.js';
 /** @param props.path the path of the page, without a slash at the end */
 export function App({ path }: { readonly path: string }) {
   const { announcements, ...announcer } = useAnnouncer();
-  const { state, connection } = useUpdates(`${path}/events?${CURRENT_FIELDS_QUERY}`, announcer);
+  const { state, connection } = useUpdates(`${path}/events?${PAGE_FIELDS_QUERY}`, announcer);
   const now = useBrowserTime() + state.clockOffsetMs;
   // After a read error, no renewal has been seen, although there may be some.
   const seenAt = state.readError === undefined ? state.readAt : now;

@@ -43,14 +43,22 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
   const locks = new Map(update.full ? [] : state.locks);
   for (const key of update.removed) locks.delete(key);
   for (const lock of update.changed) locks.set(lock.key, lock);
-  const { health = state.health, jobs = state.jobs, server = state.server, statistics = state.statistics } = update;
+  const { health = state.health, server = state.server, statistics = state.statistics } = update;
   const { truncated, readAt, readError } = update;
   return {
-    ...{ locks, jobs, server, health, statistics, truncated, readAt, readError },
+    ...{ locks, server, health, statistics, truncated, readAt, readError },
+    jobs: update.jobs ?? updateJobs(state.jobs, update),
     pastHolds: updatePastHolds(state.pastHolds, update),
     latencies: update.health ? addLatencies(state.latencies, update.health) : state.latencies,
     clockOffsetMs: update.now - localNow,
   };
+}
+
+function updateJobs(known: readonly JobRow[], { changedJobs, removedJobs = [] }: Update): readonly JobRow[] {
+  if (!changedJobs) return known;
+  const jobs = new Map([...known, ...changedJobs].map((job) => [job.name, job]));
+  for (const name of removedJobs) jobs.delete(name);
+  return [...jobs.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
 }
 
 function updatePastHolds(known: DashboardState['pastHolds'], { pastHolds, changed }: Update): Map<string, PastHold> {
