@@ -11,6 +11,7 @@ export const RELEASES = {
   cc0ad99: 'cc0ad998ad94e8a054119f64fe868cc18cc6f603',
   f471796: 'f471796eca71d33c51e5715c4104d86c6eea1185',
   f16ca6f: 'f16ca6f1967cd9d405f3e707f92a16f3a4da7d61',
+  '31cea94': '31cea9413c4742f80da37e54d39c92ec4ccd0404',
 } as const;
 
 export type Release = keyof typeof RELEASES;

@@ -2,9 +2,9 @@ import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobKind } from '../job-kind.js';
 
 /*
- * The stored history of jobs, for people and for instances of earlier releases. Each job has one log for each type of
- * event, `<name> <type>`, so that frequent events don't replace rare ones. If two jobs have the same name, their logs are
- * `<name> #<record id> <type>`. An entry is a `JobEvent` in JSON.
+ * The history of jobs in the shared logs, where earlier releases and stores without an archive have it. Each job has one
+ * log for each type of event, `<name> <type>`, so that frequent events don't replace rare ones. If two jobs have the same
+ * name, their logs are `<name> #<record id> <type>`. An entry is a `JobEvent` in JSON.
  */
 
 /** What happened to a job, with its schedule at that time. All times are in ms since 1970. */
@@ -49,15 +49,14 @@ export interface RecordedRun {
 /** What is known about a scheduled time apart from its runs. */
 export interface JobNote {
   /**
-   * - `heartbeat`: the job that calls the method still runs.
-   * - `finished`, `interrupted`: that job has ended on an instance that ran some of its calls, or a shutdown has cut it off.
-   * - `omitted`: that job has skipped its call with the key of the event, and has found no mark for it.
+   * - `omitted`: a loop has skipped its call with the key of the event, and has found no mark for it.
    * - `unneeded`: the work that the job names with `once` was done already.
    * - `marked`: its mark exists, although the end of its run is not recorded.
    * - `unclear`: a process held the key that may have run the job without a record.
    * - `retry`, `resolved`: the decision of an operator.
    *
-   * Only the id format has these:
+   * Only earlier releases write these:
+   * - `heartbeat`, `finished`, `interrupted`: a loop still runs, has ended, or was cut off by a shutdown.
    * - `due`, `called`: the time has passed, or a job has called the method for it.
    * - `exhausted`: all automatic attempts are used.
    */
@@ -77,8 +76,6 @@ export interface JobNote {
   readonly scheduledAt: number;
   /** The token of the last run at that moment, or 0. */
   readonly afterToken?: number;
-  /** How long after the scheduled time the job has made its first call. */
-  readonly delayMs?: number;
   /** The mark that an omitted call lacks. */
   readonly mark?: string | undefined;
 }
@@ -99,6 +96,17 @@ export type JobEvents = readonly StoredEvent[];
 export const LONGEST_ENTRY = 500;
 const LOG_NAME = new RegExp(`^(.+?)(?: #[0-9a-f]{12})? (${EVENT_TYPES.join('|')})$`, 's');
 const LATEST_TIME = 8.64e15;
+
+const COPY_START = '{"archived":true,';
+
+/** Marks an entry as the copy of an event in the archive. Only earlier releases read it. */
+export function toCopy(entry: string): string {
+  return COPY_START + entry.slice(1);
+}
+
+export function isCopy(entry: string): boolean {
+  return entry.startsWith(COPY_START);
+}
 
 export function isTime(value: unknown): boolean {
   return typeof value === 'number' && Math.abs(value) <= LATEST_TIME;
@@ -146,7 +154,7 @@ export function compareEvents(one: StoredEvent, other: StoredEvent): number {
   return one.at - other.at || EVENT_TYPES.indexOf(one.type) - EVENT_TYPES.indexOf(other.type);
 }
 
-function parseEvent(entry: string): JobEvent[] {
+export function parseEvent(entry: string): JobEvent[] {
   try {
     const event = JSON.parse(entry) as JobEvent;
     const { at, nextAt = 0, schedule, id = '', variant = '', zone = '', run, note } = event;

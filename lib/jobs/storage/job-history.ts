@@ -1,12 +1,16 @@
 import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
-import type { SharedLogs } from '../../stores/support/shared-logs.js';
+import type { LogArchive, SharedLogs } from '../../stores/support/shared-logs.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { JobContext } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import type { ScheduledJob } from '../record/job-transitions.js';
+import type { Move } from './history-migration.js';
+import { ArchiveCache, archiveLogOf, toArchiveEntry } from './job-archive.js';
 import {
   EVENT_TYPES,
+  isCopy,
   LONGEST_ENTRY,
+  toCopy,
   type JobEvent,
   type JobEventType,
   type JobNote,
@@ -27,6 +31,11 @@ const PAUSE_AFTER_ERROR_MS = 3_600_000;
 export class JobHistory {
   /** The names that several jobs have. */
   sharedNames: ReadonlySet<string> = new Set();
+  /** The names of the jobs that still have events of an earlier release in the shared logs. */
+  namesOfEarlierReleases: ReadonlySet<string> = new Set();
+  readonly archived = new ArchiveCache((queries) => this.#archive!.read(queries).catch(throwHistoryError));
+  /** The copies of events that each shared log had when it was last read or written. */
+  readonly #copies = new Map<string, readonly string[]>();
   #pausedUntil = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
 
@@ -34,6 +43,10 @@ export class JobHistory {
 
   get isPaused(): boolean {
     return !this.context.capabilities.find('logs') || this.context.runtime.clock.monotonic() < this.#pausedUntil;
+  }
+
+  get hasArchive(): boolean {
+    return this.#archive !== undefined;
   }
 
   /** The time of the store. A wrong clock would report jobs of other instances. */
@@ -47,9 +60,8 @@ export class JobHistory {
   }
 
   note(own: ScheduledJob, note: JobNote, key = own.job.key): Promise<void> {
-    const isGap = note.kind === 'omitted' || note.kind === 'interrupted';
     const event = toEvent(own, this.context.runtime.clock.wall());
-    return this.record(own.job.name, isGap ? 'gap' : 'note', { ...event, key, note });
+    return this.record(own.job.name, note.kind === 'omitted' ? 'gap' : 'note', { ...event, key, note });
   }
 
   /** Starts writes that the work does not depend on. A shutdown waits for them. Never rejects. */
@@ -65,30 +77,77 @@ export class JobHistory {
 
   /** @throws LockUnavailableError, as do the other methods that wait for the store */
   async append(job: string, type: JobEventType, event: JobEvent): Promise<void> {
-    const { id, variant, run } = event;
-    const shortened = { ...event, run: run && { ...run, error: run.error && '…' } };
-    const withoutKey = { ...shortened, key: undefined, run: run && { ...shortened.run, key: '' } };
-    const entries = [event, shortened, withoutKey].map((each) => JSON.stringify(each));
-    const entry = entries.find(({ length }) => length <= LONGEST_ENTRY) ?? entries.at(-1)!;
-    const untilOverdueMs = Math.max(0, (event.overdueAt ?? event.at) - event.at);
-    const keepForMs = type === 'forgotten' ? KEEP_FORGOTTEN_MS : untilOverdueMs + KEEP_OVERDUE_MS;
-    const log = id && this.sharedNames.has(job) ? `${job} #${recordIdOf({ id, variant })}` : job;
-    await this.appendToLog(`${log} ${type}`, entry, keepForMs);
+    const { id, variant } = event;
+    const archive = this.#archive;
+    const keepForMs = lifetimeOf(type, event);
+    const log = `${id && this.sharedNames.has(job) ? `${job} #${recordIdOf({ id, variant })}` : job} ${type}`;
+    const shortened = shorten(event);
+    if (!archive || !id) return this.write(log, [], [JSON.stringify(shortened)], keepForMs);
+    const recordId = recordIdOf({ id, variant });
+    const entry = toArchiveEntry({ ...shortened, name: job, type });
+    await Promise.all([
+      archive.add(archiveLogOf(recordId, type), [entry], keepForMs).catch(throwHistoryError),
+      this.namesOfEarlierReleases.has(job) && this.#writeCopy(log, toCopy(JSON.stringify(shortened)), keepForMs),
+    ]);
+    this.archived.written(recordId, type);
   }
 
-  async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    await this.context.capabilities.require('logs').appendToLog(log, entry, keepForMs).catch(throwHistoryError);
+  /** Appends entries to a shared log. Only a store with an archive can remove the `superseded` ones. */
+  async write(
+    log: string,
+    superseded: readonly string[],
+    entries: readonly string[],
+    keepForMs: number,
+  ): Promise<void> {
+    if (this.#archive) return this.#archive.replace(log, superseded, entries, keepForMs).catch(throwHistoryError);
+    const store = this.context.capabilities.require('logs');
+    for (const entry of entries) await store.appendToLog(log, entry, keepForMs).catch(throwHistoryError);
   }
 
-  /** Without `names`, returns all logs. A store can also do that with them. */
+  /** Takes events of an earlier release out of a shared log, after the archive has them. */
+  async move(recordId: string, { log, entries, events }: Move): Promise<void> {
+    const last = events.at(-1);
+    if (last) {
+      const archived = events.map(toArchiveEntry);
+      await this.#archive!.add(archiveLogOf(recordId, last.type), archived, lifetimeOf(last.type, last));
+    }
+    await this.write(log, entries, [], 0);
+  }
+
+  /** Without `names`, returns all shared logs. A store can also do that with them. */
   async readLogs(names?: readonly string[]): Promise<SharedLogs> {
     return this.context.capabilities.require('logs').readLogs(names).catch(throwHistoryError);
+  }
+
+  /** Returns the logs without the copies of events, and remembers those, so that the next copy replaces them. */
+  withoutCopies(logs: SharedLogs, isComplete: boolean): SharedLogs {
+    if (isComplete) this.#copies.clear();
+    const others = [...logs].map(([log, entries]) => {
+      const copies = entries.filter(isCopy);
+      if (copies.length > 0) this.#copies.set(log, copies);
+      return [log, entries.filter((entry) => !isCopy(entry))] as const;
+    });
+    return new Map(others);
+  }
+
+  hasCopies(names: readonly string[], recordIds: readonly string[]): boolean {
+    return names.some((name) => this.logsOf(name, recordIds).some((log) => this.#copies.has(log)));
   }
 
   /** Returns the logs that can have events of a job with this name and these ids. */
   logsOf(name: string, recordIds: readonly string[]): string[] {
     const prefixes = [name, ...(this.sharedNames.has(name) ? recordIds.map((id) => `${name} #${id}`) : [])];
     return prefixes.flatMap((prefix) => EVENT_TYPES.map((type) => `${prefix} ${type}`));
+  }
+
+  get #archive(): LogArchive | undefined {
+    return this.context.store.logArchive;
+  }
+
+  #writeCopy(log: string, copy: string, keepForMs: number): Promise<void> {
+    const earlier = this.#copies.get(log) ?? [];
+    this.#copies.set(log, [copy]);
+    return this.write(log, earlier, [copy], keepForMs);
   }
 
   #pauseIfPermanent(error: unknown): void {
@@ -125,6 +184,18 @@ export function toEvent({ job, schedule }: ScheduledJob, at: number, run?: Recor
   const nextAt = timeAfter(Math.max(at, run?.scheduledAt ?? 0));
   // The next runs may take as long as this one.
   return { ...event, nextAt, overdueAt: timeAfter(nextAt) + OVERDUE_GRACE_MS + (run?.durationMs ?? 0) };
+}
+
+/** Leaves out the error, and then the key, if the event does not fit into an entry. */
+function shorten(event: JobEvent): JobEvent {
+  const { run } = event;
+  const withoutError = { ...event, run: run && { ...run, error: run.error && '…' } };
+  const withoutKey = { ...withoutError, key: undefined, run: withoutError.run && { ...withoutError.run, key: '' } };
+  return [event, withoutError].find((each) => JSON.stringify(each).length <= LONGEST_ENTRY) ?? withoutKey;
+}
+
+function lifetimeOf(type: JobEventType, { at, overdueAt = at }: JobEvent): number {
+  return type === 'forgotten' ? KEEP_FORGOTTEN_MS : Math.max(0, overdueAt - at) + KEEP_OVERDUE_MS;
 }
 
 function throwHistoryError(error: unknown): never {

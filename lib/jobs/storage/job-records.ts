@@ -1,19 +1,26 @@
 import { LONGEST_MS } from '../../common/duration.js';
+import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
 import { merge } from '../record/record-merge.js';
-import type { JobEvents, StoredEvent } from './job-events.js';
+import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
+import { findNeededScope } from './job-archive.js';
+import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
 import { encodeRecord, recordLogOf } from './record-format.js';
-import { readJobs, readRecord, recordIdsOf, type ExpectedJob } from './stored-jobs.js';
+import { inSlices } from './slices.js';
+import { readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
+
+/** An open dashboard asks again within this time, and then needs only the new events. */
+const KEEP_HISTORY_MS = 60_000;
 
 /** What this instance knows about a job. */
 export interface KnownJob {
   readonly id: string;
   /** Can have facts that the store lacks, because a write has failed or the store has lost them. */
   readonly record: JobRecord;
-  /** As they were at the last `load`. */
+  /** As they were at the last `load`. From an archive, only the latest ones or none, unless a person has asked for all. */
   readonly events: JobEvents;
   /** The time of the store before the record was last read. */
   readonly readAt: number;
@@ -23,11 +30,14 @@ interface Slot {
   id: string;
   record: JobRecord;
   events: JobEvents;
+  sharedEvents: JobEvents;
   readAt: number;
   /** Includes former ids. */
   recordIds: readonly string[];
   /** The entries that the record in the store would be written as. Undefined if the store has none. */
   stored: string | undefined;
+  /** The entries of its log that `record` includes. The next write removes them, and keeps those of concurrent writers. */
+  merged: readonly string[];
   /** Counts the writes that have ended. A read says nothing about those that end after it was sent. */
   writes: number;
   saving: Promise<void>;
@@ -36,9 +46,20 @@ interface Slot {
   lastEnd?: StoredEvent | undefined;
 }
 
+interface ReadRecord {
+  readonly entries: readonly string[];
+  /** The merge of the entries. */
+  readonly stored: JobRecord | undefined;
+  /** Also has the facts of former ids and of earlier releases. */
+  readonly record: JobRecord | undefined;
+}
+
 /** The records of all jobs. The methods that wait for the store throw `LockUnavailableError`. */
 export class JobRecords {
   readonly #slots = new Map<string, Slot>();
+  #fullHistoryUntil = Number.NEGATIVE_INFINITY;
+  #firstLoadAt: number | undefined;
+  #isMigrating = false;
 
   /** @param expectedJobs returns the jobs of this instance, whose records are kept if the store loses them */
   constructor(
@@ -83,25 +104,20 @@ export class JobRecords {
   /** Whether the store lacks a fact of this job. */
   isUnsaved(label: JobLabel): boolean {
     const { record, stored } = this.#slotOf(label);
-    const isEmpty = record.schedules.length === 0 && record.forgottenAt === 0;
-    return !isEmpty && encodeRecord(record).join('\n') !== stored;
+    return !isEmpty(record) && encodeRecord(record).join('\n') !== stored;
   }
 
   /** Writes the record if it has changed. Changes during a write share the next one. */
   save(label: JobLabel): Promise<void> {
-    const slot = this.#slotOf(label);
-    const write = async (): Promise<void> => {
-      if (!this.isUnsaved(label)) return;
-      const entries = encodeRecord(slot.record);
-      const keepForMs = lifetimeOf(slot.record, this.history.now);
-      for (const entry of entries) await this.history.appendToLog(recordLogOf(slot.id), entry, keepForMs);
-      slot.stored = entries.join('\n');
-      slot.writes++;
-    };
-    return (slot.saving = slot.saving.then(write, write));
+    return this.#write(this.#slotOf(label), () => this.isUnsaved(label));
   }
 
-  /** Reads these records with one request, without the history. */
+  /** Makes `load` read all runs for a while. */
+  requestFullHistory(): void {
+    this.#fullHistoryUntil = this.history.now + KEEP_HISTORY_MS;
+  }
+
+  /** Reads these records without the history. */
   async read(jobs: readonly KnownJob[]): Promise<void> {
     const { now: readAt } = this.history;
     const slots = jobs.map(({ record }) => this.#slotOf(record.label));
@@ -112,46 +128,139 @@ export class JobRecords {
       const text = entries.join('\n');
       if (slot.lastRead?.text !== text) slot.lastRead = { text, record: readRecord(entries, this.history.now) };
       const stored = slot.lastRead.record;
-      this.#absorb(slot, stored, stored, slot.writes === writes[index], readAt);
+      this.#absorb(slot, { entries, stored, record: stored }, slot.writes === writes[index], readAt);
     }
   }
 
-  /** Reads these jobs, or all, with their history and with what earlier releases have done. Takes one request. */
+  /** Reads these jobs, or all, with their history and with what earlier releases have done. */
   async load(jobs?: readonly KnownJob[]): Promise<KnownJob[]> {
     const { now: readAt } = this.history;
-    const writes = new Map([...this.#slots.values()].map((slot) => [slot, slot.writes]));
+    const isForPerson = readAt < this.#fullHistoryUntil;
     const wanted = jobs?.map(({ record }) => this.#slotOf(record.label));
-    const logs = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((slot) => this.#logsOf(slot)))]);
-    const found = new Set<Slot>();
-    for (const job of readJobs(logs, this.expectedJobs(), this.history.now)) {
-      const id = recordIdOf(job.record.label);
+    const writes = new Map((wanted ?? [...this.#slots.values()]).map((slot) => [slot, slot.writes]));
+    const read = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((slot) => this.#logsOf(slot)))]);
+    const logs = this.#toNeededLogs(read, wanted === undefined, isForPerson);
+    const expected = this.expectedJobs();
+    const wantedIds = wanted && new Set(wanted.map(({ id }) => id));
+    const absorb = (job: StoredJob): Slot[] => {
       if (job.record.label.hasChangingKey) this.#clearVariants(job.record.label.id);
-      if (wanted && !wanted.some((slot) => slot.id === id)) continue;
-      const slot = Object.assign(this.#slotOf(job.record.label), { events: job.events, recordIds: recordIdsOf(job) });
-      const stored = job.copies.find(({ label }) => recordIdOf(label) === id);
-      this.#absorb(slot, stored, job.record, slot.writes === (writes.get(slot) ?? 0), readAt);
-      const end = job.events.findLast(({ run, type }) => run && type !== 'running');
-      if (end && end.at > (slot.lastEnd?.at ?? 0)) slot.lastEnd = end;
-      found.add(slot);
-    }
+      if (wantedIds && !wantedIds.has(recordIdOf(job.record.label))) return [];
+      const slot = this.#slotOf(job.record.label);
+      this.#absorbJob(slot, job, logs, slot.writes === (writes.get(slot) ?? 0), readAt);
+      return [slot];
+    };
+    const found = await inSlices(await readJobs(logs, expected, this.history.now), (slice) => slice.flatMap(absorb));
+    const ownIds = new Set(expected.map(({ label }) => recordIdOf(label)));
+    await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
-    for (const [slot, count] of writes) if (!found.has(slot) && slot.writes === count) this.#slots.delete(slot.id);
-    const expectedIds = new Set(this.expectedJobs().map(({ label }) => recordIdOf(label)));
-    const present = this.all.filter(({ id, record }) => record.schedules.length > 0 || expectedIds.has(id));
-    const names = present.map(({ record }) => record.label.name).sort();
-    this.history.sharedNames = new Set(names.filter((name, index) => name === names[index + 1]));
+    const foundSlots = new Set(found);
+    for (const [slot, count] of writes) if (!foundSlots.has(slot) && slot.writes === count) this.#delete(slot);
+    this.#compareNames(ownIds);
+    if (this.history.hasArchive) void this.#migrate(found.filter(({ id }) => ownIds.has(id)));
     return this.all;
   }
 
-  #absorb(
-    slot: Slot,
-    stored: JobRecord | undefined,
-    read: JobRecord | undefined,
-    isCurrent: boolean,
-    readAt: number,
-  ): void {
+  #write(slot: Slot, isNeeded: () => boolean): Promise<void> {
+    const write = async (): Promise<void> => {
+      if (!isNeeded()) return;
+      const [superseded, entries] = [slot.merged, encodeRecord(slot.record)];
+      await this.history.write(recordLogOf(slot.id), superseded, entries, lifetimeOf(slot.record, this.history.now));
+      slot.merged = [...slot.merged.filter((entry) => !superseded.includes(entry)), ...entries];
+      slot.stored = entries.join('\n');
+      slot.writes++;
+    };
+    return (slot.saving = slot.saving.then(write, write));
+  }
+
+  #toNeededLogs(logs: SharedLogs, isComplete: boolean, isForPerson: boolean): SharedLogs {
+    if (!this.history.hasArchive) return logs;
+    const own = this.history.withoutCopies(logs, isComplete);
+    return isForPerson ? own : new Map([...own].map(([log, entries]) => [log, withoutPastEvents(entries)]));
+  }
+
+  #absorbJob(slot: Slot, job: StoredJob, logs: SharedLogs, isCurrent: boolean, readAt: number): void {
+    Object.assign(slot, { sharedEvents: job.events, recordIds: recordIdsOf(job) });
+    const stored = job.copies.find(({ label }) => recordIdOf(label) === slot.id);
+    const entries = logs.get(recordLogOf(slot.id)) ?? [];
+    this.#absorb(slot, { entries, stored, record: job.record }, isCurrent, readAt);
+  }
+
+  async #loadEvents(slots: readonly Slot[], ownIds: ReadonlySet<string>, isForPerson: boolean): Promise<never[]> {
+    const { archived, hasArchive, now } = this.history;
+    if (hasArchive) {
+      const scopeOf = ({ id, record }: Slot) => (isForPerson ? 'all' : findNeededScope(record, ownIds.has(id), now));
+      await archived.refresh(
+        slots.map((slot) => [slot, scopeOf(slot)]),
+        now,
+      );
+    }
+    for (const slot of slots) {
+      slot.events = combineEvents(slot.sharedEvents, archived.eventsOf(slot.id));
+      const end = slot.events.findLast(({ run, type }) => run && type !== 'running');
+      if (end && end.at > (slot.lastEnd?.at ?? 0)) slot.lastEnd = end;
+    }
+    return [];
+  }
+
+  #delete({ id }: Slot): void {
+    this.#slots.delete(id);
+    this.history.archived.delete(id);
+  }
+
+  #compareNames(ownIds: ReadonlySet<string>): void {
+    const slots = [...this.#slots.values()];
+    const present = slots.filter(({ id, record }) => record.schedules.length > 0 || ownIds.has(id));
+    const names = present.map(({ record }) => record.label.name).sort();
+    this.history.sharedNames = new Set(names.filter((name, index) => name === names[index + 1]));
+    const earlier = slots.filter(({ sharedEvents }) => sharedEvents.length > 0);
+    this.history.namesOfEarlierReleases = new Set(earlier.flatMap(namesOf));
+  }
+
+  /** Takes one job after the other, because each write takes long while the shared logs are large. Never rejects. */
+  async #migrate(slots: readonly Slot[]): Promise<void> {
+    this.#firstLoadAt ??= this.history.now;
+    if (this.#isMigrating) return;
+    this.#isMigrating = true;
+    try {
+      for (const slot of slots) {
+        const hasOldCopies = (): boolean =>
+          slot.stored !== undefined && slot.merged.length > slot.stored.split('\n').length;
+        if (hasOldCopies()) await this.#write(slot, () => hasOldCopies() && !isEmpty(slot.record));
+        if (slot.sharedEvents.length > 0 || this.history.hasCopies(namesOf(slot), slot.recordIds))
+          await this.#moveEvents(slot);
+      }
+    } catch {
+      // Each step can be repeated, so the next read of all jobs continues.
+    } finally {
+      this.#isMigrating = false;
+    }
+  }
+
+  async #moveEvents(slot: Slot): Promise<void> {
+    const { now: readAt } = this.history;
+    const { writes } = slot;
+    const read = await this.history.readLogs(this.#logsOf(slot));
+    const logs = this.history.withoutCopies(read, false);
+    const jobs = await readJobs(
+      logs,
+      [{ label: slot.record.label, schedule: slot.record.schedules[0] ?? { text: '' } }],
+      readAt,
+    );
+    const job = jobs.find(({ record }) => recordIdOf(record.label) === slot.id);
+    if (!job) return;
+    const moves = planMoves(read, job.events, isDeploymentOver(job.events, this.#firstLoadAt!, readAt));
+    if (moves.length === 0) return;
+    // The record needs their facts first, because no decision reads the archive.
+    this.#absorbJob(slot, job, logs, slot.writes === writes, readAt);
+    await this.save(slot.record.label);
+    for (const move of moves) await this.history.move(slot.id, move);
+  }
+
+  #absorb(slot: Slot, { entries, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
     const isLost = isCurrent && !stored && slot.stored !== undefined;
-    slot.record = merge(isLost ? emptied(slot.record) : slot.record, read ? [read] : [], this.history.now);
+    slot.record = merge(isLost ? emptied(slot.record) : slot.record, record ? [record] : [], this.history.now);
+    const merged = stored ? entries : [];
+    slot.merged = isCurrent ? merged : [...new Set([...slot.merged, ...merged])];
     if (isLost && slot.lastEnd) {
       const { name, type, ...event } = slot.lastEnd;
       // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
@@ -165,14 +274,14 @@ export class JobRecords {
   #clearVariants(id: string): void {
     for (const slot of this.#slots.values()) {
       const { label } = slot.record;
-      if (label.id === id && label.variant !== undefined) slot.record = emptyRecord(label);
+      if (label.id === id && label.variant !== undefined)
+        Object.assign(slot, { record: emptyRecord(label), merged: [] });
     }
   }
 
-  #logsOf({ record, events, recordIds }: Slot): string[] {
-    const names = new Set([record.label.name, ...events.map(({ name }) => name)]);
-    const ids = [...new Set([...recordIds, record.label.id])];
-    return [...ids.map(recordLogOf), ...[...names].flatMap((name) => this.history.logsOf(name, ids))];
+  #logsOf(slot: Slot): string[] {
+    const ids = [...new Set([...slot.recordIds, slot.record.label.id])];
+    return [...ids.map(recordLogOf), ...namesOf(slot).flatMap((name) => this.history.logsOf(name, ids))];
   }
 
   #slotOf(label: JobLabel): Slot {
@@ -181,6 +290,8 @@ export class JobRecords {
       id,
       record: emptyRecord(label),
       events: [],
+      sharedEvents: [],
+      merged: [],
       readAt: 0,
       recordIds: [id],
       stored: undefined,
@@ -190,6 +301,23 @@ export class JobRecords {
     this.#slots.set(id, slot);
     return slot;
   }
+}
+
+function isEmpty({ schedules, forgottenAt }: JobRecord): boolean {
+  return schedules.length === 0 && forgottenAt === 0;
+}
+
+function namesOf({ record, sharedEvents }: Slot): string[] {
+  return [...new Set([record.label.name, ...sharedEvents.map(({ name }) => name)])];
+}
+
+/** Returns the events since an operator last removed the job. While an event is moved, both places have it. */
+function combineEvents(shared: JobEvents, archived: JobEvents): JobEvents {
+  const isMoving = shared.length > 0 && archived.length > 0;
+  const all = [...shared, ...archived];
+  const unique = isMoving ? [...new Map(all.map((event) => [JSON.stringify(event), event])).values()] : all;
+  const sorted = unique.sort(compareEvents);
+  return sorted.slice(sorted.findLastIndex(({ type }) => type === 'forgotten') + 1);
 }
 
 /** As long as the history of the job. A pause must also last if no instance runs meanwhile. */

@@ -6,6 +6,7 @@ import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
 import { decodeRecord, isRecordLog } from './record-format.js';
+import { inSlices } from './slices.js';
 
 /** All that the logs say about one job. */
 export interface StoredJob {
@@ -13,6 +14,7 @@ export interface StoredJob {
   readonly record: JobRecord;
   /** The records that the store has for it. */
   readonly copies: readonly JobRecord[];
+  /** Those in the shared logs, also from before an operator removed the job. */
   readonly events: JobEvents;
 }
 
@@ -38,8 +40,17 @@ export function readRecord(entries: readonly string[], now: number): JobRecord |
 }
 
 /** Returns each job of the logs, and each expected one. */
-export function readJobs(logs: SharedLogs, expectedJobs: readonly ExpectedJob[], now: number): StoredJob[] {
-  const copies = [...logs].flatMap(([log, entries]) => (isRecordLog(log) ? (readRecord(entries, now) ?? []) : []));
+export async function readJobs(
+  logs: SharedLogs,
+  expectedJobs: readonly ExpectedJob[],
+  now: number,
+): Promise<StoredJob[]> {
+  const recordLogs = [...logs].filter(([log]) => isRecordLog(log));
+  const copies = await inSlices(recordLogs, (slice) => slice.flatMap(([, entries]) => readRecord(entries, now) ?? []));
+  const events = await inSlices(
+    [...logs].filter(([log]) => !isRecordLog(log)),
+    (slice) => readEvents(new Map(slice)),
+  );
   const traceOf = ({ id, name, key, kind }: JobLabel, schedule = ''): Trace => ({
     ...{ id, name, key, schedule },
     mode: kind === 'cron' ? undefined : kind,
@@ -47,9 +58,11 @@ export function readJobs(logs: SharedLogs, expectedJobs: readonly ExpectedJob[],
   const traces = [
     ...expectedJobs.map((expected) => ({ ...traceOf(expected.label, expected.schedule.text), expected })),
     ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
-    ...readEvents(logs).map((event) => ({ ...event, event })),
+    ...events.sort(compareEvents).map((event) => ({ ...event, event })),
   ];
-  return groupById(traces).flatMap((family) => splitByVariant(family).map((job) => toStoredJob(job, now)));
+  return inSlices(groupById(traces), (families) =>
+    families.flatMap(splitByVariant).map((job) => toStoredJob(job, now)),
+  );
 }
 
 function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
@@ -60,12 +73,11 @@ function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
   const hasChangingKey = copies.some(({ label }) => label.hasChangingKey);
   const stored = merge(emptyRecord(hasChangingKey ? { ...found, variant: undefined } : found), copies, now);
   const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
-  const events = all.slice(forgetting + 1);
   // Without a record, the history of any release is all that is left.
   const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || copies.length === 0);
   const schedules = [...(expected ? [expected.schedule] : []), ...stored.schedules];
   const imported = unrecorded.length > 0 ? [importHistory(unrecorded, stored, schedules, now)] : [];
-  return { record: merge(stored, imported, now), copies, events };
+  return { record: merge(stored, imported, now), copies, events: all };
 }
 
 function labelOf(events: JobEvents): JobLabel {

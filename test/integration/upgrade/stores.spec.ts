@@ -149,7 +149,10 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
     if (store.features.includes('history')) {
       it('reads the job history of the other version', async () => {
         await expectSuccess(locks.new, 'Before.run');
-        await expectSuccess(locks.old, await runJob(today, 'After'));
+        // In an archive, only the runs of a job that the release has had are copied for it.
+        const job = await runJob(today, 'Before');
+        await expectSuccess(locks.old, job);
+        await expectSuccess(locks.new, await runJob(today, 'After'));
       });
     }
 

@@ -1,0 +1,130 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import * as today from 'nestjs-fenced-lock';
+import { ArchivingStore } from '../../support/archiving-store.js';
+import { loadRelease } from '../../support/releases.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
+
+type Name = 'f16ca6f' | '31cea94' | 'today';
+
+const world = setUpApplications();
+const EACH_MINUTE = '* * * * *';
+const MINUTE_MS = 60_000;
+const JOB = 'Billing.bill';
+let store: ArchivingStore;
+let runs: number[];
+
+beforeEach(() => void ([store, runs] = [new ArchivingStore(), []]));
+
+const load = async (name: Name) => (name === 'today' ? today : loadRelease(name));
+const operatorOf = async (name: Name) => new (await load(name)).LockManager(store);
+const statusIn = async (name: Name) => (await (await operatorOf(name)).jobs())[0]!;
+const fail = () => Promise.reject(new RangeError());
+const sharedEntries = async () => [...(await store.readLogs()).values()].flat();
+
+/** Starts an instance with a job of 5 s. `runs` gets the minute of each start. */
+async function start(name: Name, schedule: string, work: () => unknown = () => undefined) {
+  const { WithLock, DistributedLockModule } = await load(name);
+  const Billing = jobClass(JOB, [Cron(schedule, UTC), WithLock('billing', { catchUp: '1h' })], async () => {
+    runs.push(new Date().getUTCMinutes());
+    await sleep(5000);
+    await work();
+  });
+  return world.start(Billing, { module: DistributedLockModule, store });
+}
+
+describe.each(['f16ca6f', '31cea94'] as const)('On a store with an archive, %s', (release) => {
+  it('leaves runs that open whole before, while and after they are moved', async () => {
+    const old = await start(release, '0-11 3 1 * *', () => runs.length % 4 === 3 && fail());
+    await pass(12 * MINUTE_MS);
+    await old.stop();
+    const { runs: stored } = await statusIn(release);
+    expect([stored.length, (await statusIn('today')).runs]).toEqual([12, stored]);
+    await start('today', '0-11 3 1 * *');
+    for (const ms of [10_000, 17 * MINUTE_MS]) {
+      await pass(ms);
+      expect(await statusIn('today')).toMatchObject({ runs: stored, missed: [], overdue: false });
+    }
+    expect([runs.length, await sharedEntries()]).toEqual([12, [expect.stringContaining('["job",')]]);
+  });
+
+  it('leaves a failed run that stays visible after its events are moved', async () => {
+    const old = await start(release, MONTHLY, fail);
+    await pass(20_000);
+    await old.stop();
+    const next = await start('today', MONTHLY);
+    await pass(18 * MINUTE_MS);
+    await next.stop();
+    expect(await sharedEntries()).toHaveLength(1);
+    for (const reader of ['today', '31cea94'] as const)
+      expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
+  });
+
+  it('runs no time twice during a deployment, a late rollback and another deployment', async () => {
+    let last = await start(release, EACH_MINUTE);
+    await pass(20_000);
+    for (const name of ['today', release, 'today'] as const) {
+      const next = await start(name, EACH_MINUTE);
+      await pass(117_000);
+      await last.stop();
+      await pass(17 * MINUTE_MS);
+      last = next;
+    }
+    expect(runs).toEqual(Array.from({ length: 58 }, (_, minute) => minute));
+    expect(await statusIn('today')).toMatchObject({ missed: [], overdue: false });
+  });
+
+  it.each([release, 'today'] as const)('shares one retry that %s has asked for', async (operator) => {
+    await start(release, MONTHLY, fail);
+    await start('today', MONTHLY, fail);
+    await pass(30_000);
+    expect(await (await operatorOf(operator)).retryJob(JOB, DUE)).toBe(true);
+    await pass(20 * MINUTE_MS);
+    expect(runs).toHaveLength(2);
+  });
+});
+
+describe.each([
+  ['31cea94', 'today'],
+  ['today', '31cea94'],
+] as const)('On a store with an archive, from %s to %s', (from, to) => {
+  it.each(['done', 'failed', 'lost', 'missed'])('a run that is %s keeps its state', async (result) => {
+    const first = await start(from, MONTHLY, result === 'failed' ? fail : undefined);
+    await pass(result === 'missed' ? 2000 : 12_000);
+    if (result === 'lost') first.crash();
+    if (result === 'missed') await first.stop();
+    await pass(20_000);
+    await first.stop();
+    expect((await statusIn(to)).incomplete?.result ?? 'done').toBe(result);
+    runs = [];
+    await start(to, MONTHLY);
+    await pass(2 * MINUTE_MS);
+    const isCaughtUp = result === 'lost' || result === 'missed';
+    const left = result === 'failed' ? result : undefined;
+    expect([runs.length, (await statusIn(to)).incomplete?.result]).toEqual([isCaughtUp ? 1 : 0, left]);
+  });
+
+  it.each([
+    ['retryJob', 2, {}],
+    ['resolveJob', 1, { resolved: true }],
+  ] as const)('%s keeps its effect', async (decide, count, status) => {
+    const first = await start(from, MONTHLY, fail);
+    await pass(20_000);
+    await first.stop();
+    expect(await (await operatorOf(from))[decide](JOB, DUE)).toBe(true);
+    await start(to, MONTHLY);
+    await pass(2 * MINUTE_MS);
+    const job = await statusIn(to);
+    expect([runs.length, job.incomplete, job]).toMatchObject([count, undefined, status]);
+  });
+
+  it('a pause holds for both, until the other one ends it', async () => {
+    for (const name of [from, to]) await start(name, EACH_MINUTE);
+    await pass(20_000);
+    await (await operatorOf(from)).pauseJob(JOB);
+    await pass(2 * MINUTE_MS);
+    await (await operatorOf(to)).resumeJob(JOB);
+    await pass(MINUTE_MS);
+    expect(runs).toEqual([0, 3]);
+  });
+});
