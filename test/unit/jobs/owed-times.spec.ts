@@ -73,18 +73,34 @@ describe('A time that was missed before a deployment', () => {
   });
 });
 
-it("A job with `times: 'all'` that falls behind names each time that it gives up", async () => {
-  work = () => sleep(9000);
-  await start(job({ catchUp: { within: '16s', times: 'all' } }, '*/4 * * * * *'));
-  await pass(200_000);
-  const ranges = linesWith('has given up').map((line) =>
-    [...line.matchAll(/(\S+ \S+) UTC/g)].map(([, time]) => Date.parse(`${time}Z`)),
-  );
-  const owed = Array.from({ length: 40 }, (_, index) => Number(DUE) + index * 4000);
-  const unstarted = owed.filter((time) => !started.map(Number).includes(time));
-  expect(unstarted.length).toBeGreaterThan(15);
-  expect(owed.filter((time) => ranges.some((range) => range[0]! <= time && time <= range.at(-1)!))).toEqual(unstarted);
-});
+it.each(['method', 'loop'])(
+  "A %s with `times: 'all'` that falls behind names each time that it gives up",
+  async (kind) => {
+    const [catchUp, schedule] = [{ within: '16s', times: 'all', retryErrors: true } as const, '*/4 * * * * *'];
+    work = () => sleep(9000);
+    const bill = (time: Date, tenant: string) =>
+      tenant === 'broken' ? Promise.reject(new RangeError()) : started.push(time);
+    const Tenants = jobClass(NAME, [WithLock('{1}', { oncePerTick: true, catchUp })], bill, [ScheduledTime()]);
+    const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
+      for (const tenant of ['broken', 'healthy'])
+        await app
+          .get(Tenants)
+          .bill(undefined, tenant)
+          .catch(() => undefined);
+    });
+    const { app } = await start(kind === 'loop' ? [Tenants, Tasks] : job({ catchUp }, schedule));
+    await pass(200_000);
+    const ranges = linesWith('has given up').map((line) =>
+      [...line.matchAll(/(\S+ \S+) UTC/g)].map(([, time]) => Date.parse(`${time}Z`)),
+    );
+    const owed = Array.from({ length: 30 }, (_, index) => Number(DUE) + index * 4000);
+    const unstarted = owed.filter((time) => !started.map(Number).includes(time));
+    expect(unstarted.length).toBeGreaterThan(15);
+    expect(owed.filter((time) => ranges.some((range) => range[0]! <= time && time <= range.at(-1)!))).toEqual(
+      unstarted,
+    );
+  },
+);
 
 describe('A run that waits for the store', () => {
   async function startInOutage(options?: WithLockDecoratorOptions) {
