@@ -1,6 +1,6 @@
 const PROMISE =
   /An instance that has the job (starts|repeats) it|another instance starts it again|`catchUp` starts them again/;
-const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/;
+const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g;
 /** A warning can come from a read that was made before the start. */
 const STALE_MS = 5000;
 /** Longer than the `ttl` of a crashed holder and the lease of a loop. */
@@ -17,19 +17,23 @@ export class PromisedStarts {
     // A list of several jobs has one outlook for all of them.
     const mentions = line.startsWith('These jobs') ? line.split('), ') : [line];
     for (const mention of mentions) {
-      const [job, time] = [/(?:Jobs|Tasks|Loops)\.(\w+)/.exec(mention)?.[1], TIME.exec(mention)];
-      if (!job || !time) continue;
-      const run = `${job} ${Date.parse(`${time[1]}T${time[2]}Z`)}`;
-      if (!PROMISE.test(line)) this.#deadlines.delete(run);
-      else if (!this.#deadlines.has(run) && now - (this.#starts.get(run) ?? -Infinity) > STALE_MS) {
+      const job = /(?:Jobs|Tasks|Loops)\.(\w+)/.exec(mention)?.[1];
+      const runs = [...mention.matchAll(TIME)].map(([, day, clock]) => `${job} ${Date.parse(`${day}T${clock}Z`)}`);
+      // An earlier time in a promise is that of the last success, or the first one of a downtime.
+      const run = runs.at(-1);
+      if (!PROMISE.test(line)) for (const each of runs) this.#deadlines.delete(each);
+      else if (run && !this.#deadlines.has(run) && now - (this.#starts.get(run) ?? -Infinity) > STALE_MS)
         this.#deadlines.set(run, now + limitMs);
-      }
     }
   }
 
-  /** Must also be called when a run is completed, because a stale warning can promise one that has long started. */
+  /** A completed run needs no start, although a store that has lost its data can cause a promise of one. */
+  completed(job: string, time: number): void {
+    this.started(job, time, Infinity);
+  }
+
   started(job: string, time: number, now: number): void {
-    this.#starts.set(`${job} ${time}`, now);
+    this.#starts.set(`${job} ${time}`, Math.max(now, this.#starts.get(`${job} ${time}`) ?? 0));
     this.#deadlines.delete(`${job} ${time}`);
   }
 

@@ -368,7 +368,7 @@ class Simulation {
       if (key === 'ledger' && this.#night === 'hang') await this.#hang(instance);
       await this.#doSteps(instance, signal, key === 'ledger' && run.starts > 1);
       run.isCompleted = true;
-      this.#promises.started(key, time!, this.#timeline.nowMs);
+      this.#promises.completed(key, time!);
     } finally {
       if (key === 'billing') instance.billing = undefined;
     }
