@@ -14,6 +14,7 @@ import { toNoteEvent } from './storage/compatibility.js';
 import { runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
+import { inSlices } from './storage/slices.js';
 
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
 export class JobInspector {
@@ -32,13 +33,7 @@ export class JobInspector {
     this.ownJobs.refresh();
     const jobs = await this.records.load(wanted);
     this.ownJobs.refresh();
-    const gone = await Promise.all(jobs.map((job) => this.#findGoneTokens(job)));
-    const suspects = jobs.filter((_, index) => gone[index]!.size > 0);
-    // A run may have ended normally since the first read.
-    if (suspects.length > 0) await this.records.load(suspects);
-    return new Map(
-      await Promise.all(jobs.map(async (job, index) => [job.id, await this.#toState(job, gone[index]!)] as const)),
-    );
+    return new Map(await inSlices(jobs, (slice) => this.#toStates(slice)));
   }
 
   /** Returns the record with the times that have passed, without changing it. */
@@ -67,6 +62,14 @@ export class JobInspector {
     const { forgottenAt = atStart } = this.ownJobs.activityOf(own.job);
     const isForgotten = record.schedules.length === 0 && record.forgottenAt > forgottenAt;
     return isForgotten ? record : observed(record, own, own.switch, readAt);
+  }
+
+  async #toStates(jobs: readonly KnownJob[]): Promise<(readonly [id: string, JobState])[]> {
+    const gone = await Promise.all(jobs.map((job) => this.#findGoneTokens(job)));
+    const suspects = jobs.filter((_, index) => gone[index]!.size > 0);
+    // A run may have ended normally since the first read.
+    if (suspects.length > 0) await this.records.load(suspects);
+    return Promise.all(jobs.map(async (job, index) => [job.id, await this.#toState(job, gone[index]!)] as const));
   }
 
   async #findGoneTokens(job: KnownJob): Promise<Set<number>> {

@@ -26,6 +26,7 @@ import { toAnnouncement } from './storage/compatibility.js';
 import type { JobEvents } from './storage/job-events.js';
 import type { JobHistory } from './storage/job-history.js';
 import type { JobRecords, KnownJob } from './storage/job-records.js';
+import { inSlices } from './storage/slices.js';
 
 /** Several changes that follow each other, as at the start of an application, share one check. */
 const SOON_MS = 1000;
@@ -68,6 +69,8 @@ export class JobMonitor implements RunObserver {
   readonly #timer: DeadlineTimer;
   #readAllAt = Infinity;
   #isChecking = false;
+  /** Doubles with each check that fails, so that reads which are too slow don't occupy the store. */
+  #pauseAfterErrorMs = URGENT_CHECK_MS;
 
   constructor(private readonly jobs: MonitorContext) {
     this.#warnings = new JobWarnings(jobs.context);
@@ -128,6 +131,7 @@ export class JobMonitor implements RunObserver {
     this.#isChecking = true;
     try {
       await (this.#readAllAt <= this.#now ? this.#checkAllJobs() : this.#checkDueJobs());
+      this.#pauseAfterErrorMs = URGENT_CHECK_MS;
       const times = [...this.#agendas.values()].flatMap(({ watchAt, readAt, inspectAt }) => [
         watchAt,
         readAt,
@@ -137,7 +141,8 @@ export class JobMonitor implements RunObserver {
     } catch {
       // The store logs its outage. Afterwards, anything may have changed.
       this.#starter.forgetWaits();
-      this.#readAllAt = this.#now + URGENT_CHECK_MS;
+      this.#readAllAt = this.#now + this.#pauseAfterErrorMs;
+      this.#pauseAfterErrorMs = Math.min(2 * this.#pauseAfterErrorMs, IDLE_CHECK_MS / 2);
       this.#wakeAt(this.#readAllAt);
     } finally {
       this.#isChecking = false;
@@ -232,14 +237,14 @@ export class JobMonitor implements RunObserver {
         timeAfter: ownJobs.find(id)?.schedule.timeAfter,
       })),
     );
-    const actions = planned.map(async ({ job, plan, ...listedJob }) => {
+    const act = async ({ job, plan, ...listedJob }: (typeof planned)[number]): Promise<void> => {
       const { id } = job;
       const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
       this.#agendaOf(id).registeredAt = job.record.schedules[0]?.since;
       await Promise.all([own && this.#store(own, job, listedJob, plan), this.#act(job, plan)]);
-    });
-    await Promise.all(actions);
+    };
+    await inSlices(planned, (slice) => Promise.all(slice.map(act)));
   }
 
   /** Writes what the inspection has found, and what the store has lost. */

@@ -167,6 +167,7 @@ export class ScheduledJobs {
 
   /** Reads all jobs. */
   async list(): Promise<JobStatus[]> {
+    this.#parts.records.requestFullHistory();
     return (await this.#parts.overview.readAll()).map(({ status }) => status);
   }
 

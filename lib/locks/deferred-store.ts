@@ -24,6 +24,7 @@ const MEMBERS = Object.keys({
   forceRelease: true,
   appendToLog: true,
   readLogs: true,
+  logArchive: true,
   onRelease: true,
   takeHandOff: true,
   leaveQueue: true,

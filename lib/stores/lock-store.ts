@@ -1,6 +1,6 @@
 import type { Timestamp } from '../common/deadline.js';
 import type { Runtime } from '../common/runtime.js';
-import type { SharedLogs } from './support/shared-logs.js';
+import type { LogArchive, SharedLogs } from './support/shared-logs.js';
 
 /**
  * Decides which owner holds a key. Implement this interface to use another database, and test the implementation with
@@ -129,10 +129,13 @@ export interface LockStore {
 
   /**
    * Required with `appendToLog`. Returns all logs, each with its oldest entry first unless a server has missed some. A
-   * log that is left out counts as empty, so reject if the logs are unknown. Takes no longer than an attempt.
+   * log that is left out counts as empty, so reject if the logs are unknown. No request of it takes longer than an attempt.
    * @param names the logs that the caller needs. A store can leave out the others, or ignore this argument.
    */
   readLogs?(names?: readonly string[]): Promise<SharedLogs>;
+
+  /** Optional. Keeps the history of jobs out of the logs that each instance reads. A wrapper of a store passes it on. */
+  readonly logArchive?: LogArchive;
 
   /**
    * Optional. Calls `wake` when the key may be free, or when the attempt of `owner` can join the queue. The lock

@@ -59,6 +59,8 @@ export class FaultyStore implements LockStore {
   readonly forceRelease?: NonNullable<LockStore['forceRelease']>;
   readonly appendToLog?: NonNullable<LockStore['appendToLog']>;
   readonly readLogs?: NonNullable<LockStore['readLogs']>;
+  /** Its writes count and fail as `appendToLog`, and its reads as `readLogs`. */
+  readonly logArchive?: NonNullable<LockStore['logArchive']>;
   readonly onRelease?: NonNullable<LockStore['onRelease']>;
   readonly takeHandOff?: NonNullable<LockStore['takeHandOff']>;
   readonly leaveQueue?: NonNullable<LockStore['leaveQueue']>;
@@ -105,6 +107,14 @@ export class FaultyStore implements LockStore {
       this.forceRelease = (...args) => this.#call('forceRelease', () => inner.forceRelease!(...args));
     if (inner.appendToLog) this.appendToLog = (...args) => this.#call('appendToLog', () => inner.appendToLog!(...args));
     if (inner.readLogs) this.readLogs = (names) => this.#call('readLogs', () => inner.readLogs!(names));
+    const { logArchive } = inner;
+    if (logArchive) {
+      this.logArchive = {
+        replace: (...args) => this.#call('appendToLog', () => logArchive.replace(...args)),
+        add: (...args) => this.#call('appendToLog', () => logArchive.add(...args)),
+        read: (queries) => this.#call('readLogs', () => logArchive.read(queries)),
+      };
+    }
     if (inner.onRelease) this.onRelease = (key, wake, owner) => inner.onRelease!(key, wake, owner);
     if (inner.takeHandOff) this.takeHandOff = (key, owner) => inner.takeHandOff!(key, owner);
     if (inner.leaveQueue) this.leaveQueue = (key, owner) => inner.leaveQueue!(key, owner);

@@ -105,7 +105,8 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const current = record.schedules[0]!;
   const nextAt = isSuspended(record, current) ? undefined : current.nextAt;
   const runs = runsOf(events);
-  const success = runs.findLast(({ type }) => type === 'done') ?? events.findLast(({ type }) => type === 'done');
+  // Metrics and warnings need this without the history.
+  const success = record.success ?? events.findLast(({ type }) => type === 'done');
   const incomplete =
     withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record) ?? findAbandonedRun(record);
   const latest = latestEntry(record, now);

@@ -54,7 +54,14 @@ type Phase = 'preparing' | 'working' | 'declined' | 'interrupted' | 'ended';
 
 /** What has happened at least once in a loop on this instance. */
 type LoopFact =
-  'code ended' | CallOutcome['type'] | 'succeeded' | 'found done' | 'omitted' | 'handed over' | 'refused by shutdown';
+  | 'called'
+  | 'code ended'
+  | CallOutcome['type']
+  | 'succeeded'
+  | 'found done'
+  | 'omitted'
+  | 'handed over'
+  | 'refused by shutdown';
 
 /**
  * The calls of one method that the code of a scheduled job makes on this instance for one tick. Each instance runs the
@@ -76,8 +83,6 @@ export class Loop {
   #onLastCall: (() => void) | undefined;
   #onEnd: (() => void) | undefined;
   #cancelHeartbeat: (() => void) | undefined;
-  /** How long after the scheduled time the first call came. */
-  #delayMs: number | undefined;
 
   constructor(
     private readonly jobs: RunContext,
@@ -99,7 +104,7 @@ export class Loop {
 
   /** Must be called before each call, and be followed by `finishCall`. All calls get the same answer. */
   admitCall(): Promise<SkipReason | undefined> {
-    this.#delayMs ??= this.jobs.context.runtime.clock.wall() - this.#time;
+    this.#facts.add('called');
     if (this.#facts.has('code ended')) this.#warnOfMissingPromise();
     this.#openCalls++;
     return this.#admission;
@@ -116,14 +121,10 @@ export class Loop {
   startCall(lock: JobLock): void {
     this.#locks.set(lock.key, lock);
     if (this.#phase !== 'preparing') return;
-    const { context, history } = this.jobs;
     this.#phase = 'working';
     this.#renewLease();
-    const noted = new Promise<void>((resolve) => (this.#onEnd = resolve)).then(() => {
-      const kind = this.#phase === 'interrupted' ? 'interrupted' : 'finished';
-      return history.note(this.own, { kind, scheduledAt: this.#time, delayMs: this.#delayMs ?? 0 });
-    });
-    context.shutdown.waitFor(noted, undefined, () => void this.#interrupt());
+    const ended = new Promise<void>((resolve) => (this.#onEnd = resolve));
+    this.jobs.context.shutdown.waitFor(ended, undefined, () => void this.#interrupt());
   }
 
   /** Must be called at the end of each call that has run on this instance. Never rejects. */
@@ -180,7 +181,7 @@ export class Loop {
     if (this.#isRepeated) void this.#admission.then(() => this.#phase === 'preparing' && this.#renewLease());
     const result = await this.scope.ended;
     if (result) this.#facts.add('code ended');
-    if (result?.status === 'no promise' && this.#delayMs !== undefined) this.#warnOfMissingPromise();
+    if (result?.status === 'no promise' && this.#facts.has('called')) this.#warnOfMissingPromise();
     if (this.#phase === 'preparing' && this.#facts.has('refused') && !this.job.catchUpMs) {
       // The keys can stay taken for long. If another instance has them for this loop, its entry replaces this one.
       this.#cancelHeartbeat?.();
@@ -222,14 +223,13 @@ export class Loop {
   }
 
   #renewLease(): void {
-    const { context, history } = this.jobs;
+    const { context } = this.jobs;
     this.#cancelHeartbeat?.();
     if (this.#phase !== 'preparing' && this.#phase !== 'working') return;
     this.#cancelHeartbeat = context.runtime.timers.start(() => this.#renewLease(), HEARTBEAT_MS);
     // A call that hangs after the end of its lock, as after `maxHold`, must not keep the loop alive.
     if ([...this.#locks.values()].some(({ loss }) => loss)) return;
     const isWorking = this.#phase === 'working';
-    if (isWorking) void history.note(this.own, { kind: 'heartbeat', scheduledAt: this.#time });
     const execution = isWorking || this.#isRepeated ? this.execution : 0;
     void this.#update((record, now) => loopRenewed(record, { ...this.#current, execution }, HEARTBEAT_MS / 2, now));
   }
@@ -261,7 +261,7 @@ export class Loop {
 
   /** A failed call leaves a mark too, so a loop that has only found marks is no success. One without any call is. */
   #complete(): Promise<void> {
-    const isEmpty = this.#delayMs === undefined;
+    const isEmpty = !this.#facts.has('called');
     return this.#update((record, now) => {
       // No instance has started any call, so the time stays missed.
       if (this.#facts.has('omitted') && findTime(record, this.#time)?.type === 'unstarted') return record;

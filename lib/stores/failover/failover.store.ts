@@ -17,7 +17,7 @@ import type {
   StoreObserver,
 } from '../lock-store.js';
 import { answerRenewal } from '../lock-store.js';
-import { mergeLogs, type SharedLogs } from '../support/shared-logs.js';
+import { archiveWithSpare, mergeLogs, type LogArchive, type SharedLogs } from '../support/shared-logs.js';
 import type { DescribedStore } from '../support/describe-store.js';
 import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
 import { failoverError, type FailoverLease } from './failover-state.js';
@@ -44,6 +44,7 @@ export class FailoverStore implements LockStore {
   readonly forceRelease?: (key: string, owner?: string) => Promise<boolean>;
   readonly appendToLog?: NonNullable<LockStore['appendToLog']>;
   readonly readLogs?: (names?: readonly string[]) => Promise<SharedLogs>;
+  readonly logArchive?: LogArchive;
 
   constructor(
     private readonly redis: PrimaryStore & Partial<DescribedStore>,
@@ -69,6 +70,8 @@ export class FailoverStore implements LockStore {
     if (logs && spareLogs) {
       this.appendToLog = (...args) => logs.appendToLog(...args).catch(() => spareLogs.appendToLog(...args));
       this.readLogs = async (names) => mergeLogs(await anyResults([logs.readLogs(names), spareLogs.readLogs(names)]));
+      if (logs.logArchive && spareLogs.logArchive)
+        this.logArchive = archiveWithSpare(logs.logArchive, spareLogs.logArchive);
     }
   }
 

@@ -1,14 +1,16 @@
 import { toStoreHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
 import type { HeldKey, HeldKeys } from '../support/held-keys.js';
-import type { SharedLogs } from '../support/shared-logs.js';
-import { toLogs } from './query-results.js';
+import type { LogArchive, SharedLogs } from '../support/shared-logs.js';
+import { LogTable } from './log-table.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { Statement } from './session/session.js';
-import { APPEND_TO_LOG, IS_DONE, MARK_DONE, RAISE_FENCE, READ_LOGS } from './sql/statements.js';
+import { IS_DONE, MARK_DONE, RAISE_FENCE } from './sql/statements.js';
 
 /** The methods of a PostgreSQL store that don't depend on whether a session or a transaction holds its locks. */
 export abstract class BasePostgresStore {
+  readonly #logs = new LogTable((...args) => this.query(...args));
+
   /**
    * A getter, because loggers print the fields of a store.
    * @internal
@@ -64,12 +66,17 @@ export abstract class BasePostgresStore {
 
   /** Appends an entry to a log that all instances share. */
   async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    await this.query(log, APPEND_TO_LOG, [log, entry, keepForMs]);
+    await this.#logs.replace(log, [], [entry], keepForMs);
   }
 
   /** Returns the logs with these names, or all logs. */
   async readLogs(names?: readonly string[]): Promise<SharedLogs> {
-    return toLogs(await this.query('', READ_LOGS, [names ?? null]));
+    return this.#logs.readShared(names);
+  }
+
+  /** Keeps the history of jobs out of the logs that each instance reads. */
+  get logArchive(): LogArchive {
+    return this.#logs;
   }
 
   /** Calls `listener` when the lock is lost. Returns the unsubscribe function. */

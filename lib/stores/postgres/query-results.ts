@@ -1,6 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
 import type { HeldKey, HeldKeys } from '../support/held-keys.js';
-import type { SharedLogs } from '../support/shared-logs.js';
 import type { AcquireResult, KeyPage, KeyQuery, KeyState, LockState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
@@ -58,11 +57,6 @@ export function toLockState(row: Row, ownRemainingMs: number | undefined): LockS
     ...(isHeld ? {} : { released: true }),
     ...waiters,
   };
-}
-
-/** Converts the rows of `READ_LOGS`. */
-export function toLogs(rows: readonly Row[]): SharedLogs {
-  return new Map(rows.map(({ name, entries }) => [name!, JSON.parse(entries!) as string[]]));
 }
 
 const CURSOR = /^-?\d{1,19}$/;

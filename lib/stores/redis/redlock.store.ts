@@ -21,7 +21,7 @@ import {
   answerRenewal,
 } from '../lock-store.js';
 import { describeUncoveredReplicas } from '../support/replica-coverage.js';
-import { mergeLogs, type SharedLogs } from '../support/shared-logs.js';
+import { mergeLogs, replicatedArchive, type LogArchive, type SharedLogs } from '../support/shared-logs.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
 import { READER_SECRET } from './node/lua.js';
@@ -70,6 +70,7 @@ export class RedlockStore implements PrimaryStore {
   readonly list?: (query: KeyQuery) => Promise<KeyPage>;
   readonly appendToLog?: NonNullable<LockStore['appendToLog']>;
   readonly readLogs?: (names?: readonly string[]) => Promise<SharedLogs>;
+  readonly logArchive?: LogArchive;
 
   constructor(
     nodes: readonly LockNode[],
@@ -85,6 +86,7 @@ export class RedlockStore implements PrimaryStore {
       // Without a majority, because an entry that is missing does no harm.
       this.appendToLog = async (...args) => void (await anyResults(logs.map((each) => each.append(...args))));
       this.readLogs = async (names) => mergeLogs(await anyResults(logs.map((each) => each.read(names))));
+      this.logArchive = replicatedArchive(logs.map(({ archive }) => archive));
     }
     const [node] = nodes;
     if (nodes.length === 1 && node?.handOffs) {

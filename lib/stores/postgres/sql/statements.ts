@@ -1,5 +1,4 @@
 import type { Statement } from '../session/session.js';
-import { MAX_LOG_ENTRIES } from '../../support/shared-logs.js';
 import type { SqlNames } from './schema.js';
 
 /** The clock of the server in µs, the unit of fencing tokens. */
@@ -205,27 +204,6 @@ export const IS_DONE: Statement = {
   lowPriority: true,
   text: (names) => `
 select from ${names.done} where id = $1::bigint and work = $2::bytea and forgotten_at > clock_timestamp()`,
-};
-
-/** Appends the entry $2 to the log $1, and keeps the log for $3 ms. */
-export const APPEND_TO_LOG: Statement = {
-  name: 'lock_append_to_log',
-  lowPriority: true,
-  text: (names) => `
-insert into ${names.logs} as log (name, entries, expires_at)
-values ($1::text, array[$2::text], clock_timestamp() + $3::float8 * interval '1 ms')
-on conflict (name) do update set expires_at = excluded.expires_at,
-  entries = case when log.expires_at <= clock_timestamp() then excluded.entries
-    else log.entries[greatest(1, cardinality(log.entries) - ${MAX_LOG_ENTRIES - 2}):] || excluded.entries end`,
-};
-
-/** Reads the logs with the names $1, or all for null. */
-export const READ_LOGS: Statement = {
-  name: 'lock_read_named_logs',
-  lowPriority: true,
-  text: (names) => `
-select name, to_json(entries) as entries from ${names.logs}
-where expires_at > clock_timestamp() and ($1::text[] is null or name = any($1::text[]))`,
 };
 
 /** Like `ACQUIRE`, for a lock that is a transaction. */

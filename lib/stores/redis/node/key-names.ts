@@ -15,6 +15,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{<key>}:writers       the processes of such attempts
  *   lock:{<key>}:replicas      written for a moment, to check that the replicas have a release
  *   lock:{%log}:<number>       a part of the logs that all instances share. The `%` distinguishes it from all keys.
+ *   lock:{%log}:<log>:<number> an entry of a log in the archive
  *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:{%probe}:<name>       written for a moment, to check the replicas
  *   lock:turn:<process>        the channel for hand-offs to one process
@@ -55,6 +56,11 @@ export function protocolName(root: string): string {
 /** Returns the names of the strings that contain the logs. A Cluster keeps them in one slot. */
 export function logNames(root: string): string[] {
   return Array.from({ length: LOG_PARTS }, (_, part) => `${root}{%log}:${part}`);
+}
+
+/** Returns the names of the strings for the entries of a log in the archive. They are in the slot of the other logs. */
+export function archiveNames(root: string, log: string, count: number): string[] {
+  return Array.from({ length: count }, (_, index) => `${root}{%log}:${log}:${index}`);
 }
 
 /** Returns a name that no lock has. The empty key would not do, because `{}` is no hash tag. */

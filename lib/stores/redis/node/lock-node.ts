@@ -1,7 +1,7 @@
 import type { Timestamp } from '../../../common/deadline.js';
 import type { QueueEntry, HandOff, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
-import type { SharedLogs } from '../../support/shared-logs.js';
+import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
 
 /**
  * The requests to a node.
@@ -172,10 +172,11 @@ export interface BatchRenewalHandler extends Pick<ReplyHandler, 'onFailure'> {
   onRenewed(node: LockNode, refused: readonly number[]): void;
 }
 
-/** The logs on one node. Both methods reject if it does not answer. */
+/** The logs on one node. All methods reject if it does not answer. */
 export interface NodeLogs {
   append(log: string, entry: string, keepForMs: number): Promise<void>;
   read(names?: readonly string[]): Promise<SharedLogs>;
+  readonly archive: LogArchive;
 }
 
 /** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */
