@@ -8,7 +8,7 @@ const MAY_IMPORT = {
   dashboard: ['nest', ...LOCKS_AND_BELOW],
   terminus: ['nest', ...LOCKS_AND_BELOW],
   'nestjs-locks': LOCKS_AND_BELOW,
-  testing: ['nest', ...LOCKS_AND_BELOW],
+  testing: ['nest', ...LOCKS_AND_BELOW, 'fencing'],
   nest: ['telemetry', ...LOCKS_AND_BELOW],
   telemetry: ['locks', 'jobs', 'common'],
   jobs: ['stores', 'common'],
@@ -16,7 +16,7 @@ const MAY_IMPORT = {
   // The deprecated names belong to the layer of the stores.
   stores: ['deprecated', 'common'],
   deprecated: ['stores', 'common'],
-  fencing: ['common'],
+  fencing: ['locks', 'common'],
   common: [],
 };
 

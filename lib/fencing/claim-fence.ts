@@ -1,9 +1,9 @@
-import { LockError, LockOptionsError } from '../common/errors.js';
-import { hasCode, hasMessage } from './database-errors.js';
-import { TABLE, toClaim, type Claim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
-import { claimInMongo, isMongoTransaction, type MongoTransaction } from './mongo-claim.js';
-import { DIALECTS, evaluate, tableIn } from './sql-dialects.js';
-import { requireTransaction, toSession, type SqlDialect, type SqlSession, type SqlTransaction } from './sql-session.js';
+import { LockOptionsError } from '../common/errors.js';
+import { toClaim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
+import { findLibrary } from './libraries/index.js';
+import type { MongoTransaction } from './libraries/mongodb.js';
+import { DIALECTS, tableIn } from './sql-dialects.js';
+import type { SqlDialect, SqlTransaction } from './sql-session.js';
 
 /** Returns the SQL that creates the table for `claimFence` and `fencedTransaction`. Run it in a migration. */
 export function fencingSchemaSql(dialect: SqlDialect = 'postgres', options?: FenceOptions): string {
@@ -37,50 +37,5 @@ export async function claimFence(
   options?: FenceOptions,
 ): Promise<void> {
   const claim = toClaim(lock, options);
-  return isMongoTransaction(db) ? claimInMongo(db, claim) : claimInSql(toSession(db), claim);
-}
-
-/** The codes of PostgreSQL and MySQL. SQLite has only a message. */
-const UNDEFINED_TABLE = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
-/** PostgreSQL has no transaction for a savepoint, or MySQL has not kept the savepoint. */
-const NO_TRANSACTION = ['25P01', '1305'];
-
-export async function claimInSql(session: SqlSession, claim: Claim): Promise<void> {
-  if (session.mayLackTransaction) requireTransaction(await isInTransaction(session), 'fencedTransaction()');
-  const schema = claim.schema ?? (await findSchema(session));
-  const table = tableIn(schema, session.dialect);
-  try {
-    await DIALECTS[session.dialect].claim(session, table, claim);
-  } catch (error) {
-    const isMissing = hasCode(error, ...UNDEFINED_TABLE) || hasMessage(error, 'no such table: ');
-    if (error instanceof LockError || !isMissing) throw error;
-    throw Object.assign(missingTable(session.dialect, schema), { cause: error });
-  }
-}
-
-async function isInTransaction(session: SqlSession): Promise<boolean> {
-  try {
-    await session.run('SAVEPOINT fence_probe', [], false);
-    await session.run('RELEASE SAVEPOINT fence_probe', [], false);
-    return true;
-  } catch (error) {
-    if (hasCode(error, ...NO_TRANSACTION)) return false;
-    throw error;
-  }
-}
-
-/** A table on the search path comes first, because it has the claims of earlier releases, which know no other one. */
-async function findSchema(session: SqlSession): Promise<string | undefined> {
-  if (session.dialect !== 'postgres' || !session.schema) return undefined;
-  const onSearchPath = await evaluate(session, `CAST(to_regclass('${TABLE}') AS text)`);
-  return onSearchPath ? undefined : session.schema;
-}
-
-function missingTable(dialect: SqlDialect, schema: string | undefined): LockOptionsError {
-  const withoutSchema = dialect === 'postgres' ? '' : `'${dialect}'`;
-  const argument = schema === undefined ? withoutSchema : `'${dialect}', { schema: '${schema}' }`;
-  const remedy =
-    `create it once, in a migration, with the SQL that \`fencingSchemaSql(${argument})\` returns. ` +
-    'If it is in another schema, give the option `schema`. If a schema tool has dropped it, see docs/guarded-writes.md.';
-  return new LockOptionsError('db', `without table ${schema === undefined ? '' : `${schema}.`}${TABLE}`, remedy);
+  return findLibrary(db).claim(db, claim);
 }

@@ -6,6 +6,8 @@ const MOST_CAUSES = 5;
 
 /** PostgreSQL refuses all statements after a failed one. */
 export const IN_FAILED_TRANSACTION = '25P02';
+/** After a deadlock, or a conflict with the snapshot in MariaDB, these servers have rolled the transaction back. */
+export const MYSQL_ROLLBACKS = ['1213', '1020'];
 
 /** Whether the error of the server has one of these codes, however the library has wrapped it. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {

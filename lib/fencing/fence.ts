@@ -1,4 +1,5 @@
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
+import { Lock } from '../locks/lock.js';
 
 /** Identifies a guarded write: the resource that it changes, and the fencing token of its lock. */
 export interface Fence {
@@ -32,12 +33,14 @@ export interface Claim {
   readonly resources: readonly string[];
   readonly token: number;
   readonly schema: string | undefined;
+  /** Undefined if the caller has given only a token. */
+  readonly lock: Lock | undefined;
 }
 
 export function toClaim(fence: FencingLock | Fence | undefined, options?: FenceOptions): Claim {
   const token = tokenOf(fence);
   const resources = toResources(isLock(fence) ? fence.keys : fence!.resource);
-  return { resources, token, schema: options?.schema };
+  return { resources, token, schema: options?.schema, lock: fence instanceof Lock ? fence : undefined };
 }
 
 /** @throws LockOptionsError if there is no lock or no token. A lock with parallel holders throws it itself. */
@@ -69,6 +72,8 @@ function toResources(resource: Fence['resource']): readonly string[] {
   }
   return [...new Set(resources as readonly string[])].sort();
 }
+
+export const MOCK_ADVICE = 'In a unit test, pass the mock to `mockFences()` from nestjs-fenced-lock/testing.';
 
 /** The table or collection with the latest token of each resource. */
 export const TABLE = 'fencing_tokens';

@@ -1,7 +1,23 @@
+import { LockOptionsError } from '../common/errors.js';
+import { checkChoice } from '../common/options.js';
 import { toClaim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
+import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
+import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
-import type { MysqlConnection, MysqlPool, PooledClient, SqlPool } from './transactions/drivers.js';
-import { runGuarded } from './transactions/guarded-transaction.js';
+import { runGuarded } from './transactions/run-guarded.js';
+
+/** Options of `fencedTransaction`. All but `schema` and `join` go to the database library, for this transaction. */
+export interface FencedTransactionOptions extends FenceOptions {
+  /**
+   * With false, a call inside the work of another call gets its own transaction, as an event listener needs.
+   * Default: it joins the outer transaction.
+   */
+  readonly join?: boolean | undefined;
+  /** In the spelling of the library, such as `'SERIALIZABLE'` for TypeORM and `'Serializable'` for Prisma. */
+  readonly isolationLevel?: string | undefined;
+  /** Another option of the library, such as `timeout` of Prisma. */
+  readonly [libraryOption: string]: any;
+}
 
 /** The main object of TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM, postgres.js, PGlite or Mongoose. */
 export type TransactionalDatabase =
@@ -10,6 +26,7 @@ export type TransactionalDatabase =
   | { readonly transactional: unknown }
   | { readonly em: { readonly transactional: unknown } }
   | { readonly begin: unknown }
+  | { readonly query: unknown; readonly release: unknown }
   | { readonly connection: { readonly startSession: unknown } };
 
 /** The type of the transaction that the library of `Db` passes to a callback. */
@@ -33,7 +50,9 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
                   ? Db
                   : Db extends { transaction(callback: (tx: infer Other) => any): any }
                     ? Other
-                    : never;
+                    : Db extends { release: unknown } // The connection that the work of an outer call has got
+                      ? Db
+                      : never;
 
 /**
  * Runs `callback` in a database transaction that only the latest holder of a lock can commit. It claims the keys of the
@@ -46,8 +65,9 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
  * });
  * ```
  *
- * Send all queries through `tx`, and await them in `callback`. Other queries have no protection. If a job needs several
- * transactions, call this function for each of them. A call inside of `callback` joins the transaction.
+ * Send all queries through `tx`, and await them in `callback`. Other queries have no protection, and `tx` refuses
+ * queries after `callback` has ended. If a job needs several transactions, call this function for each of them. A call
+ * inside of `callback` joins the transaction, unless it has `join: false` or another lock with `once`.
  * @param lock the lock, or `{ resource, token }` if the data has another name than the key
  * @throws StaleTokenError if a later holder has claimed the resource. `callback` has not run.
  * @throws FencedTransactionError if the transaction has ended or failed, and `callback` has continued.
@@ -57,34 +77,42 @@ export function fencedTransaction<Client extends PooledClient, Result>(
   pool: SqlPool<Client>,
   lock: FencingLock | Fence | undefined,
   callback: (tx: Client) => PromiseLike<Result> | Result,
-  options?: FenceOptions,
+  options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of MySQL or MariaDB. */
 export function fencedTransaction<Connection extends MysqlConnection, Result>(
   pool: MysqlPool<Connection>,
   lock: FencingLock | Fence | undefined,
   callback: (tx: Connection) => PromiseLike<Result> | Result,
-  options?: FenceOptions,
+  options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of SQLite. All statements on `db` belong to it until it ends. */
 export function fencedTransaction<Database extends SqliteDatabase, Result>(
   db: Database,
   lock: FencingLock | Fence | undefined,
   callback: (tx: Database) => PromiseLike<Result> | Result,
-  options?: FenceOptions,
+  options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of an ORM or a query builder. MongoDB repeats `callback` after a conflict. */
 export function fencedTransaction<Db extends TransactionalDatabase, Result>(
   db: Db,
   lock: FencingLock | Fence | undefined,
   callback: (tx: TransactionOf<Db>) => PromiseLike<Result> | Result,
-  options?: FenceOptions,
+  options?: FencedTransactionOptions,
 ): Promise<Result>;
 export async function fencedTransaction(
   db: unknown,
   lock: FencingLock | Fence | undefined,
   callback: (tx: any) => unknown,
-  options?: FenceOptions,
+  options?: FencedTransactionOptions,
 ): Promise<unknown> {
-  return runGuarded(db, toClaim(lock, options), callback);
+  if (options !== undefined && typeof options !== 'object') {
+    throw new LockOptionsError('options', options, "give an object, such as `{ isolationLevel: 'SERIALIZABLE' }`.");
+  }
+  const { schema, join, ...libraryOptions } = options ?? {};
+  const claim = toClaim(lock, { schema });
+  if (typeof callback !== 'function') {
+    throw new LockOptionsError('work', callback, 'give a function that takes the transaction.');
+  }
+  return runGuarded(db, { claim, callback, join: checkChoice('join', join, [true, false]) ?? true, libraryOptions });
 }

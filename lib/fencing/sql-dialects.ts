@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isClaimed, TABLE, type Claim } from './fence.js';
+import { isClaimed, MOCK_ADVICE, TABLE, type Claim } from './fence.js';
 import type { SqlDialect, SqlSession } from './sql-session.js';
 
 interface Dialect {
@@ -114,6 +114,6 @@ function checkClaim(rows: readonly unknown[], table: string, name: string, token
 
 /** An unknown result must not count as a claim, because outdated writes would then succeed. */
 function unknownResult(result: unknown): LockOptionsError {
-  const remedy = 'its `query` must return the rows of the statement: an array, or an object with `rows`.';
+  const remedy = `its \`query\` must return the rows of the statement: an array, or an object with \`rows\`. ${MOCK_ADVICE}`;
   return new LockOptionsError('db', result, remedy);
 }

@@ -1,19 +1,23 @@
 import type { FencedTransactionError } from '../../common/errors.js';
 import type { Claim } from '../fence.js';
 
+/** The options of a call that belong to the database library. */
+export type LibraryOptions = Readonly<Record<string, any>>;
+
 /** Begins transactions in the way of one library. */
 export interface Database {
   /** The same for all arguments whose transactions are interchangeable. A nested call joins the outer one if it is. */
   readonly handle: object;
   /** What provides the connections, if several handles can share it. */
   readonly pool?: object | undefined;
-  /** The database has one connection, so its transactions must run one after another. */
-  readonly isSingleConnection?: boolean;
+  /** What a transaction needs for itself, such as the only connection. Calls that need the same object take turns. */
+  readonly exclusive?: object | undefined;
   /** Whether the argument belongs to a transaction that only the application can commit. */
   isInTransaction?(): boolean;
+  /** Returns the database for a nested call that gets its own transaction, if it can't be this one. */
+  fork?(): Database;
   /** Commits if `run` resolves, and rolls back if it rejects. */
-  transaction(run: (tx: any) => Promise<void>): PromiseLike<unknown>;
-  guard(tx: any): Guard;
+  transaction(run: (guard: Guard) => Promise<void>, options: LibraryOptions): PromiseLike<unknown>;
 }
 
 /** Why the work can't be committed together with its claim. */
@@ -24,21 +28,26 @@ export interface Failure {
 
 /** The steps that guard one transaction, in their order. */
 export interface Guard {
-  claim(claim: Claim): Promise<void>;
-  /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
-  beforeCallback(): Promise<void>;
-  /** Runs the work, and keeps it from ending the transaction, as far as the client can. */
-  watch(callback: () => Promise<unknown>): Promise<unknown>;
-  /** Returns undefined only if the marked transaction is still open, and can commit. */
-  verify(): Promise<Failure | undefined>;
-  /** Undoes the effects of `beforeCallback` that would outlast the transaction. */
-  beforeCommit(): Promise<void>;
-  /** Does the same after any error, also of `beforeCallback` or `beforeCommit`. It never rejects. */
-  beforeRollback(): Promise<void>;
-  /** Whether the guard has caused this error of the work, to stop it from running outside of the transaction. */
-  hasCaused(error: unknown): boolean;
+  /** What the work gets. */
+  readonly tx: object;
   /** Returns a text that is equal for all connections to this database, or undefined if a claim never waits. */
   identify(): Promise<string | undefined>;
+  claim(claim: Claim): Promise<void>;
+  /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
+  mark?(): Promise<void>;
+  /** Returns what the library would await, if that is not the result of the callback itself. */
+  toAwaited?(result: unknown): unknown;
+  /** Sends the writes that the library holds back until the work has ended. */
+  flush?(): Promise<void>;
+  /**
+   * Refuses all further statements of the work, and waits for those that it has accepted. It never rejects.
+   * @param isWork whether the running code was started by the work
+   */
+  close(isWork: () => boolean): Promise<void>;
+  /** Returns undefined only if the marked transaction is still open, and can commit. */
+  verify(): Promise<Failure | undefined>;
+  /** Whether the guard has caused this error of the work, to keep it from ending the transaction. */
+  hasCaused(error: unknown): boolean;
 }
 
 /** Thrown by `Database.transaction` for a failure that shows only at the commit. */

@@ -1,109 +1,49 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { FencedTransactionError, LockOptionsError } from '../../common/errors.js';
-import { hasCode } from '../database-errors.js';
 import type { Claim } from '../fence.js';
-import { FailedCommit, type Database, type Failure, type Guard } from './database.js';
-import { toDatabase } from './libraries.js';
-import { MYSQL_DEADLOCK } from './mysql-guard.js';
+import type { Database, Failure, Guard, LibraryOptions } from './database.js';
 
-type Callback = (tx: any) => unknown;
+/** The arguments of `fencedTransaction`, without the database. */
+export interface Request {
+  readonly claim: Claim;
+  readonly callback: (tx: any) => unknown;
+  readonly join: boolean;
+  readonly libraryOptions: LibraryOptions;
+}
 
 /** A call of `fencedTransaction`, as its work sees it. */
-interface Call {
+export interface Call {
   readonly transaction: GuardedTransaction;
   readonly claim: Claim;
 }
 
 /** The calls around the running code, the innermost first. */
 const calls = new AsyncLocalStorage<readonly Call[]>();
-/** The last transaction of each database that has only one connection. */
-const lastTransactions = new WeakMap<object, Promise<unknown>>();
 
-const CLAIM_ATTEMPTS = 5;
-
-const ignore = (): void => undefined;
-
-/** Runs `callback` in the guarded transaction that the running code has on `db`, or else in a new one. */
-export async function runGuarded(db: unknown, claim: Claim, callback: Callback): Promise<unknown> {
-  if (typeof callback !== 'function')
-    throw new LockOptionsError('work', callback, 'give a function that takes the transaction.');
-  const outerCalls = openCalls();
-  const findOuter = (matches: (outer: GuardedTransaction) => boolean): GuardedTransaction | undefined =>
-    outerCalls.map(({ transaction }) => transaction).find(matches);
-
-  const given = findOuter(({ tx }) => tx === db);
-  if (given) return given.join(claim, callback);
-  const database = toDatabase(db);
-  const outer =
-    findOuter(({ tx }) => tx === database.handle) ?? findOuter((each) => each.database.handle === database.handle);
-  if (outer) return outer.join(claim, callback);
-  // A second transaction could wait for the connection or the rows of the first one, which waits for it.
-  if (findOuter((each) => poolOf(each.database) === poolOf(database))) throw cannotJoin();
-
-  if (!database.isSingleConnection) return runNew(database, claim, callback);
-  const result = Promise.resolve(lastTransactions.get(poolOf(database))).then(() => runNew(database, claim, callback));
-  lastTransactions.set(poolOf(database), result.then(ignore, ignore));
-  return result;
-}
-
-/** Timers and promises of the work keep its calls after their end. */
-function openCalls(): readonly Call[] {
+/** Returns the calls around the running code. Timers and promises of the work keep its calls after their end. */
+export function openCalls(): readonly Call[] {
   return calls.getStore()?.filter(({ transaction }) => transaction.isOpen) ?? [];
 }
 
-function poolOf({ pool, handle }: Database): object {
-  return pool ?? handle;
-}
-
-async function runNew(database: Database, claim: Claim, callback: Callback): Promise<unknown> {
-  if (database.isInTransaction?.()) {
-    const remedy =
-      '`fencedTransaction` must begin and commit the transaction itself. Call it outside of that transaction, ' +
-      'or call `claimFence` in that transaction, before the first read.';
-    throw new LockOptionsError('db', 'in a transaction', remedy);
-  }
-  // Libraries can call back in the async context of another request.
-  const outerCalls = openCalls();
-  for (let attempt = 1; ; attempt++) {
-    let transaction: GuardedTransaction | undefined;
-    let running: Promise<unknown> | undefined;
-    try {
-      await database.transaction(async (tx) => {
-        transaction = new GuardedTransaction(database, tx);
-        await (running = calls.run(outerCalls, () => transaction!.run(claim, callback)));
-      });
-      // Some libraries resolve at once if the work rolls back, and this rejects then.
-      if (running) return await running;
-      throw new LockOptionsError('db', database.handle, 'its transaction has not run the callback.');
-    } catch (libraryError) {
-      // The caller releases its lock next, so the work must have ended, even if the library has given up earlier. Its
-      // error comes first, because a failed rollback must not hide it.
-      const error = await Promise.resolve(running).then(
-        () => libraryError,
-        (ownError: unknown) => ownError,
-      );
-      if (error instanceof FailedCommit) throw toError(claim, error.failure);
-      // If the first claim of a resource is rolled back, the claims that wait for it deadlock.
-      const isRepeatable = transaction?.hasStartedCallback === false && hasCode(error, MYSQL_DEADLOCK);
-      if (!isRepeatable || attempt === CLAIM_ATTEMPTS) throw error;
-    }
-  }
-}
-
 /** One transaction of the database, from its first claim until it is ready to commit. */
-class GuardedTransaction {
+export class GuardedTransaction {
   #state: 'claiming' | 'working' | 'ending' = 'claiming';
-  readonly #guard: Guard;
+  readonly #claims: Claim[] = [];
   readonly #joinedCalls = new Set<Promise<unknown>>();
   /** The claims of joined calls run one after another, because each has several statements. */
   #lastClaim: Promise<void> = Promise.resolve();
   #joinedFailure: Failure | undefined;
 
+  /** @param ended resolves when the library has committed or rolled back */
   constructor(
     readonly database: Database,
-    readonly tx: unknown,
-  ) {
-    this.#guard = database.guard(tx);
+    private readonly guard: Guard,
+    private readonly request: Request,
+    readonly ended: Promise<void>,
+  ) {}
+
+  get tx(): object {
+    return this.guard.tx;
   }
 
   /** Whether calls can join it. */
@@ -115,34 +55,34 @@ class GuardedTransaction {
     return this.#state !== 'claiming';
   }
 
-  /** Resolves only if the transaction that has made the claim is still open, and has all of the work. */
-  async run(claim: Claim, callback: Callback): Promise<unknown> {
-    await this.#claim(claim);
-    try {
-      await this.#guard.beforeCallback();
-      const result = await this.#guard.watch(() => this.#runAllCallbacks(claim, callback));
-      const failure = (await this.#guard.verify()) ?? this.#joinedFailure;
-      if (failure) throw toError(claim, failure);
-      await this.#guard.beforeCommit();
-      return result;
-    } catch (error) {
-      await this.#guard.beforeRollback();
-      if (error instanceof FencedTransactionError || !this.#guard.hasCaused(error)) throw error;
-      throw toError(claim, { reason: 'ended', cause: error });
-    }
+  hasClaimedPartOf(claim: Claim): boolean {
+    return this.#claims.some((own) => overlaps(own, claim));
+  }
+
+  /**
+   * Resolves only if the transaction that has made the claim is still open, and has all of the work.
+   * @param outerCalls the calls around the caller. Libraries can call back in the async context of another request.
+   */
+  run(outerCalls: readonly Call[]): Promise<unknown> {
+    return calls.run(outerCalls, async () => {
+      const { claim } = this.request;
+      try {
+        const result = await this.#claimAndWork().finally(() => this.guard.close(() => this.#isWork()));
+        const failure = (await this.guard.verify()) ?? this.#joinedFailure;
+        if (failure) throw toError(claim, failure);
+        return result;
+      } catch (error) {
+        if (error instanceof FencedTransactionError || !this.guard.hasCaused(error)) throw error;
+        throw toError(claim, { reason: 'ended', cause: error });
+      }
+    });
   }
 
   /** Runs the work of a nested call. If that fails, the transaction can't commit, because it has a part of that work. */
-  join(claim: Claim, callback: Callback): Promise<unknown> {
-    const hasOtherToken = (outer: Call): boolean =>
-      outer.transaction === this && outer.claim.token !== claim.token && overlaps(outer.claim, claim);
-    if (openCalls().some(hasOtherToken)) {
-      const remedy =
-        'an outer `fencedTransaction` has claimed the same resource with another token. Give the same lock.';
-      throw new LockOptionsError('token', claim.token, remedy);
-    }
-    this.#lastClaim = this.#lastClaim.then(() => this.#claim(claim));
-    const result = this.#lastClaim.then(() => this.#runCallback(claim, callback));
+  join(request: Request): Promise<unknown> {
+    this.#checkJoin(request);
+    this.#lastClaim = this.#lastClaim.then(() => this.#claim(request.claim));
+    const result = this.#lastClaim.then(() => this.#runCallback(request));
     const ended: Promise<unknown> = result
       .catch((cause: unknown) => (this.#joinedFailure ??= { reason: 'rolled-back', cause }))
       .then(() => this.#joinedCalls.delete(ended));
@@ -150,42 +90,73 @@ class GuardedTransaction {
     return result;
   }
 
-  async #claim(claim: Claim): Promise<void> {
-    // Two objects can lead to the same database. The claim would then wait for a transaction that waits for it.
-    for (const outer of openCalls()) {
-      if (outer.transaction === this || outer.claim.schema !== claim.schema || !overlaps(outer.claim, claim)) continue;
-      const identity = await this.#guard.identify();
-      if (identity !== undefined && identity === (await outer.transaction.#guard.identify())) throw cannotJoin();
+  #checkJoin({ claim, libraryOptions: { isolationLevel } }: Request): void {
+    const hasOtherToken = (outer: Call): boolean =>
+      outer.transaction === this && outer.claim.token !== claim.token && overlaps(outer.claim, claim);
+    if (openCalls().some(hasOtherToken)) {
+      const remedy =
+        'an outer `fencedTransaction` has claimed the same resource with another token. Give the same lock.';
+      throw new LockOptionsError('token', claim.token, remedy);
     }
-    await this.#guard.claim(claim);
+    if (isolationLevel !== undefined && isolationLevel !== this.request.libraryOptions['isolationLevel']) {
+      const remedy = 'this call joins an outer `fencedTransaction`, so give the same level to that call.';
+      throw new LockOptionsError('isolationLevel', isolationLevel, remedy);
+    }
   }
 
-  async #runAllCallbacks(claim: Claim, callback: Callback): Promise<unknown> {
+  async #claimAndWork(): Promise<unknown> {
+    await this.#claim(this.request.claim);
+    await this.guard.mark?.();
     this.#state = 'working';
     try {
-      return await this.#runCallback(claim, callback);
+      const result = await this.#runCallback(this.request);
+      await this.#waitForJoinedCalls();
+      if (!this.#joinedFailure) await this.guard.flush?.();
+      return result;
     } finally {
-      // The work may not await a joined call, as after `emit()`. Its statements must not run after the transaction.
-      while (this.#joinedCalls.size > 0) await Promise.all(this.#joinedCalls);
+      await this.#waitForJoinedCalls();
       this.#state = 'ending';
     }
   }
 
-  #runCallback(claim: Claim, callback: Callback): Promise<unknown> {
+  /** The work may not await a joined call, as after `emit()`. Its statements must not run after the transaction. */
+  async #waitForJoinedCalls(): Promise<void> {
+    while (this.#joinedCalls.size > 0) await Promise.all(this.#joinedCalls);
+  }
+
+  async #claim(claim: Claim): Promise<void> {
+    // Two objects can lead to the same database. The claim would then wait for a transaction that waits for it.
+    for (const outer of openCalls()) {
+      if (outer.transaction === this || !overlaps(outer.claim, claim)) continue;
+      const identity = await this.guard.identify();
+      if (identity !== undefined && identity === (await outer.transaction.guard.identify())) throw cannotJoin();
+    }
+    this.#claims.push(claim);
+    await this.guard.claim(claim);
+  }
+
+  #runCallback({ claim, callback }: Request): Promise<unknown> {
     // Query builders run when they are awaited, which must happen inside of the context.
-    return calls.run([{ transaction: this, claim }, ...openCalls()], async () => await callback(this.tx));
+    return calls.run([{ transaction: this, claim }, ...openCalls()], async () => {
+      const result = callback(this.tx);
+      return await (this.guard.toAwaited ? this.guard.toAwaited(result) : result);
+    });
+  }
+
+  #isWork(): boolean {
+    return calls.getStore()?.some(({ transaction }) => transaction === this) ?? false;
   }
 }
 
 function overlaps(one: Claim, other: Claim): boolean {
-  return one.resources.some((resource) => other.resources.includes(resource));
+  return one.schema === other.schema && one.resources.some((resource) => other.resources.includes(resource));
 }
 
-function toError({ resources, token }: Claim, { reason, cause }: Failure): FencedTransactionError {
+export function toError({ resources, token }: Claim, { reason, cause }: Failure): FencedTransactionError {
   return new FencedTransactionError(resources, token, reason, cause);
 }
 
-function cannotJoin(): LockOptionsError {
+export function cannotJoin(): LockOptionsError {
   const remedy =
     'an outer `fencedTransaction` uses the same database through another object, so this call could wait for it forever. ' +
     'Give both calls the same object, or call them one after the other.';

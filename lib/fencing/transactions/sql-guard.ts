@@ -1,13 +1,14 @@
-import { claimInSql } from '../claim-fence.js';
 import { hasCode, hasMessage, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import type { Claim } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
 import { evaluate } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
-import { StatementFilter, type Outlets } from './statement-filter.js';
+import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
 
 const MARK = 'fence_claimed';
-const COMMIT_REFUSED = 'Only fencedTransaction may commit this transaction';
+/** The codes of PostgreSQL and MySQL for a cursor or a savepoint that doesn't exist. SQLite has only a message. */
+const MISSING_MARK = ['34000', '3B001', '25P01', '1305'];
 
 /** The statements that mark a transaction. The second one fails in every other transaction, and outside of one. */
 interface Mark {
@@ -23,91 +24,93 @@ const SAVEPOINT: Mark = { set: `SAVEPOINT ${MARK}`, remove: `RELEASE SAVEPOINT $
  * `concat`, the query would fail when it is planned.
  */
 const CURSOR: Mark = {
-  set: `DECLARE ${MARK} CURSOR WITH HOLD FOR SELECT CAST(concat('${COMMIT_REFUSED}') AS int)`,
+  set: `DECLARE ${MARK} CURSOR WITH HOLD FOR SELECT CAST(concat('${ONLY_THE_GUARD_MAY_END}') AS int)`,
   remove: `CLOSE ${MARK}`,
 };
 
 /** By the handle of the database, so that its server is asked only once. */
 const postgresMarks = new WeakMap<object, Mark>();
 
+/** What a library contributes to the guard of one transaction. */
+export interface SqlGuardOptions {
+  /** Sends the statements of the guard. */
+  readonly session: SqlSession;
+  /** Identifies the database for as long as the application uses it. */
+  readonly handle: object;
+  /** Routes the statements of the work through the gate, and returns what the work gets. */
+  connect(gate: StatementGate): object;
+  /** Whether the last check has failed with this error because the work has called a method that ends the transaction. */
+  isEndedByWork?(error: unknown): boolean;
+  /** Replaces the default of `StatementGate`. */
+  readonly rollbackCodes?: readonly string[];
+}
+
 /** Guards a transaction in an SQL database. */
 export class SqlGuard implements Guard {
-  #mark = SAVEPOINT;
-  readonly #filter: StatementFilter;
+  readonly tx: object;
+  protected readonly gate: StatementGate;
+  #mark: Mark | undefined;
 
-  constructor(
-    protected readonly session: SqlSession,
-    private readonly handle: object,
-    outlets: Outlets,
-  ) {
-    this.#filter = new StatementFilter(session.dialect, outlets);
-  }
-
-  claim(claim: Claim): Promise<void> {
-    return claimInSql(this.session, claim);
-  }
-
-  async beforeCallback(): Promise<void> {
-    if (this.session.dialect === 'postgres') this.#mark = await this.#choosePostgresMark();
-    await this.run(this.#mark.set);
-  }
-
-  async watch(callback: () => Promise<unknown>): Promise<unknown> {
-    this.#filter.start();
-    try {
-      return await callback();
-    } finally {
-      this.#filter.stop();
-    }
-  }
-
-  async verify(): Promise<Failure | undefined> {
-    const { refusal, lastError } = this.#filter;
-    if (refusal) return { reason: 'ended', cause: refusal };
-    try {
-      await this.removeMark();
-      return undefined;
-    } catch (cause) {
-      if (!hasCode(cause, IN_FAILED_TRANSACTION)) return { reason: 'ended', cause };
-      return { reason: 'rolled-back', cause: lastError ?? cause };
-    }
-  }
-
-  async beforeCommit(): Promise<void> {
-    // The mark ends with the transaction.
-  }
-
-  async beforeRollback(): Promise<void> {
-    // The mark ends with the transaction.
-  }
-
-  hasCaused(error: unknown): boolean {
-    return this.#filter.hasCaused(error) || hasMessage(error, COMMIT_REFUSED);
+  constructor(private readonly options: SqlGuardOptions) {
+    this.gate = new StatementGate(options.session.dialect, options.rollbackCodes);
+    this.tx = options.connect(this.gate);
   }
 
   async identify(): Promise<string | undefined> {
-    if (this.session.dialect === 'sqlite') return undefined;
+    const { session } = this.options;
+    if (session.dialect === 'sqlite') return undefined;
     const expression =
-      this.session.dialect === 'postgres'
+      session.dialect === 'postgres'
         ? "concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(), current_schema())"
         : "HEX(CONCAT_WS(' ', @@hostname, @@port, DATABASE()))";
-    return String(await evaluate(this.session, expression));
+    return String(await evaluate(session, expression));
+  }
+
+  async claim(claim: Claim): Promise<void> {
+    // The claim of a nested call must not run after a rollback either.
+    this.gate.check();
+    await claimInSql(this.options.session, claim);
+  }
+
+  async mark(): Promise<void> {
+    const { session } = this.options;
+    this.#mark = session.dialect === 'postgres' ? await this.#choosePostgresMark() : SAVEPOINT;
+    await session.run(this.#mark.set, [], false);
+  }
+
+  close(isWork: () => boolean): Promise<void> {
+    return this.gate.close(isWork);
+  }
+
+  async verify(): Promise<Failure | undefined> {
+    const { failure, lastError } = this.gate;
+    if (failure || !this.#mark) return failure;
+    try {
+      await this.options.session.run(this.#mark.remove, [], false);
+      return undefined;
+    } catch (cause) {
+      if (hasCode(cause, IN_FAILED_TRANSACTION)) return { reason: 'rolled-back', cause: lastError ?? cause };
+      if (isMissingMark(cause) || this.options.isEndedByWork?.(cause)) return { reason: 'ended', cause };
+      // After a timeout or a lost connection, the commit of the library would have failed in the same way.
+      throw cause;
+    }
+  }
+
+  hasCaused(error: unknown): boolean {
+    return hasMessage(error, ONLY_THE_GUARD_MAY_END);
   }
 
   /** Servers that only use the protocol of PostgreSQL have other cursors, or none. */
   async #choosePostgresMark(): Promise<Mark> {
-    const known = postgresMarks.get(this.handle);
+    const { session, handle } = this.options;
+    const known = postgresMarks.get(handle);
     if (known) return known;
-    const mark = String(await evaluate(this.session, 'version()')).startsWith('PostgreSQL') ? CURSOR : SAVEPOINT;
-    postgresMarks.set(this.handle, mark);
+    const mark = String(await evaluate(session, 'version()')).startsWith('PostgreSQL') ? CURSOR : SAVEPOINT;
+    postgresMarks.set(handle, mark);
     return mark;
   }
+}
 
-  protected removeMark(): Promise<void> {
-    return this.run(this.#mark.remove);
-  }
-
-  protected async run(sql: string): Promise<void> {
-    await this.session.run(sql, [], false);
-  }
+export function isMissingMark(error: unknown): boolean {
+  return hasCode(error, ...MISSING_MARK) || hasMessage(error, 'no such savepoint');
 }

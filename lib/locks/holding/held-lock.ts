@@ -88,6 +88,8 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   /** Set while work with `once` runs that will be marked as done. Without the mark, a release would let it run twice. */
   awaitsMark = false;
   isTransferred = false;
+  /** Whether its work runs in a `LockScope`, as with `withLock`, so that the async context of that work has the lock. */
+  hasScope = false;
   /** Set by the watchdog, as is `timerSlotIndex`. */
   timerSlot: TimerSlot | undefined = undefined;
   timerSlotIndex = 0;
@@ -128,6 +130,10 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     if (option === undefined) return this.token;
     const reason = `it has ${option}, and parallel holders would refuse each other's writes. Use a lock without it.`;
     throw new LockOptionsError('use of fencingToken of lock', this.key, reason);
+  }
+
+  get hasOnce(): boolean {
+    return this.settings.once !== undefined;
   }
 
   override get slots(): number | undefined {

@@ -9,7 +9,7 @@ export class ReentrantLock extends Lock {
   #isReleased = false;
 
   constructor(
-    private readonly outer: HeldLock,
+    readonly outer: HeldLock,
     private readonly onRelease?: () => Promise<boolean>,
   ) {
     super();

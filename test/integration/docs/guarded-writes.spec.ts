@@ -16,8 +16,9 @@ const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
 
 const snippets = new Snippets('docs/guarded-writes.md');
-const { text } = snippets;
-const statements = codeBlocks(text, 'sql').map(({ code }) => code.trim());
+const recipes = new Snippets('docs/database-libraries.md');
+const reference = new Snippets('docs/guarded-transactions.md');
+const statements = codeBlocks(snippets.text + reference.text, 'sql').map(({ code }) => code.trim());
 
 describe('The page on guarded writes', () => {
   const afterwards = cleanup();
@@ -25,12 +26,12 @@ describe('The page on guarded writes', () => {
   let resource: string;
 
   beforeAll(async () => {
-    await snippets.write();
+    await Promise.all([snippets.write(), recipes.write()]);
     database = await PostgresFixture.start();
   }, 60_000);
   afterAll(async () => {
     await database.stop();
-    await snippets.remove();
+    await Promise.all([snippets.remove(), recipes.remove()]);
   });
   beforeEach(() => {
     resource = database.resource();
@@ -107,7 +108,7 @@ describe('The page on guarded writes', () => {
   });
 
   it('shows a counter in Redis that rejects a stale token', async () => {
-    const { countVisit } = await snippets.claim('function countVisit').load<{
+    const { countVisit } = await recipes.claim('function countVisit').load<{
       countVisit(redis: Redis, page: string, lock: FencingLock): Promise<void>;
     }>();
     const server = await RedisServer.start();
@@ -128,7 +129,7 @@ describe('The page on guarded writes', () => {
   });
 
   it('shows an update with a fence column that ignores a stale token', async () => {
-    const { addToInvoice } = await snippets.claim('interface Database').load<{ addToInvoice: Addition }>();
+    const { addToInvoice } = await recipes.claim('interface Database').load<{ addToInvoice: Addition }>();
     await database.pool.query('CREATE TABLE invoices (id text PRIMARY KEY, total int NOT NULL, fence bigint NOT NULL)');
     await addsForLatestHolder(database.pool, addToInvoice);
     await database.pool.query('DROP TABLE invoices');
@@ -154,6 +155,6 @@ describe('The page on guarded writes', () => {
   it('has a test for each example', () => {
     // libraries/transactional-decorator.spec.ts runs this one.
     snippets.claim("from 'typeorm'");
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
+    for (const page of [snippets, recipes, reference]) expect(page.claims).toEqual(page.blocks.map(() => 1));
   });
 });

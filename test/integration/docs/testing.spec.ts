@@ -7,6 +7,7 @@ await snippets.write();
 
 // These examples define tests.
 await snippets.claim('loseLock').load();
+await snippets.claim('mockFences').load();
 await snippets.claim('processJob').load();
 await snippets.claim('defineStoreContract').load();
 
@@ -15,6 +16,6 @@ describe('The page on testing', () => {
 
   it('runs all examples', () => {
     // The first one is the service under test.
-    expect(snippets.claims).toEqual([0, 1, 1, 1]);
+    expect(snippets.claims).toEqual([0, 1, 1, 1, 1]);
   });
 });

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { oncePerRun } from '../../support/once-per-run.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
@@ -10,16 +10,16 @@ import { root, runCommand } from '../packed-package/run-command.js';
 export type Load = NodeJS.Require;
 
 /**
- * Installs the libraries of `application/package.json`, unless an earlier call has. Its better-sqlite3 is libsql, which
- * has the same API and needs no compiler.
+ * Installs the libraries of the `package.json` in this folder, unless an earlier call has. The better-sqlite3 of
+ * `application` is libsql, which has the same API and needs no compiler.
  */
-export async function installLibraries(): Promise<Load> {
-  const manifest = await readFile(new URL('application/package.json', import.meta.url));
+export async function installLibraries(application = 'application'): Promise<Load> {
+  const manifest = await readFile(new URL(`${application}/package.json`, import.meta.url));
   const folder = join(
     root,
     `node_modules/.cache/libraries-${createHash('sha256').update(manifest).digest('hex').slice(0, 12)}`,
   );
-  if (!existsSync(folder)) await oncePerRun('libraries', (draft) => install(manifest, draft, folder));
+  if (!existsSync(folder)) await oncePerRun(basename(folder), (draft) => install(manifest, draft, folder));
   return createRequire(join(folder, 'package.json'));
 }
 

@@ -102,6 +102,41 @@ export function testGuardedTransaction(subject: Subject): void {
       expect(await subject.total()).toBe(subject.survivesErrors ? 1 : 0);
     });
 
+    it.each(['failed', 'succeeded'])('refuses each statement after the work has %s', async (outcome) => {
+      const lateWrites: Promise<unknown>[] = [];
+      const laterHolder = deferred();
+      const call = fenced(earlier, (tx) => {
+        // One arrives during the commit or the rollback, and the other after a later holder.
+        for (const moment of [setImmediate(), laterHolder.promise]) {
+          lateWrites.push(
+            moment
+              .then(() => subject.write(tx, 99))
+              .then(
+                () => 'saved',
+                () => 'refused',
+              ),
+          );
+        }
+        return outcome === 'failed' ? Promise.reject(FAILURE) : undefined;
+      });
+      await (outcome === 'failed' ? expect(call).rejects.toBe(FAILURE) : call);
+      await fenced(lock, increment);
+      laterHolder.resolve();
+      expect(await Promise.all(lateWrites)).toEqual(['refused', 'refused']);
+      expect(await subject.total()).toBe(1);
+    });
+
+    it('commits a nested call with `join: false` although the outer call fails', async () => {
+      let listener!: Promise<unknown>;
+      const call = fenced(lock, () => {
+        listener = fencedTransaction(subject.root(), other, increment, { join: false });
+        throw FAILURE;
+      });
+      await expect(call).rejects.toBe(FAILURE);
+      await listener;
+      expect(await subject.total()).toBe(1);
+    });
+
     it('lets nested calls join, and claims their keys too', async () => {
       await fenced(lock, async (outer) => {
         await increment(outer);
@@ -122,7 +157,8 @@ export function testGuardedTransaction(subject: Subject): void {
     });
 
     it('refuses a nested call with another token for the same key', async () => {
-      await expect(fenced(earlier, () => fenced(lock, increment))).rejects.toThrow('with another token');
+      const nested = () => fenced({ resource: 'counter', token: lock.fencingToken }, increment);
+      await expect(fenced(earlier, nested)).rejects.toThrow('with another token');
       expect(await subject.total()).toBe(0);
     });
 

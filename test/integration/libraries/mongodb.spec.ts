@@ -1,14 +1,22 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { claimFence, fencedFindOne, fencedTransaction, fencedUpdateOne, StaleTokenError } from 'nestjs-fenced-lock';
+import {
+  claimFence,
+  fencedFindOne,
+  fencedTransaction,
+  fencedUpdateOne,
+  LockLostError,
+  LockManager,
+  MemoryStore,
+  StaleTokenError,
+} from 'nestjs-fenced-lock';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
 import { testGuardedTransaction } from './guarded-transaction.js';
 import { testPausedHolder } from './paused-holder.js';
-import { startMongo, type Database } from './servers.js';
-import { eventually } from '../../support/eventually.js';
+import { startMongo, startMongoReplicaSet, type Database } from './servers.js';
 
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
@@ -18,14 +26,7 @@ let replicaSet: Database;
 
 beforeAll(async () => {
   [load, standalone] = await Promise.all([installLibraries(), startMongo()]);
-  replicaSet = await startMongo('--replSet=rs');
-  const client = new (load('mongodb').MongoClient)(replicaSet.url);
-  const admin = client.db('admin');
-  await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(replicaSet.url).host }] } });
-  await eventually(async () => expect((await admin.command({ hello: 1 })).isWritablePrimary).toBe(true), {
-    timeoutMs: 60_000,
-  });
-  await client.close();
+  replicaSet = await startMongoReplicaSet(load);
 }, INSTALL_LIMIT_MS);
 afterAll(() => Promise.all([standalone?.stop(), replicaSet?.stop()]));
 
@@ -87,6 +88,22 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
       });
     });
 
+    it('pauses between its attempts while a crashed holder has the claim, and stops when its lock is gone', async () => {
+      const crashed = await client.startSession();
+      crashed.startTransaction();
+      await claimFence({ db, session: crashed }, { resource: _id, token: 1 });
+      const lock = await new LockManager(new MemoryStore()).acquire(_id);
+      const session = await client.startSession();
+      let attempts = 0;
+      const call = session.withTransaction(async () => {
+        if (++attempts === 2) await lock.release();
+        await claimFence({ db, session }, lock);
+      });
+      await expect(call).rejects.toThrow(LockLostError);
+      expect(attempts).toBe(9);
+      await Promise.all([session.endSession(), crashed.endSession()]);
+    });
+
     if (library === 'Mongoose') {
       beforeEach(async () => void (await db.collection('fencing_tokens').deleteMany({})));
       const read = async (session?: unknown): Promise<number> =>
@@ -105,7 +122,7 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
         survivesErrors: false,
       });
 
-      const examples = codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js');
+      const examples = codeBlocks(new Snippets('docs/database-libraries.md').text, 'js');
       it.each(examples.filter(({ code }) => code.includes('{ _id: id }')))(
         'runs the example of the docs in line $line',
         async ({ code }) => {

@@ -11,12 +11,12 @@ import { LIBRARIES } from './sql-libraries.js';
 type Variables = Record<string, unknown>;
 
 const load = await installLibraries();
-const { text } = new Snippets('docs/guarded-writes.md');
+const { text } = new Snippets('docs/database-libraries.md');
 let database: PostgresFixture;
 
 /** Returns the code blocks below a heading of the page. */
 function blocksOf(heading: string): string[] {
-  const [section] = text.split(`\n### ${heading}\n`)[1]!.split('\n##');
+  const [section] = text.split(`\n## ${heading}\n`)[1]!.split('\n##');
   return codeBlocks(section!, 'js').map(({ code }) => code);
 }
 

@@ -1,12 +1,15 @@
+import { ok } from 'node:assert';
 import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { findMariaDb } from '../../../scripts/find-servers.mjs';
 import { ensureServers } from '../../../scripts/install-servers.mjs';
+import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { ManagedProcess, removeFolder } from '../../support/managed-process.js';
 import { runCommand } from '../packed-package/run-command.js';
+import type { Load } from './application.js';
 
 export interface Database {
   /** For SQLite, the path of the file. */
@@ -39,6 +42,17 @@ export async function startMongo(...args: string[]): Promise<Database> {
   const all = [`--dbpath=${folder}`, '--bind_ip=127.0.0.1', '--nounixsocket', ...args];
   const { port, stop } = await launch(program, all, folder, 'Waiting for connections');
   return { url: `mongodb://127.0.0.1:${port}/app?directConnection=true`, stop };
+}
+
+/** Transactions need a replica set. This one has a single member. */
+export async function startMongoReplicaSet(load: Load): Promise<Database> {
+  const server = await startMongo('--replSet=rs');
+  const client = new (load('mongodb').MongoClient)(server.url);
+  const admin = client.db('admin');
+  await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(server.url).host }] } });
+  await eventually(async () => ok((await admin.command({ hello: 1 })).isWritablePrimary), { timeoutMs: 60_000 });
+  await client.close();
+  return server;
 }
 
 function mysqlArguments(folder: string): string[] {

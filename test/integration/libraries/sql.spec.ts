@@ -2,8 +2,10 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type SqlDialect } from 'nestjs-fenced-lock';
+import { LIBRARIES as KNOWN_LIBRARIES } from '../../../lib/fencing/libraries/index.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { PostgresServer } from '../../support/postgres-server.js';
+import { addedRoundTrips } from '../docs/round-trips.js';
 import { installLibraries, type Load } from './application.js';
 import { testGuardedTransaction } from './guarded-transaction.js';
 import { testPausedHolder } from './paused-holder.js';
@@ -113,10 +115,8 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         await library.query(tx, 'UPDATE counter SET total = 99');
       });
       await expect(call).rejects.toThrow();
-      const changesSession = family === 'mysql' && ['driver', 'TypeORM', 'Drizzle', 'Kysely'].includes(name);
-      if (changesSession) expect(await total()).toBe(0);
       // Some libraries refuse the write themselves.
-      else if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
+      if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
     });
 
     if (family === 'postgres' && name !== 'postgres.js') {
@@ -156,6 +156,12 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         await runner.release();
       });
     }
+
+    it('recognizes its objects as those of one library at most', async () => {
+      const owners = (db: unknown) => KNOWN_LIBRARIES.filter((each) => each.recognizes(db)).length;
+      const expected = name === 'driver' && family === 'postgres' ? 0 : 1;
+      expect([owners(library.root), await library.transaction(async (tx) => owners(tx))]).toEqual([expected, expected]);
+    });
 
     it('claims inside of the transaction, so that a rollback undoes the claim', async () => {
       await expect(guarded(NEW, () => Promise.reject(new Error('undo')))).rejects.toThrow('undo');
@@ -219,9 +225,8 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         await later();
         await library.query(tx, 'UPDATE counter SET total = 99');
       });
-      await expect(call.finally(() => rival.release())).rejects.toThrow(
-        /ended before its work did|rollback has been called|already complete|Deadlock found/,
-      );
+      const error = await call.finally(() => rival.release()).catch((each: unknown) => each);
+      expect(inspect(error)).toMatch(/rollback has been called|deadlock/i);
       expect(inspect(caught)).toMatch(/deadlock/i);
       expect(await total()).toBe(1);
     });
@@ -232,6 +237,24 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       fencedTransaction(driver.root, { resource, token }, work);
 
     if (family === 'sqlite') {
+      it('refuses a prepared statement after its work, except in a later guarded transaction', async () => {
+        let statement: any;
+        await fenced(OLD, async (tx) => void (statement = tx.prepare('UPDATE counter SET total = total + 1')));
+        expect(() => statement.run()).toThrow('after the end of its work');
+        await fenced(OLD, async () => statement.run());
+        expect(await total()).toBe(1);
+      });
+
+      it('lets a nested call with its own transaction wait for the only connection, but not forever', async () => {
+        const nested = () =>
+          fencedTransaction(driver.root, { resource: 'b', token: OLD }, (tx) => increment(driver, tx), { join: false });
+        let listener!: Promise<unknown>;
+        await fenced(OLD, async () => void (listener = nested()));
+        await listener;
+        await expect(fenced(OLD, nested)).rejects.toThrow('has waited 5 s for an outer');
+        expect(await total()).toBe(1);
+      });
+
       it('replaces the synchronous transaction of Drizzle', async () => {
         const db = load('drizzle-orm/better-sqlite3').drizzle({ client: driver.root });
         await expect(claimFence(db, { resource, token: OLD })).rejects.toThrow('fencedTransaction(db,');
@@ -269,14 +292,13 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       await expect(fenced(OLD, (tx) => tx.query('CREATE TABLE other (id int)'))).rejects.toThrow('ended before');
     });
 
-    it.each([0, 1])('returns the connection with its settings (autocommit = %i)', async (autocommit) => {
+    it('adds the documented number of statements', async () => {
       const pool = load('mysql2/promise').createPool({ uri: database.url, connectionLimit: 1 });
-      await pool.query(`SET autocommit = ${autocommit}`);
-      for (const work of [() => undefined, () => Promise.reject(new Error('undo'))]) {
-        await fencedTransaction(pool, { resource, token: OLD }, work).catch(() => undefined);
-        expect((await pool.query('SELECT @@autocommit AS value'))[0]).toEqual([{ value: autocommit }]);
-        await pool.query('UPDATE counter SET total = 1');
-      }
+      const count = async () => Number((await pool.query("SHOW SESSION STATUS LIKE 'Questions'"))[0][0].Value);
+      const before = await count();
+      await fencedTransaction(pool, { resource, token: OLD }, () => undefined);
+      // The start of the transaction, its commit, and the second count.
+      expect((await count()) - before - 3).toBe(addedRoundTrips('MySQL'));
       await pool.end();
     });
 

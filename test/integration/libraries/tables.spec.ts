@@ -64,7 +64,7 @@ describe('The table of the tokens in the schema of the application', () => {
 describe('A schema tool without models', () => {
   /** Returns the configuration in the docs that contains this option. */
   function documented(option: string): any {
-    const blocks = codeBlocks(new Snippets('docs/guarded-writes.md').text, 'js');
+    const blocks = codeBlocks(new Snippets('docs/database-libraries.md').text, 'js');
     const { code } = blocks.find((block) => block.code.includes(option))!;
     return compileFunction(code.replace('export default', 'return'))();
   }

@@ -1,16 +1,26 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import pg from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
 import { claimFence, fencingSchemaSql } from '../../../lib/fencing/claim-fence.js';
-import { fencedTransaction, type SqlPool } from '../../../lib/fencing/index.js';
+import {
+  fencedTransaction,
+  type Fence,
+  type FencedTransactionOptions,
+  type SqlPool,
+} from '../../../lib/fencing/index.js';
 import { LockManager } from '../../../lib/locks/lock-manager.js';
+import type { Lock } from '../../../lib/locks/lock.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
+import { addedRoundTrips } from '../../integration/docs/round-trips.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresFixture } from './postgres-fixture.js';
 
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
+/** Runs a task as a queue does that another request has started. */
+const outsideOfLocks = AsyncResource.bind((task: () => Promise<unknown>) => task());
 
 describe('fencedTransaction on PostgreSQL', () => {
   let database: PostgresFixture;
@@ -162,6 +172,109 @@ describe('fencedTransaction on PostgreSQL', () => {
     );
     await single.end();
     expect(await total()).toBe(1);
+  });
+
+  describe('in the work of a call that fails later, a call', () => {
+    const locks = new LockManager(new MemoryStore());
+    const failure = new Error('the outer call fails');
+    const write = (lock: Fence | Lock, options?: FencedTransactionOptions): Promise<unknown> =>
+      fencedTransaction(pool, lock, (tx) => add(tx, 1), options);
+    const inFailingCall = (work: (lock: Lock, tx: pg.PoolClient) => Promise<unknown>): Promise<void> => {
+      const call = locks.withLock(`${resource}:outer`, (lock) =>
+        fencedTransaction(pool, lock, (tx) => work(lock, tx).then(() => Promise.reject(failure))),
+      );
+      return expect(call).rejects.toBe(failure);
+    };
+
+    it.each<[string, number, (lock: Lock, tx: pg.PoolClient) => Promise<unknown>]>([
+      ['with the same lock', 0, (lock) => write(lock)],
+      ['with a lock that it takes there', 0, () => locks.withLock(resource, (lock) => write(lock))],
+      [
+        'with a lock from `acquire`',
+        0,
+        () => locks.acquire(resource).then((lock) => write(lock).finally(() => lock.release())),
+      ],
+      [
+        'with the outer lock, in work with `once`',
+        0,
+        (lock) => locks.withLock(resource, { once: 'a' }, () => write(lock)),
+      ],
+      ['with `once`', 1, () => locks.withLock(resource, { once: 'a' }, (lock) => write(lock))],
+      [
+        'with the token of a lock with `once`',
+        1,
+        () => locks.withLock(resource, { once: 'a' }, (lock) => write({ resource, token: lock.fencingToken })),
+      ],
+      [
+        'with `once` and the transaction',
+        0,
+        (_lock, tx) =>
+          locks.withLock(resource, { once: 'a' }, (lock) => fencedTransaction(tx, lock, (same) => add(same, 1))),
+      ],
+      ['with `join: false`', 1, () => write({ resource, token: NEW }, { join: false })],
+    ])('%s saves %i rows', async (_name, saved, work) => {
+      await inFailingCall(work);
+      expect(await total()).toBe(saved);
+      expectAllBack();
+    });
+
+    it('of another request, which a queue runs there, is saved', async () => {
+      await locks.withLock(resource, async (lock) => {
+        await outsideOfLocks(() => inFailingCall(() => write(lock)));
+      });
+      expect(await total()).toBe(1);
+    });
+
+    it('joins if a queue has taken the outer call with the same lock out of its context', async () => {
+      const call = locks.withLock(resource, (lock) =>
+        outsideOfLocks(() => fencedTransaction(pool, lock, () => write(lock).then(() => Promise.reject(failure)))),
+      );
+      await expect(call).rejects.toBe(failure);
+      expect(await total()).toBe(0);
+    });
+
+    it('with `join: false` and the same lock commits after the outer call', async () => {
+      let listener!: Promise<unknown>;
+      await inFailingCall(async (lock) => void (listener = write(lock, { join: false })));
+      await listener;
+      expect(await total()).toBe(1);
+    });
+
+    it('is refused if it asks for what a joined call cannot have', async () => {
+      await inFailingCall(async (lock, tx) => {
+        await expect(fencedTransaction(tx, lock, () => 1, { join: false })).rejects.toThrow('Give the database');
+        await expect(write(lock, { isolationLevel: 'SERIALIZABLE' })).rejects.toThrow('give the same level');
+      });
+    });
+
+    it('causes a warning if it waits for a row of the outer call', async () => {
+      using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+      let nested!: Promise<unknown>;
+      await inFailingCall(async (_lock, tx) => {
+        await add(tx, 1);
+        nested = write({ resource, token: NEW }, { join: false });
+        await eventually(() => expect(warn).toHaveBeenCalled(), { timeoutMs: 60_000 });
+      });
+      await nested;
+      expect(warn.mock.calls).toEqual([[expect.stringContaining('neither can end'), 'LockOptionsWarning']]);
+    });
+  });
+
+  it.each([
+    [{ isolationLevel: 'SERIALIZABLE; DROP TABLE totals' }, "give 'READ COMMITTED'"],
+    [{ timeout: 5000 }, 'takes only `schema`, `join`, `isolationLevel`'],
+    [{ join: 'no' }, 'give true or false'],
+    ['SERIALIZABLE', 'give an object'],
+  ])('refuses the options %j', async (options, advice) => {
+    await expect(fencedTransaction(pool, { resource, token: NEW }, () => 1, options as never)).rejects.toThrow(advice);
+    expectAllBack();
+  });
+
+  it('adds the documented number of statements', async () => {
+    await fencedTransaction(pool, { resource, token: NEW }, () => undefined);
+    using query = jest.spyOn(pg.Client.prototype, 'query');
+    await fencedTransaction(pool, { resource, token: NEW }, () => undefined);
+    expect(query.mock.calls.length - ['BEGIN', 'COMMIT'].length).toBe(addedRoundTrips('PostgreSQL'));
   });
 
   it('runs a nested call for the same resource in another database on its own', async () => {

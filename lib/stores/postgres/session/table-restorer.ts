@@ -51,7 +51,7 @@ export class TableRestorer {
       await createMissingTables(session, name, namespace);
       this.log(
         `${name}: tables of the locks were dropped, and are created again, without their marks of completed work and the history of jobs. ` +
-          'If a schema tool has dropped them, exclude them from it (see docs/guarded-writes.md).',
+          'If a schema tool has dropped them, exclude them from it (see docs/database-libraries.md).',
       );
       return true;
     } catch {

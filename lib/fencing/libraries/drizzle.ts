@@ -1,0 +1,102 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
+import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { ifAny, type Library } from './library.js';
+import { ignoreConnectionErrors, isPgClient } from './pg.js';
+import { openSqlite } from './sqlite.js';
+
+export const drizzle: Library = {
+  recognizes: (db) => hasMethods(db?.dialect, 'sqlToQuery'),
+  claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
+  open(db): Database {
+    const client = db.$client;
+    // A synchronous transaction would commit at the first `await`.
+    if (db.resultKind === 'sync' && client) {
+      return openSqlite(client, db, (handle) =>
+        derive(withSession(db, derive(db.session, { client: handle })), { $client: handle }),
+      );
+    }
+    const pool = client?.pool ?? client;
+    const isSingleConnection =
+      db.resultKind !== undefined || isPgClient(client) || hasMethods(client, 'beginTransaction');
+    return {
+      handle: db,
+      pool,
+      exclusive: isSingleConnection ? (pool ?? db) : undefined,
+      isInTransaction: () => hasMethods(db, 'rollback'),
+      transaction: (run, options) => transaction(db, run, options),
+    };
+  },
+};
+
+function sessionOf(tx: any): SqlSession {
+  if (tx.resultKind === 'sync') {
+    const remedy =
+      "a synchronous transaction can't await the claim. Use `fencedTransaction(db, lock, work)` instead of `db.transaction()`.";
+    throw new LockOptionsError('db', tx, remedy);
+  }
+  requireTransaction(hasMethods(tx, 'rollback'), 'db.transaction()');
+  const dialect = dialectOfSyntax(`${tx.dialect.escapeName('c')} = ${tx.dialect.escapeParam(0)}`);
+  const run = (sql: string, params: unknown[], reads: boolean): unknown => {
+    const query = { getSQL: () => ({ toQuery: () => ({ sql: forDriver(dialect, sql), params }) }) };
+    return dialect === 'sqlite' ? tx[reads ? 'all' : 'run'](query) : tx.execute(query);
+  };
+  return { dialect, run };
+}
+
+async function transaction(db: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<void> {
+  let removeListener: (() => void) | undefined;
+  try {
+    await db.transaction((tx: any) => {
+      if (isPgClient(tx.session?.client)) removeListener = ignoreConnectionErrors(tx.session.client);
+      return run(new SqlGuard({ session: sessionOf(tx), handle: db, connect: (gate) => handleOf(tx, gate) }));
+    }, ifAny(options));
+  } finally {
+    removeListener?.();
+  }
+}
+
+/** Each driver has its own client, but the session prepares all statements. Drizzle commits through the original. */
+function handleOf(tx: any, gate: StatementGate): object {
+  const session = derive(tx.session, {});
+  intercept(session, { prepareQuery: (call, args) => handleOfQuery(call(args), args[0], gate) });
+  const handle = withSession(tx, session);
+  intercept(handle, {
+    transaction(call, [work, ...rest]) {
+      // Some drivers keep the session in a nested transaction, and others create one.
+      const runNested = (nested: any): unknown => work(nested.session === session ? nested : handleOf(nested, gate));
+      return call([runNested, ...rest]);
+    },
+  });
+  return handle;
+}
+
+function handleOfQuery(prepared: any, statement: unknown, gate: StatementGate): object {
+  // The methods call each other. They do that on the original, so each statement passes the gate once.
+  const send =
+    (name: string): Interceptor =>
+    (_call, args) =>
+      gate.send(statement, () => prepared[name](...args));
+  const handle = derive(prepared, {});
+  for (const name of ['execute', 'run', 'all', 'get', 'values']) intercept(handle, { [name]: send(name) });
+  intercept(handle, { iterator: gate.synchronous });
+  return handle;
+}
+
+/** Returns a copy of a database or a transaction that sends all statements to `session`, also its relational queries. */
+function withSession(db: any, session: object): any {
+  const builders = Object.entries<object>(db.query ?? {}).map(([name, builder]) => [
+    name,
+    derive(builder, { session }),
+  ]);
+  return derive(db, { session, query: Object.fromEntries(builders) });
+}
+
+function derive(original: object, properties: object): any {
+  return Object.assign(Object.create(original), properties);
+}

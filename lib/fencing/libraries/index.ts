@@ -1,0 +1,36 @@
+import { drizzle } from './drizzle.js';
+import { knex } from './knex.js';
+import { kysely } from './kysely.js';
+import type { Library } from './library.js';
+import { mikroOrm } from './mikro-orm.js';
+import { mockedLibrary } from './mock.js';
+import { mongodb } from './mongodb.js';
+import { mysql2 } from './mysql2.js';
+import { pg } from './pg.js';
+import { pglite } from './pglite.js';
+import { postgresJs } from './postgres-js.js';
+import { prisma } from './prisma.js';
+import { sequelize } from './sequelize.js';
+import { sqlite } from './sqlite.js';
+import { typeOrm } from './typeorm.js';
+
+/** No object belongs to two of them, so their order doesn't matter. */
+export const LIBRARIES: readonly Library[] = [
+  drizzle,
+  knex,
+  kysely,
+  mikroOrm,
+  mongodb,
+  mysql2,
+  pglite,
+  postgresJs,
+  prisma,
+  sequelize,
+  sqlite,
+  typeOrm,
+];
+
+/** An unknown object is treated like one of pg, because the adapters of applications imitate its methods. */
+export function findLibrary(db: unknown): Library {
+  return mockedLibrary(db) ?? LIBRARIES.find((library) => library.recognizes(db)) ?? pg;
+}

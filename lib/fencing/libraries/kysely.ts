@@ -1,0 +1,61 @@
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import type { Guard } from '../transactions/database.js';
+import { forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { allowOnly, type Library } from './library.js';
+
+export const kysely: Library = {
+  recognizes: (db) => hasMethods(db, 'executeQuery', 'selectFrom'),
+  claim: async (trx, claim) => claimInSql(sessionOf(trx), claim),
+  open: (db) => ({
+    handle: db,
+    exclusive: dialectOfKysely(db) === 'sqlite' ? db : undefined,
+    isInTransaction: () => db.isTransaction,
+    transaction(run, options) {
+      const { isolationLevel } = allowOnly(options, 'isolationLevel');
+      const builder =
+        isolationLevel === undefined ? db.transaction() : db.transaction().setIsolationLevel(isolationLevel);
+      return builder.execute((trx: unknown) => run(createGuard(db, trx)));
+    },
+  }),
+};
+
+function dialectOfKysely(db: any): SqlSession['dialect'] {
+  return dialectOfSyntax(db.withoutPlugins().selectFrom('t').selectAll().where('c', '=', 1).compile().sql);
+}
+
+function sessionOf(trx: any): SqlSession {
+  requireTransaction(trx.isTransaction, 'db.transaction().execute()');
+  const plain = trx.withoutPlugins();
+  const dialect = dialectOfKysely(trx);
+  const run = (text: string, parameters: unknown[]): unknown => {
+    const sql = forDriver(dialect, text);
+    const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+    return plain.executeQuery({ sql, parameters, query, queryId: { queryId: 'claimFence' } });
+  };
+  // `withSchema()` is a plugin, which adds the schema to each table.
+  const [table] = trx.selectFrom('t').selectAll().compile().query.from.froms;
+  return { dialect, schema: table.table?.schema?.name, run };
+}
+
+function createGuard(db: object, trx: any): Guard {
+  return new SqlGuard({ session: sessionOf(trx), handle: db, connect: (gate) => routeKysely(trx, gate) });
+}
+
+/** Routes the statements of a transaction through the gate, also those of its copies with other plugins, and returns it. */
+export function routeKysely(trx: any, gate: StatementGate): object {
+  const route = (executor: object): object => {
+    const copy: Interceptor = (call, args) => route(call(args));
+    intercept(executor, {
+      executeQuery: gate.shared(gate.asynchronous),
+      stream: gate.shared(gate.synchronous),
+      ...forMethods(['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'], copy),
+    });
+    return executor;
+  };
+  route(trx.getExecutor());
+  return trx;
+}

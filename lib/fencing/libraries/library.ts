@@ -1,0 +1,60 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { MOCK_ADVICE, type Claim } from '../fence.js';
+import type { Database, LibraryOptions } from '../transactions/database.js';
+
+/** All that guarded writes know about one ORM or driver. */
+export interface Library {
+  /** Whether the library has created this object. It looks at methods, because no library is a dependency. */
+  recognizes(db: any): boolean;
+  /** Claims in a transaction of the application, for `claimFence`. */
+  claim(tx: any, claim: Claim): Promise<void>;
+  /** Prepares the main object of the library for `fencedTransaction`. */
+  open(db: any): Database;
+}
+
+const ISOLATION_LEVEL = /^(?:READ (?:UN)?COMMITTED|REPEATABLE READ|SERIALIZABLE)$/i;
+
+/** Returns undefined for no options, because some libraries treat an empty object differently. */
+export function ifAny(options: LibraryOptions): LibraryOptions | undefined {
+  return Object.values(options).some((value) => value !== undefined) ? options : undefined;
+}
+
+/** For a library that takes no object with options, and so could not apply other ones. */
+export function allowOnly(options: LibraryOptions, ...allowed: string[]): LibraryOptions {
+  const other = Object.keys(options).find((name) => options[name] !== undefined && !allowed.includes(name));
+  if (other === undefined) return options;
+  const names = ['schema', 'join', ...allowed].map((name) => `\`${name}\``).join(', ');
+  throw new LockOptionsError('option', other, `with this library, \`fencedTransaction\` takes only ${names}.`);
+}
+
+/** For options with which the library would not begin and commit a transaction of its own. */
+export function refuseOptions(options: LibraryOptions, ...refused: string[]): LibraryOptions {
+  const name = refused.find((each) => options[each] !== undefined);
+  if (name === undefined) return options;
+  const remedy = '`fencedTransaction` must begin and commit the transaction itself, so remove this option.';
+  throw new LockOptionsError('option', name, remedy);
+}
+
+/** Returns the words for the statement that begins a transaction of a driver, if the call has an isolation level. */
+export function isolationClause(options: LibraryOptions): string | undefined {
+  const level: unknown = allowOnly(options, 'isolationLevel')['isolationLevel'];
+  if (level === undefined) return undefined;
+  if (typeof level === 'string' && ISOLATION_LEVEL.test(level)) return `ISOLATION LEVEL ${level}`;
+  throw new LockOptionsError('isolationLevel', level, "give 'READ COMMITTED', 'REPEATABLE READ' or 'SERIALIZABLE'.");
+}
+
+/** The error of `fencedTransaction` for an object with which it can't begin a transaction. */
+export function unsupportedDatabase(db: unknown, problem = ''): LockOptionsError {
+  const remedy =
+    'give a pool of pg or mysql2, a database of better-sqlite3, or the main object of TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM, postgres.js or Mongoose. ' +
+    `With other libraries, call \`claimFence\` at the start of their transaction. ${MOCK_ADVICE}`;
+  return new LockOptionsError('pool', db, problem + remedy);
+}
+
+/** The error of `claimFence` for an object that is no transaction of a known library. */
+export function unsupportedTransaction(db: unknown): LockOptionsError {
+  const remedy =
+    'give an object with `query(sql, params)`, or a transaction of Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM or postgres.js. ' +
+    `For MongoDB, give \`{ db, session }\` (see docs/database-libraries.md). ${MOCK_ADVICE}`;
+  return new LockOptionsError('db', db, remedy);
+}

@@ -1,0 +1,137 @@
+import { hasMethods, type Claim } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
+import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
+import { forMethods, intercept } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import { routeKnex } from './knex.js';
+import { routeKysely } from './kysely.js';
+import { refuseOptions, type Library } from './library.js';
+import { EntityReload } from './mikro-orm/entity-reload.js';
+import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
+
+export const mikroOrm: Library = {
+  recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
+  claim: async (db, claim) => claimInSql(sessionOf(db.em ?? db), claim),
+  open(db) {
+    // The injected entity manager stands for that of the current request or transaction. Timers and event handlers that
+    // have started in a transaction still find its entity manager after the commit.
+    const em = (db.em ?? db).getContext(false);
+    return openManager(isCompleted(em.getTransactionContext()) ? em.fork() : em);
+  },
+};
+
+/** What a committed transaction leaves for the next one of its entity manager. */
+interface Freshness {
+  /** No earlier holder of these can commit any more, and the entities were reloaded under them or read after them. */
+  readonly claims: readonly Claim[];
+  readonly uncertainCollections: ReadonlySet<object>;
+}
+
+const freshness = new WeakMap<object, Freshness>();
+
+/** Version 6 has transactions of Knex, and version 7 those of Kysely. */
+function isCompleted(trx: any): boolean {
+  return Boolean(trx?.isCompleted?.() ?? (trx?.isCommitted || trx?.isRolledBack));
+}
+
+function dialectOfManager(em: any): SqlSession['dialect'] {
+  return dialectOf(em.getConnection().getKnex?.().client.dialect ?? em.getPlatform().constructor.name);
+}
+
+function sessionOf(em: any): SqlSession {
+  requireTransaction(em.isInTransaction(), 'em.transactional()');
+  return {
+    dialect: dialectOfManager(em),
+    schema: em.schema ?? em.config.get('schema'),
+    run: (sql, params, reads) => em.execute(sql, params, reads ? 'all' : 'run'),
+  };
+}
+
+function openManager(em: any): Database {
+  // Parallel transactions would share these entities, and each would save the changes of the others.
+  const hasEntities = em.getUnitOfWork(false).getIdentityMap().keys().length > 0;
+  const sharedEntities = hasEntities ? em : undefined;
+  return {
+    handle: em,
+    pool: em.config,
+    exclusive: dialectOfManager(em) === 'sqlite' ? em.config : sharedEntities,
+    isInTransaction: () => em.isInTransaction(),
+    fork: () => openManager(em.fork()),
+    transaction: (run, options) => transaction(em, run, options),
+  };
+}
+
+async function transaction(em: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<void> {
+  let guard: MikroOrmGuard | undefined;
+  try {
+    const callback = (tx: unknown): Promise<void> => run((guard = new MikroOrmGuard(em, tx, freshness.get(em))));
+    await em.transactional(callback, { ...refuseOptions(options, 'ctx', 'propagation') });
+    // With the option `clear`, the transaction has not seen the earlier entities.
+    if (guard && !options['clear']) freshness.set(em, guard.freshness);
+  } catch (error) {
+    freshness.delete(em);
+    guard?.undoChanges();
+    throw error;
+  }
+}
+
+/** MikroORM reads entities from its identity map, and writes them after the callback. Both must happen under the claim. */
+class MikroOrmGuard extends SqlGuard {
+  readonly #claims: Claim[] = [];
+  readonly #reload: EntityReload;
+  #snapshot: EntitySnapshot | undefined;
+
+  /** @param em the entity manager of the transaction, which shares the entities of `parent` */
+  constructor(
+    private readonly parent: any,
+    private readonly em: any,
+    private readonly earlier: Freshness | undefined,
+  ) {
+    super({
+      session: sessionOf(em),
+      handle: em.config,
+      connect(gate) {
+        const trx = em.getTransactionContext();
+        (hasMethods(trx, 'getExecutor') ? routeKysely : routeKnex)(trx, gate);
+        // After these, the entity manager would send its statements to the pool.
+        intercept(em, forMethods(['commit', 'rollback'], gate.ending));
+        return em;
+      },
+    });
+    this.#reload = new EntityReload(parent, em, new Set(earlier?.uncertainCollections));
+  }
+
+  get freshness(): Freshness {
+    return { claims: this.#claims, uncertainCollections: this.#reload.uncertain };
+  }
+
+  override async claim(claim: Claim): Promise<void> {
+    await super.claim(claim);
+    if (!isCovered(claim, [...(this.earlier?.claims ?? []), ...this.#claims])) await this.#reload.run();
+    this.#claims.push(claim);
+    this.#snapshot ??= new EntitySnapshot(this.parent, this.em);
+    // Otherwise, `collection.load()` would use the parent, and its automatic flush would save the work without the claim.
+    for (const entity of this.em.getUnitOfWork(false).getIdentityMap()) entity.__helper.__em = this.em;
+    this.#reload.requireLoads();
+  }
+
+  async flush(): Promise<void> {
+    this.#reload.end();
+    await this.em.flush();
+    // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
+    const restore = intercept(this.em, { flush: async () => restore() });
+  }
+
+  /** Keeps a later flush from saving the work of a failed call. */
+  undoChanges(): void {
+    this.#reload.end();
+    this.#snapshot?.restore();
+    this.#reload.noteFailure();
+  }
+}
+
+function isCovered({ resources, token, schema }: Claim, claims: readonly Claim[]): boolean {
+  const withSameToken = claims.filter((claim) => claim.token === token && claim.schema === schema);
+  return resources.every((resource) => withSameToken.some((claim) => claim.resources.includes(resource)));
+}

@@ -1,0 +1,42 @@
+/** Returns the properties of an entity, without the columns of its embeddables. */
+export function propertiesOf(entity: any): any[] {
+  return entity.__helper.__meta.props.filter((property: any) => !property.embedded);
+}
+
+export function isCollection({ kind }: any): boolean {
+  return kind === '1:m' || kind === 'm:n';
+}
+
+export function isToOne({ kind }: any): boolean {
+  return kind === 'm:1' || kind === '1:1';
+}
+
+/** Returns the entity in a `Reference`, or `value` itself. */
+export function unwrap(value: any): any {
+  return value?.__reference ? value.unwrap() : value;
+}
+
+/** Identifies an entity and its copies. */
+export function idOf(entity: any): string {
+  const { __meta: meta, __schema: schema } = entity.__helper;
+  return JSON.stringify([
+    meta.root.className,
+    meta.schema === '*' && schema,
+    entity.__helper.getSerializedPrimaryKey(),
+  ]);
+}
+
+/** Sets a property without its setter, which would also change the other side of a relation, and could delete orphans. */
+export function assign(entity: any, name: string, value: unknown): void {
+  const { __data: data } = entity.__helper;
+  (name in data ? data : entity)[name] = value;
+}
+
+/** Returns the columns in which an entity differs from what it has last read or saved. */
+export function changedColumns(em: any, entity: any, current = entity): Set<string> {
+  const { __meta: meta, __originalEntityData: original = {} } = entity.__helper;
+  const comparator = em.getComparator();
+  // Version 7 identifies a type by its class, and version 6 by its name.
+  const type = 'uniqueName' in meta ? meta.class : meta.className;
+  return new Set(Object.keys(comparator.diffEntities(type, original, comparator.prepareEntity(current))));
+}

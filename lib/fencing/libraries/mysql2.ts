@@ -1,0 +1,78 @@
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { requireTransaction, type SqlSession } from '../sql-session.js';
+import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
+import { createHandle, forMethods } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { isolationClause, unsupportedDatabase, type Library } from './library.js';
+
+/** A connection from a pool of `mysql2/promise`. */
+export interface MysqlConnection {
+  query(sql: string, params?: any[]): Promise<any>;
+  release(): void;
+  destroy(): void;
+}
+
+/** A pool of `mysql2/promise`. */
+export interface MysqlPool<Connection extends MysqlConnection = MysqlConnection> {
+  getConnection(): Promise<Connection>;
+}
+
+export const mysql2: Library = {
+  recognizes: (db) => hasMethods(db, 'escapeId'),
+  async claim(connection, claim) {
+    requireTransaction(!hasMethods(connection, 'getConnection'), 'fencedTransaction()');
+    await claimInSql(sessionOf(withPromises(connection)), claim);
+  },
+  open(pool): Database {
+    if (!hasMethods(pool, 'getConnection')) throw unsupportedDatabase(pool);
+    return {
+      handle: pool.pool ?? pool,
+      transaction: (run, options) => transaction(withPromises(pool), run, options),
+    };
+  },
+};
+
+function withPromises(db: any): any {
+  return hasMethods(db, 'promise') ? db.promise() : db;
+}
+
+function sessionOf(connection: MysqlConnection): SqlSession {
+  return { dialect: 'mysql', run: (sql, params) => connection.query(sql, params) };
+}
+
+function handleOf(connection: MysqlConnection, gate: StatementGate): MysqlConnection {
+  return createHandle(connection, {
+    ...forMethods(['query', 'execute'], gate.asynchronous),
+    ...forMethods(['beginTransaction', 'commit', 'rollback'], gate.ending),
+    async prepare(call, args) {
+      const statement = (await gate.asynchronous(call, args)) as object;
+      return createHandle(statement, { execute: (execute, values) => gate.send(args[0], () => execute(values)) });
+    },
+  });
+}
+
+async function transaction(
+  pool: MysqlPool,
+  run: (guard: Guard) => Promise<void>,
+  options: LibraryOptions,
+): Promise<void> {
+  const isolation = isolationClause(options);
+  const connection = await pool.getConnection();
+  let isReusable = true;
+  try {
+    if (isolation) await connection.query(`SET TRANSACTION ${isolation}`);
+    await connection.query('START TRANSACTION');
+    await run(
+      new SqlGuard({ session: sessionOf(connection), handle: pool, connect: (gate) => handleOf(connection, gate) }),
+    );
+    await connection.query('COMMIT');
+  } catch (error) {
+    await connection.query('ROLLBACK').catch(() => (isReusable = false));
+    throw error;
+  } finally {
+    if (isReusable) connection.release();
+    else connection.destroy();
+  }
+}

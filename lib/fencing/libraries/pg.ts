@@ -1,0 +1,98 @@
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { dialectOf, forDriver, objectToPool, type SqlClient, type SqlSession } from '../sql-session.js';
+import { FailedCommit, type Database, type Guard, type LibraryOptions } from '../transactions/database.js';
+import { createHandle, type Interceptor } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { isolationClause, unsupportedDatabase, unsupportedTransaction, type Library } from './library.js';
+
+/** A connection from a pool of pg. */
+export interface PooledClient extends SqlClient {
+  query(sql: string, params?: any[]): Promise<any>;
+  /** Returns the connection to the pool, or closes it if `destroy` is true. */
+  release(destroy?: boolean): void;
+  on?(event: 'error', listener: (error: Error) => void): unknown;
+  off?(event: 'error', listener: (error: Error) => void): unknown;
+}
+
+/** A pool of pg, or another pool with the same `connect()`. */
+export type SqlPool<Client extends PooledClient = PooledClient> =
+  { connect: { (): Promise<Client>; (callback: any): any } } | { connect(): Promise<Client> };
+
+/** pg, and each client or pool with the same methods. */
+export const pg: Library = {
+  recognizes: (db) => hasMethods(db, 'query') || hasMethods(db, 'connect'),
+  claim: async (tx, claim) => claimInSql(sessionOfClient(tx), claim),
+  open(pool): Database {
+    if (!hasMethods(pool, 'connect')) throw unsupportedDatabase(pool);
+    if (isPgClient(pool)) throw unsupportedDatabase(pool, NO_POOL);
+    return { handle: pool, transaction: (run, options) => transaction(pool, run, options) };
+  },
+};
+
+const NO_POOL = 'its connections have no `release()`: ';
+
+export function isPgClient(client: unknown): boolean {
+  return hasMethods(client, 'escapeIdentifier', 'query');
+}
+
+export function sessionOfClient(db: any): SqlSession {
+  if (!hasMethods(db, 'query')) throw unsupportedTransaction(db);
+  const dialect = dialectOf(typeof db.dialect === 'string' ? db.dialect : 'postgres');
+  if ('idleCount' in db) objectToPool(db, dialect);
+  return { dialect, run: (sql, params) => db.query(forDriver(dialect, sql), params) };
+}
+
+/** For a cursor or a stream, `query` returns that object instead of a promise. */
+export function pgQuery(gate: StatementGate): Interceptor {
+  return (call, args) => (hasMethods(args[0], 'submit') ? gate.synchronous : gate.asynchronous)(call, args);
+}
+
+/**
+ * If the server ends a connection between two queries, pg emits an error event, which would end the process without a
+ * listener. The next query rejects anyway. Returns a function that removes the listener.
+ */
+export function ignoreConnectionErrors(client: Pick<PooledClient, 'on' | 'off'>): () => void {
+  const ignore = (): void => undefined;
+  client.on?.('error', ignore);
+  return () => void client.off?.('error', ignore);
+}
+
+async function transaction(
+  pool: SqlPool,
+  run: (guard: Guard) => Promise<void>,
+  options: LibraryOptions,
+): Promise<void> {
+  const isolation = isolationClause(options);
+  const client = await connect(pool);
+  const removeListener = ignoreConnectionErrors(client);
+  let isReusable = true;
+  try {
+    await client.query(isolation ? `BEGIN ${isolation}` : 'BEGIN');
+    await run(
+      new SqlGuard({
+        session: sessionOfClient(client),
+        handle: pool,
+        connect: (gate) => createHandle(client, { query: pgQuery(gate) }),
+      }),
+    );
+    const result = (await client.query('COMMIT')) as { command?: unknown } | undefined;
+    if (result?.command === 'ROLLBACK') throw new FailedCommit({ reason: 'rolled-back' });
+  } catch (error) {
+    await client.query('ROLLBACK').catch(() => (isReusable = false));
+    throw error;
+  } finally {
+    removeListener();
+    client.release(!isReusable);
+  }
+}
+
+async function connect(pool: SqlPool): Promise<PooledClient> {
+  const client: any = await pool.connect();
+  if (hasMethods(client, 'release')) return client;
+  // Other libraries have other names for it, such as `done()` in pg-promise. Some return their main object.
+  const giveBack = ['done', 'close', 'end'].find((name) => client !== pool && hasMethods(client, name));
+  if (giveBack) await client[giveBack]();
+  throw unsupportedDatabase(pool, NO_POOL);
+}

@@ -1,0 +1,112 @@
+import { hasCode } from '../database-errors.js';
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
+import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
+import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { isolationClause, type Library } from './library.js';
+
+export const postgresJs: Library = {
+  recognizes: (db) => hasMethods(db, 'unsafe', 'json'),
+  claim: async (sql, claim) => claimInSql(sessionOf(sql), claim),
+  open: (sql) => ({
+    handle: sql,
+    // A reserved connection can't begin a transaction either.
+    isInTransaction: () => hasMethods(sql, 'savepoint') || !hasMethods(sql, 'begin'),
+    transaction: (run, options) => transaction(sql, run, options),
+  }),
+};
+
+function sessionOf(sql: any): SqlSession {
+  requireTransaction(hasMethods(sql, 'savepoint') || hasMethods(sql, 'release'), 'sql.begin()');
+  return {
+    dialect: 'postgres',
+    // A reserved connection has no `savepoint()`.
+    mayLackTransaction: !hasMethods(sql, 'savepoint'),
+    // `values()` returns arrays, so that a transformation of column names has no effect.
+    run: (text, params) => sql.unsafe(numberParameters(text), params).values(),
+  };
+}
+
+/**
+ * If the connection closes, `begin` rejects at once. Version 3 still sends the later statements and its own `ROLLBACK`
+ * to that connection, which ends the process with an uncaught exception. So the callback never ends for it.
+ */
+async function transaction(sql: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<void> {
+  let guard: PostgresJsGuard | undefined;
+  let hasRejected = false;
+  const callback = (tx: object): Promise<void> =>
+    run((guard = new PostgresJsGuard(sql, tx))).finally(() => hasRejected && new Promise(() => undefined));
+  try {
+    await sql.begin(isolationClause(options) ?? '', callback);
+  } catch (error) {
+    hasRejected = true;
+    guard?.abandon(error);
+    throw error;
+  }
+}
+
+class PostgresJsGuard extends SqlGuard {
+  #isAbandoned = false;
+
+  constructor(sql: object, tx: object) {
+    super({
+      session: sessionOf(tx),
+      handle: sql,
+      connect: (gate) => handleOf(tx, gate),
+      isEndedByWork: (error) => hasCode(error, 'TRANSACTION_ROLLED_BACK'),
+    });
+  }
+
+  /** Makes each further statement fail with this error. */
+  abandon(cause: unknown): void {
+    this.#isAbandoned = true;
+    this.gate.failure = { reason: 'rolled-back', cause };
+  }
+
+  override async verify(): Promise<Failure | undefined> {
+    if (this.#isAbandoned) throw this.gate.failure?.cause;
+    return super.verify();
+  }
+
+  /** A query starts when it is awaited, and postgres.js awaits an array that the callback returns. */
+  toAwaited(result: unknown): unknown {
+    return Array.isArray(result) ? Promise.all(result) : result;
+  }
+}
+
+function handleOf(tx: any, gate: StatementGate): object {
+  const createQuery: Interceptor = (call, args) => checkAtStart(call(args), gate);
+  const nest: Interceptor = async (call, args) => {
+    gate.check();
+    const withHandle =
+      (work: any): unknown =>
+      (nested: unknown) =>
+        work(handleOf(nested, gate));
+    return call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each)));
+  };
+  const methods = createHandle(tx, {
+    ...forMethods(['unsafe', 'file'], createQuery),
+    ...forMethods(['savepoint', 'begin'], nest),
+    // After `prepare()`, the transaction would be prepared instead of committed.
+    prepare: () => gate.check('COMMIT'),
+  });
+  return new Proxy(methods, { apply: (_methods, _self, args) => checkAtStart(tx(...args), gate) });
+}
+
+/** A query can also be a fragment of another one. So the gate sees it only if it starts, which calls its handler. */
+function checkAtStart(query: any, gate: StatementGate): unknown {
+  intercept(query, {
+    handler(call, args) {
+      try {
+        gate.check(query.strings);
+      } catch (error) {
+        return query.reject(error);
+      }
+      return call(args);
+    },
+  });
+  return query;
+}

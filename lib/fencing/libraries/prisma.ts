@@ -1,0 +1,101 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
+import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { ifAny, type Library } from './library.js';
+
+const CANNOT_BE_PREPARED = '1295';
+/** The code of Prisma for a deadlock in a query of a model. */
+const WRITE_CONFLICT = 'P2034';
+
+export const prisma: Library = {
+  recognizes: (db) => hasMethods(db, '$queryRawUnsafe'),
+  claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
+  open: (db) => ({
+    handle: db,
+    // Clients with extensions share it.
+    pool: db._engineConfig,
+    exclusive: dialectOf(db._activeProvider) === 'sqlite' ? db._engineConfig : undefined,
+    isInTransaction: () => !hasMethods(db, '$connect'),
+    transaction: (run, options) => transaction(db, run, options),
+  }),
+};
+
+function sessionOf(tx: any): SqlSession {
+  requireTransaction(!hasMethods(tx, '$connect'), 'prisma.$transaction()');
+  const dialect = dialectOf(tx._activeProvider);
+  return {
+    dialect,
+    schema: tx._engineConfig?.adapter?.options?.schema,
+    run: (sql, params, reads) =>
+      tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
+  };
+}
+
+function transaction(db: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<unknown> {
+  // A transaction shares its methods with its client, so this call needs a copy of the client. An empty extension makes
+  // one. An extension for queries would also copy their arguments, which loses methods such as `toJSON()`.
+  const client = db.$extends?.({}) ?? db;
+  const runWith = (Class: typeof SqlGuard, tx: object): Promise<void> => {
+    const connect = (gate: StatementGate): object => {
+      if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
+      return tx;
+    };
+    const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];
+    return run(new Class({ session: sessionOf(tx), handle: db, connect, rollbackCodes }));
+  };
+  // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
+  const callback = (tx: any): Promise<void> =>
+    dialectOf(db._activeProvider) === 'mysql' && hasMethods(tx, '$transaction')
+      ? runInSavepoint(tx, (nested) => runWith(GuardInSavepoint, nested))
+      : runWith(PrismaGuard, tx);
+  return client.$transaction(callback, ifAny(options));
+}
+
+/** Sees each request after all extensions of the application. */
+function requestThrough(gate: StatementGate): Interceptor {
+  const send = gate.shared((call, args) => {
+    const [{ model, args: statement }] = args;
+    return gate.send(model === undefined ? statement : undefined, () => call(args));
+  });
+  return async (call, args) => {
+    if (args[0]?.transaction?.kind !== 'batch') return send(call, args);
+    const remedy =
+      'Prisma would run it outside of the guarded transaction, so it was not sent. Await the queries one after the other. ' +
+      'If an extension adds the batch for row-level security, give the client without it, and call `set_config` at the start of the work.';
+    throw new LockOptionsError('query', 'in a batch of $transaction', remedy);
+  };
+}
+
+/** The savepoint can only be released in the transaction that has set it. */
+async function runInSavepoint(tx: any, run: (tx: object) => Promise<void>): Promise<void> {
+  let hasRun = false;
+  try {
+    await tx.$transaction((nested: object) => run(nested).then(() => (hasRun = true)));
+  } catch (cause) {
+    throw hasRun && isMissingMark(cause) ? new FailedCommit({ reason: 'ended', cause }) : cause;
+  }
+}
+
+/** Needs no mark of its own, because `runInSavepoint` has one. */
+class GuardInSavepoint extends SqlGuard {
+  override mark(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+class PrismaGuard extends SqlGuard {
+  override async mark(): Promise<void> {
+    await super.mark().catch((cause: unknown) => {
+      if (!hasCode(cause, CANNOT_BE_PREPARED)) throw cause;
+      const remedy =
+        'on MySQL, `fencedTransaction` needs a version with nested transactions, such as 7.10. Upgrade Prisma, or call `claimFence` in `$transaction()`.';
+      throw Object.assign(new LockOptionsError('db', 'of this version of Prisma', remedy), { cause });
+    });
+  }
+}

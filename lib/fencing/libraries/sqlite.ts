@@ -1,0 +1,71 @@
+import { hasMethods } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import { requireTransaction, type SqliteDatabase, type SqlSession } from '../sql-session.js';
+import type { Database, Guard } from '../transactions/database.js';
+import { openCalls } from '../transactions/guarded-transaction.js';
+import { createHandle, forMethods, type Interceptor } from '../transactions/interceptors.js';
+import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { allowOnly, type Library } from './library.js';
+
+/** better-sqlite3, and each database with the same methods. */
+export const sqlite: Library = {
+  recognizes: (db) => hasMethods(db, 'prepare', 'exec'),
+  claim: async (db, claim) => claimInSql(sessionOf(db), claim),
+  open: (db) => openSqlite(db, db, (handle) => handle),
+};
+
+/**
+ * @param main the object that the application uses: `db`, or one of a library that sends its statements to `db`
+ * @param toTransaction returns what the work gets, which must send its statements to `handle`
+ */
+export function openSqlite(
+  db: SqliteDatabase,
+  main: object,
+  toTransaction: (handle: SqliteDatabase) => object,
+): Database {
+  const createGuard = (): Guard =>
+    new SqlGuard({ session: sessionOf(db), handle: db, connect: (gate) => toTransaction(handleOf(db, gate)) });
+  return {
+    handle: main,
+    pool: db,
+    exclusive: db,
+    transaction(run, options) {
+      allowOnly(options);
+      return transaction(db, () => run(createGuard()));
+    },
+  };
+}
+
+function sessionOf(db: any): SqlSession {
+  requireTransaction(db.inTransaction ?? db.isTransaction ?? true, 'fencedTransaction()');
+  return { dialect: 'sqlite', run: (sql, params, reads) => db.prepare(sql)[reads ? 'all' : 'run'](...params) };
+}
+
+function handleOf(db: SqliteDatabase, gate: StatementGate): SqliteDatabase {
+  const runPrepared: Interceptor = (call, args) => {
+    // An application may keep a prepared statement for its later guarded transactions.
+    if (!gate.isClosed || !openCalls().some(({ transaction }) => transaction.database.pool === db)) gate.check();
+    return call(args);
+  };
+  const methods = forMethods(['run', 'get', 'all', 'iterate'], runPrepared);
+  return createHandle(db, {
+    exec: gate.synchronous,
+    prepare: (call, args) => createHandle(gate.synchronous(call, args) as object, methods),
+  });
+}
+
+async function transaction(db: SqliteDatabase, run: () => Promise<void>): Promise<void> {
+  db.exec('BEGIN IMMEDIATE');
+  try {
+    await run();
+    db.exec('COMMIT');
+  } catch (error) {
+    try {
+      db.exec('ROLLBACK');
+    } catch {
+      // After some errors, SQLite has already rolled back.
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,60 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { waitAtMost } from '../../common/promises.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { HeldLock } from '../../locks/holding/held-lock.js';
+import { findScope } from '../../locks/holding/lock-scope.js';
+import { ReentrantLock } from '../../locks/holding/reentrancy.js';
+import type { Claim } from '../fence.js';
+import type { Call, GuardedTransaction, Request } from './guarded-transaction.js';
+
+/** How long a nested call with its own transaction waits for the outer one, which may be waiting for it. */
+export const OUTER_WAIT_MS = 5000;
+
+const WAITING_ADVICE =
+  'A nested call with `join: false`, with another lock with `once`, or with the lock of another request gets its own transaction. ' +
+  "Call it after the outer call, or don't await it there.";
+
+/** Whether a call inside the work of `outerCalls` must commit on its own, instead of joining them. */
+export function needsOwnTransaction({ claim, join }: Request, outerCalls: readonly Call[]): boolean {
+  if (!join) return true;
+  const lock = heldLockOf(claim);
+  if (!lock || outerCalls.some((outer) => isClaimOf(outer.claim, lock))) return false;
+  // A queue in the process can run the task of one request in the async context of another one.
+  const isFromOtherRequest = lock.hasScope && !findScope((scope) => scope.lock === lock);
+  // The mark of `once` says that the work is saved.
+  return isFromOtherRequest || lock.hasOnce;
+}
+
+/** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */
+function heldLockOf({ lock, token }: Claim): HeldLock | undefined {
+  if (lock instanceof ReentrantLock) return lock.outer;
+  if (lock instanceof HeldLock) return lock;
+  return findScope((scope) => scope.lock.token === token)?.lock;
+}
+
+function isClaimOf(claim: Claim, lock: HeldLock): boolean {
+  return claim.lock ? heldLockOf(claim) === lock : claim.token === lock.token;
+}
+
+/** Waits for an outer transaction that has the connection or the resource that a nested call needs. */
+export async function waitForOuter(outer: GuardedTransaction): Promise<void> {
+  await waitAtMost(systemRuntime, OUTER_WAIT_MS, outer.ended);
+  if (!outer.isOpen) return;
+  const remedy =
+    `this call has waited ${OUTER_WAIT_MS / 1000} s for an outer \`fencedTransaction\` that has the only connection or the same key. ` +
+    `Its work has not run. ${WAITING_ADVICE}`;
+  throw new LockOptionsError('db', 'in a transaction', remedy);
+}
+
+/** The database can't see that two transactions wait for each other if one of them waits in the application. */
+export async function warnOfMutualWait(outer: GuardedTransaction, nested: Promise<unknown>): Promise<void> {
+  let hasEnded = false;
+  const either = Promise.race([outer.ended, nested]).finally(() => (hasEnded = true));
+  await waitAtMost(systemRuntime, OUTER_WAIT_MS, either);
+  if (hasEnded) return;
+  process.emitWarning(
+    `A nested fencedTransaction() and the outer one are both still running after ${OUTER_WAIT_MS / 1000} s. ` +
+      `If the outer call awaits the nested one, and has a row or the last connection that it needs, neither can end. ${WAITING_ADVICE}`,
+    'LockOptionsWarning',
+  );
+}

@@ -1,0 +1,107 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { pauseAfterConflict } from '../claim-conflicts.js';
+import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
+import { findLibrary } from '../libraries/index.js';
+import { FailedCommit, type Database } from './database.js';
+import { cannotJoin, GuardedTransaction, openCalls, toError, type Call, type Request } from './guarded-transaction.js';
+import { needsOwnTransaction, waitForOuter, warnOfMutualWait } from './nesting.js';
+
+/** By what their work has received. */
+const transactions = new WeakMap<object, GuardedTransaction>();
+/** By `Database.exclusive`. */
+const lastTransactions = new WeakMap<object, Promise<unknown>>();
+
+/**
+ * MySQL reports a deadlock to the claims that wait for the first claim of a resource, if that is rolled back. Above
+ * `READ COMMITTED`, PostgreSQL refuses each claim that has waited for another one.
+ */
+const CLAIM_CONFLICTS = [...MYSQL_ROLLBACKS, '40001'];
+const MOST_CONFLICTS = 250;
+
+const ignore = (): void => undefined;
+
+/** Runs the work in the guarded transaction that the running code has on `db`, or else in a new one. */
+export async function runGuarded(db: any, request: Request): Promise<unknown> {
+  const given = transactions.get(db);
+  if (given?.isOpen) {
+    if (request.join) return given.join(request);
+    const remedy = 'a call that gets the transaction always joins it. Give the database instead of the transaction.';
+    throw new LockOptionsError('join', request.join, remedy);
+  }
+  const database = findLibrary(db).open(db);
+  const outerCalls = openCalls().filter(({ transaction }) => poolOf(transaction.database) === poolOf(database));
+  if (outerCalls.length === 0) return runInTurn(database, request);
+
+  const joinable = outerCalls.find(
+    ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
+  )?.transaction;
+  const callsOfJoinable = outerCalls.filter(({ transaction }) => transaction === (joinable ?? transaction));
+  if (needsOwnTransaction(request, callsOfJoinable)) {
+    return runBeside(outerCalls, (joinable && database.fork?.()) ?? database, request);
+  }
+  if (joinable) return joinable.join(request);
+  // A second transaction could wait for the connection or the rows of the first one, which waits for it.
+  throw cannotJoin();
+}
+
+function poolOf({ pool, handle }: Database): object {
+  return pool ?? handle;
+}
+
+async function runBeside(outerCalls: readonly Call[], database: Database, request: Request): Promise<unknown> {
+  for (const { transaction: outer } of outerCalls) {
+    const needsSameObject = database.exclusive !== undefined && database.exclusive === outer.database.exclusive;
+    if (needsSameObject || outer.hasClaimedPartOf(request.claim)) await waitForOuter(outer);
+  }
+  const result = runInTurn(database, request);
+  void warnOfMutualWait(outerCalls[0]!.transaction, result);
+  return result;
+}
+
+function runInTurn(database: Database, request: Request): Promise<unknown> {
+  const { exclusive } = database;
+  if (!exclusive) return runNew(database, request);
+  const result = Promise.resolve(lastTransactions.get(exclusive)).then(() => runNew(database, request));
+  lastTransactions.set(exclusive, result.then(ignore, ignore));
+  return result;
+}
+
+async function runNew(database: Database, request: Request): Promise<unknown> {
+  if (database.isInTransaction?.()) {
+    const remedy =
+      '`fencedTransaction` must begin and commit the transaction itself. Call it outside of that transaction, ' +
+      'or call `claimFence` in that transaction, before the first read.';
+    throw new LockOptionsError('db', 'in a transaction', remedy);
+  }
+  const outerCalls = openCalls();
+  for (let conflicts = 0; ; conflicts++) {
+    let transaction: GuardedTransaction | undefined;
+    let running: Promise<unknown> | undefined;
+    let end!: () => void;
+    const ended = new Promise<void>((resolve) => (end = resolve));
+    try {
+      await database.transaction(async (guard) => {
+        transaction = new GuardedTransaction(database, guard, request, ended);
+        // A mock can be its own transaction, and parallel calls with it must not join each other.
+        if (guard.tx !== database.handle) transactions.set(guard.tx, transaction);
+        await (running = transaction.run(outerCalls));
+      }, request.libraryOptions);
+      // Some libraries resolve at once if the work rolls back, and this rejects then.
+      if (running) return await running;
+      throw new LockOptionsError('db', database.handle, 'its transaction has not run the callback.');
+    } catch (libraryError) {
+      // The caller releases its lock next, so the work must have ended, even if the library has given up earlier. Its
+      // error comes first, because a failed rollback must not hide it.
+      const error = await Promise.resolve(running).then(
+        () => libraryError,
+        (ownError: unknown) => ownError,
+      );
+      if (error instanceof FailedCommit) throw toError(request.claim, error.failure);
+      const isRepeatable = transaction?.hasStartedCallback === false && hasCode(error, ...CLAIM_CONFLICTS);
+      if (!isRepeatable || conflicts === MOST_CONFLICTS) throw error;
+    } finally {
+      end();
+    }
+    await pauseAfterConflict(request.claim, conflicts);
+  }
+}

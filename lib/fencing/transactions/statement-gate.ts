@@ -1,0 +1,143 @@
+import { EventEmitter } from 'node:events';
+import { LockOptionsError } from '../../common/errors.js';
+import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS } from '../database-errors.js';
+import type { SqlDialect } from '../sql-session.js';
+import type { Failure } from './database.js';
+import type { Interceptor } from './interceptors.js';
+
+const LEADING_COMMENTS = /^(?:\s+|--.*|\/\*[^]*?\*\/)/;
+const ENDING = /^(?:COMMIT|END|ABORT|ROLLBACK(?![^;]*\bTO\b))\b/i;
+/** MySQL commits before these statements, unless they are about a temporary table. */
+const IMPLICIT_COMMIT =
+  /^(?:BEGIN(?!\s+NOT\b)|START\s+TRANSACTION|ALTER|RENAME|TRUNCATE|LOCK\s+TABLES?|(?:CREATE|DROP)(?!\s+(?:OR\s+REPLACE\s+)?(?:TEMPORARY|PREPARE)\b))\b/i;
+
+export const ONLY_THE_GUARD_MAY_END = 'Only fencedTransaction may end this transaction';
+
+const ignore = (): void => undefined;
+
+/** Looks only at the first words, because a later one could be a part of a text or of a procedure. */
+export function endsTransaction(sql: string, dialect: SqlDialect): boolean {
+  let start = sql;
+  for (let match; (match = LEADING_COMMENTS.exec(start));) start = start.slice(match[0].length);
+  return ENDING.test(start) || (dialect === 'mysql' && IMPLICIT_COMMIT.test(start));
+}
+
+/**
+ * Lets the statements of the work through unchanged, or refuses them if they would run without the claim: after the work
+ * has ended, after it has tried to end the transaction, and after MySQL has rolled back. Success never depends on the
+ * gate, because the guard asks the database whether the transaction is still the same.
+ */
+export class StatementGate {
+  /** Set once the transaction must not continue. Each further statement fails with its cause. */
+  failure: Failure | undefined;
+  /** The error of the last failed statement, if the library shows it. PostgreSQL doesn't repeat it for later ones. */
+  lastError: unknown;
+  /** Set when the gate closes. */
+  #isWork: (() => boolean) | undefined;
+  #lastStatement: Promise<void> = Promise.resolve();
+
+  /** @param rollbackCodes the codes of the errors after which MySQL has rolled back */
+  constructor(
+    readonly dialect: SqlDialect,
+    private readonly rollbackCodes: readonly string[] = MYSQL_ROLLBACKS,
+  ) {}
+
+  get isClosed(): boolean {
+    return this.#isWork !== undefined;
+  }
+
+  /** Resolves when no accepted statement waits for its turn. */
+  close(isWork: () => boolean): Promise<void> {
+    this.#isWork = isWork;
+    return this.#lastStatement;
+  }
+
+  /** Throws if the statement must not be sent. */
+  check(statement?: unknown): void {
+    if (this.isClosed) {
+      const remedy =
+        'this statement was not sent, because no claim would protect it. Await all statements in the work of `fencedTransaction`.';
+      throw new LockOptionsError('transaction', 'after the end of its work', remedy);
+    }
+    if (endsTransaction(textOf(statement), this.dialect)) this.#noteEnding();
+    if (this.failure) throw this.failure.cause;
+  }
+
+  /** Sends a statement with `run`, or rejects if it must not be sent. */
+  async send(statement: unknown, run: () => unknown): Promise<unknown> {
+    this.check(statement);
+    if (this.dialect !== 'mysql') return this.#run(run);
+    // After a deadlock, MySQL commits each statement at once, also those that the driver has queued. So they queue here.
+    const result = this.#lastStatement.then(() => this.#run(run));
+    this.#lastStatement = result.then(ignore, ignore);
+    return result;
+  }
+
+  noteError(error: unknown): void {
+    if (!hasCode(error, IN_FAILED_TRANSACTION)) this.lastError = error;
+    if (this.dialect === 'mysql' && hasCode(error, ...this.rollbackCodes)) {
+      this.failure ??= { reason: 'rolled-back', cause: error };
+    }
+  }
+
+  /** For a method that takes a statement, and throws its errors. */
+  readonly synchronous: Interceptor = (call, args) => {
+    this.check(args[0]);
+    return call(args);
+  };
+
+  /** For a method that takes a statement, and returns a promise or calls its last argument. */
+  readonly asynchronous: Interceptor = (call, args) =>
+    typeof args.at(-1) === 'function' ? this.#sendWithCallback(call, args) : this.send(args[0], () => call(args));
+
+  /** For a method that ends the transaction. */
+  readonly ending: Interceptor = async () => {
+    if (!this.isClosed) this.#noteEnding();
+    this.check();
+  };
+
+  /** For a method that the library needs after the work too: for its hooks, its commit and its rollback. */
+  shared(interceptor: Interceptor): Interceptor {
+    return (call, args) => (this.#isWork?.() === false ? call(args) : interceptor(call, args));
+  }
+
+  #noteEnding(): void {
+    this.failure ??= { reason: 'ended', cause: new Error(`${ONLY_THE_GUARD_MAY_END}.`) };
+  }
+
+  async #run(run: () => unknown): Promise<unknown> {
+    if (this.failure) throw this.failure.cause;
+    try {
+      return await run();
+    } catch (error) {
+      this.noteError(error);
+      throw error;
+    }
+  }
+
+  #sendWithCallback(call: (args: unknown[]) => unknown, args: any[]): unknown {
+    const callback = args.at(-1);
+    // Sequelize configures the emitter that mysql2 returns, which a statement lacks until its turn.
+    let returned: unknown = new EventEmitter();
+    let isAnswered = false;
+    const run = (): Promise<void> =>
+      new Promise((resolve, reject) => {
+        function answer(this: unknown, error: unknown, ...results: unknown[]): unknown {
+          isAnswered = true;
+          if (error) reject(error);
+          else resolve();
+          return callback.call(this, error, ...results);
+        }
+        returned = call([...args.slice(0, -1), answer]);
+      });
+    this.send(args[0], run).catch((error: unknown) => isAnswered || callback(error));
+    return returned;
+  }
+}
+
+/** Libraries take a statement as text, in an object, or as the first part of a template or of a list. */
+function textOf(statement: any): string {
+  if (Array.isArray(statement)) return textOf(statement[0]);
+  const text: unknown = statement?.sql ?? statement?.text ?? statement;
+  return typeof text === 'string' ? text : '';
+}
