@@ -15,9 +15,9 @@ export interface Move {
   readonly events: JobEvents;
 }
 
-/** @param runningSince an instance knows only after a while that no earlier release runs beside it */
-export function isDeploymentOver(sharedEvents: JobEvents, runningSince: number, now: number): boolean {
-  return now - Math.max(runningSince, sharedEvents.at(-1)?.at ?? 0) > LONGEST_DEPLOYMENT_MS;
+/** @param lastSignAt when an earlier release may last have run any job of this instance */
+export function isDeploymentOver(sharedEvents: JobEvents, lastSignAt: number, now: number): boolean {
+  return now - Math.max(lastSignAt, sharedEvents.at(-1)?.at ?? 0) > LONGEST_DEPLOYMENT_MS;
 }
 
 /** @param events those of one job. The logs can also have events of other jobs with its name. */

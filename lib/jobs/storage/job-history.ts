@@ -33,6 +33,8 @@ export class JobHistory {
   sharedNames: ReadonlySet<string> = new Set();
   /** The names of the jobs that still have events of an earlier release in the shared logs. */
   namesOfEarlierReleases: ReadonlySet<string> = new Set();
+  /** Whether a job of this instance is among them. A loop has no events before its first call, so it can't tell itself. */
+  isBesideEarlierRelease = false;
   readonly archived = new ArchiveCache((queries) => this.#archive!.read(queries).catch(throwHistoryError));
   /** The copies of events that each shared log had when it was last read or written. */
   readonly #copies = new Map<string, readonly string[]>();
@@ -85,9 +87,10 @@ export class JobHistory {
     if (!archive || !id) return this.write(log, [], [JSON.stringify(shortened)], keepForMs);
     const recordId = recordIdOf({ id, variant });
     const entry = toArchiveEntry({ ...shortened, name: job, type });
+    const needsCopy = this.isBesideEarlierRelease || this.namesOfEarlierReleases.has(job);
     await Promise.all([
       archive.add(archiveLogOf(recordId, type), [entry], keepForMs).catch(throwHistoryError),
-      this.namesOfEarlierReleases.has(job) && this.#writeCopy(log, toCopy(JSON.stringify(shortened)), keepForMs),
+      needsCopy && this.#writeCopy(log, toCopy(JSON.stringify(shortened)), keepForMs),
     ]);
     this.archived.written(recordId, type);
   }

@@ -214,6 +214,7 @@ export class JobRecords {
     this.history.sharedNames = new Set(names.filter((name, index) => name === names[index + 1]));
     const earlier = slots.filter(({ sharedEvents }) => sharedEvents.length > 0);
     this.history.namesOfEarlierReleases = new Set(earlier.flatMap(namesOf));
+    this.history.isBesideEarlierRelease = earlier.some(({ id }) => ownIds.has(id));
   }
 
   /** Takes one job after the other, because each write takes long while the shared logs are large. Never rejects. */
@@ -221,13 +222,15 @@ export class JobRecords {
     this.#firstLoadAt ??= this.history.now;
     if (this.#isMigrating) return;
     this.#isMigrating = true;
+    // An instance knows only after a while that no earlier release runs beside it.
+    const lastSignAt = Math.max(this.#firstLoadAt, ...slots.map(({ sharedEvents }) => sharedEvents.at(-1)?.at ?? 0));
     try {
       for (const slot of slots) {
         const hasOldCopies = (): boolean =>
           slot.stored !== undefined && slot.merged.length > slot.stored.split('\n').length;
         if (hasOldCopies()) await this.#write(slot, () => hasOldCopies() && !isEmpty(slot.record));
         if (slot.sharedEvents.length > 0 || this.history.hasCopies(namesOf(slot), slot.recordIds))
-          await this.#moveEvents(slot);
+          await this.#moveEvents(slot, lastSignAt);
       }
     } catch {
       // Each step can be repeated, so the next read of all jobs continues.
@@ -236,7 +239,7 @@ export class JobRecords {
     }
   }
 
-  async #moveEvents(slot: Slot): Promise<void> {
+  async #moveEvents(slot: Slot, lastSignAt: number): Promise<void> {
     const { now: readAt } = this.history;
     const { writes } = slot;
     const read = await this.history.readLogs(this.#logsOf(slot));
@@ -248,7 +251,7 @@ export class JobRecords {
     );
     const job = jobs.find(({ record }) => recordIdOf(record.label) === slot.id);
     if (!job) return;
-    const moves = planMoves(read, job.events, isDeploymentOver(job.events, this.#firstLoadAt!, readAt));
+    const moves = planMoves(read, job.events, isDeploymentOver(job.events, lastSignAt, readAt));
     if (moves.length === 0) return;
     // The record needs their facts first, because no decision reads the archive.
     this.#absorbJob(slot, job, logs, slot.writes === writes, readAt);

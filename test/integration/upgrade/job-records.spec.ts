@@ -128,3 +128,16 @@ describe.each([
     expect(runs).toEqual([0, 3]);
   });
 });
+
+it('shows 31cea94 the run of a loop that first runs during the deployment', async () => {
+  const old = await start('31cea94', '0 4 1 * *');
+  await pass(2000);
+  await old.stop();
+  const Tenants = jobClass('Tenants.bill', [today.WithLock('tenant:{0}', { oncePerTick: true })], () => undefined);
+  const Loop = jobClass('Loop.run', [Cron(EACH_MINUTE, UTC)], (): unknown => app.get(Tenants).bill('a'));
+  const Billing = jobClass(JOB, [Cron('0 4 1 * *', UTC), today.WithLock('billing')], () => undefined);
+  const { app } = await world.start([Tenants, Loop, Billing], { store });
+  await pass(20_000);
+  const jobs = await (await operatorOf('31cea94')).jobs();
+  expect(jobs.find(({ name }) => name === 'Tenants.bill')).toMatchObject({ runs: [{ result: 'done' }] });
+});
