@@ -8,10 +8,17 @@ export async function inSlices<T, R>(
   items: readonly T[],
   handle: (slice: readonly T[]) => readonly R[] | Promise<readonly R[]>,
 ): Promise<R[]> {
+  if (items.length <= SLICE_SIZE) return [...(await handle(items))];
   const results: R[] = [];
   for (let start = 0; start < items.length; start += SLICE_SIZE) {
-    if (start > 0) await new Promise((resolve) => setImmediate(resolve));
+    await nextTurn();
     results.push(...(await handle(items.slice(start, start + SLICE_SIZE))));
   }
+  // The steps of the caller before and after the slices can take long too.
+  await nextTurn();
   return results;
+}
+
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(() => resolve()));
 }
