@@ -24,7 +24,7 @@ export type {
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from './locks/leader-election.js';
-export type { JobRun, JobStatus, MissedTimes } from './jobs/reporting/job-status.js';
+export type { HangingRun, JobRun, JobStatus, MissedTimes } from './jobs/reporting/job-status.js';
 export type { CatchUpOptions } from './jobs/catch-up.options.js';
 export type { IncompleteRun } from './jobs/planning/incomplete-run.js';
 export type { LockEntry, LockHealth, LockInfo, LockPage, LockQuery } from './locks/lock-info.js';

@@ -63,6 +63,8 @@ export interface LockHealth extends StoreHealth {
   readonly overdueJobs: readonly string[];
   /** The jobs whose latest scheduled time has no completed run, if a person has to act. Undefined if there are none. */
   readonly incompleteJobs?: readonly string[];
+  /** The jobs with a run that takes far longer than their earlier ones. Undefined if there are none. */
+  readonly hangingJobs?: readonly string[];
   /** Says how far the clock of this machine is from the clock of the lock store, if that is more than a second. */
   readonly clockProblem?: string;
 }
@@ -70,11 +72,11 @@ export interface LockHealth extends StoreHealth {
 /** @param store undefined if the store can't report its health. Then it counts as well. */
 export function toLockHealth(
   { status, ...store }: StoreHealth = { status: 'up', nodes: [] },
-  own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs' | 'incompleteJobs'>,
+  own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs' | 'incompleteJobs' | 'hangingJobs'>,
   clockCorrectionMs?: number,
 ): LockHealth {
   const clockProblem = describeClockProblem(clockCorrectionMs);
-  const hasJobProblem = own.overdueJobs.length > 0 || own.incompleteJobs !== undefined;
+  const hasJobProblem = own.overdueJobs.length > 0 || own.incompleteJobs !== undefined || own.hangingJobs !== undefined;
   const needsAttention = own.lateRenewals > 0 || hasJobProblem || clockProblem !== undefined;
   return {
     status: status === 'up' && needsAttention ? 'degraded' : status,

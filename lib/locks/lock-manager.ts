@@ -343,11 +343,13 @@ export class LockManager {
     const incompleteJobs = jobs
       .filter(({ incomplete, needsAction }) => incomplete && needsAction)
       .map(({ name }) => name);
+    const hangingJobs = jobs.filter(({ hanging }) => hanging).map(({ name }) => name);
     const own = {
       held: heldLocks.size,
       lateRenewals,
       overdueJobs,
       ...(incompleteJobs.length > 0 && { incompleteJobs }),
+      ...(hangingJobs.length > 0 && { hangingJobs }),
     };
     return toLockHealth(health && withAuthority(health), own, this.context.store.clockCorrection?.());
   }

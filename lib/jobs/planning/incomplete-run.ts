@@ -51,6 +51,8 @@ export interface IncompleteRun {
   readonly blockedBy?: 'hanging' | 'unscheduled' | 'unknown';
   /** An operator has asked for this time with `retryJob(name, { at })`. Until the run starts, `result` is `missed`. */
   readonly requested?: true;
+  /** The job has no `catchUp`, and the long run for which this time was skipped has succeeded. Nobody has to act. */
+  readonly harmless?: true;
   /** `retryJob()` can't start this job: it is an `@Interval` method, or has a date, or its own `once` or `oncePerTick`. */
   readonly resolveOnly?: true;
 }
@@ -89,7 +91,15 @@ export function latestEntry(record: JobRecord, now: number): TimeEntry | undefin
 
 export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun | undefined {
   const entry = latestEntry(record, now);
-  return entry && toIncompleteRun(record, entry, now);
+  const run = entry && toIncompleteRun(record, entry, now);
+  if (run?.result !== 'skipped' || run.retry || run.blockedBy) return run;
+  const isHarmless = !hasCatchUp(record) && (record.success?.at ?? 0) > Number(run.scheduledAt);
+  return isHarmless ? { ...run, harmless: true } : run;
+}
+
+/** Whether the owner of the job wants each run completed. */
+export function hasCatchUp({ schedules: [current] }: JobRecord): boolean {
+  return current?.catchUpMs !== undefined;
 }
 
 /** Returns undefined if the time is completed, resolved, or still running. */

@@ -96,6 +96,16 @@ export interface Obstacle {
   readonly reason: (typeof OBSTACLE_REASONS)[number];
 }
 
+/** How long successful runs take. They are counted in series, so that the record stays small and still forgets old runs. */
+export interface RunDurations {
+  readonly at: number;
+  /** The number of runs in the current series. */
+  readonly runs: number;
+  readonly longestMs: number;
+  /** The longest run of the previous series, or 0. */
+  readonly earlierLongestMs: number;
+}
+
 export interface JobRecord {
   readonly label: JobLabel & { readonly at: number };
   /** The one that was confirmed last comes first. Empty if the job is not registered. */
@@ -107,6 +117,8 @@ export interface JobRecord {
   /** Earlier facts don't count any more. */
   readonly forgottenAt: number;
   readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
+  /** Not a part of `success`, which earlier releases replace with their own copy. */
+  readonly durations?: RunDurations | undefined;
   /** The last decision of an operator. */
   readonly decision?: Decision | undefined;
   /** The last pause, which is also kept after its end. */

@@ -1,6 +1,7 @@
 import { RUN_LEASE_MS } from '../job-kind.js';
 import { findTime, type JobRecord } from './job-record.js';
 import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
+import { measured } from './run-durations.js';
 import { handoversOf, type CallEntry, type LoopEntry } from './time-entry.js';
 
 /** One execution of a loop. All instances that run it for the same tick share the number. */
@@ -31,7 +32,9 @@ export function loopEnded(
 ): JobRecord {
   if (isLoopDone(record, loop)) return record;
   const entry = toLoopEntry(record, loop, now);
-  return ended(started(record, loop.own, entry, now), { ...entry, aliveUntil: undefined, retryAt }, state, now);
+  const last = { ...entry, aliveUntil: undefined, startedAt: undefined, retryAt };
+  const next = ended(started(record, loop.own, entry, now), last, state, now);
+  return state === 'done' ? measured(next, Math.max(0, now - entry.startedAt!), now) : next;
 }
 
 /** This instance has got none of its keys. Only a call reveals the schedule, so the record may not know the time yet. */
@@ -59,6 +62,7 @@ export function isLoopDone(record: JobRecord, { time, execution }: LoopExecution
 
 function toLoopEntry(record: JobRecord, { own, time, execution }: LoopExecution, now: number): LoopEntry {
   const last = findTime(record, time);
+  const continues = last?.type === 'loop' && last.state === 'running' && [0, execution].includes(last.executions);
   return {
     ...newEntry(record, own, time, now),
     ...(last?.backlog !== undefined && { backlog: last.backlog }),
@@ -67,5 +71,6 @@ function toLoopEntry(record: JobRecord, { own, time, execution }: LoopExecution,
     executions: execution,
     handovers: last ? handoversOf(last) : 0,
     aliveUntil: now + RUN_LEASE_MS,
+    startedAt: (continues ? last.startedAt : undefined) ?? now,
   };
 }

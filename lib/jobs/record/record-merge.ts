@@ -28,7 +28,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
   const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
-  const latestFact = <Name extends 'success' | 'decision' | 'pause' | 'abandoned' | 'obstacle'>(
+  const latestFact = <Name extends 'success' | 'durations' | 'decision' | 'pause' | 'abandoned' | 'obstacle'>(
     name: Name,
   ): JobRecord[Name] => {
     const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
@@ -58,6 +58,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     settledBefore,
     forgottenAt,
     success: latestFact('success'),
+    durations: latestFact('durations'),
     decision: latestFact('decision'),
     pause: latestFact('pause'),
     abandoned: latestFact('abandoned'),

@@ -64,6 +64,8 @@ export interface MethodEntry extends ExecutionBase {
 /** The latest execution of a loop, which all instances share. It holds no lock, so it renews `aliveUntil`. */
 export interface LoopEntry extends ExecutionBase {
   readonly type: 'loop';
+  /** When the execution has started, because each renewal moves `at` on. Stored only while it runs. */
+  readonly startedAt?: number | undefined;
 }
 
 /** A call of a loop that is not completed, or that has been completed after a problem. */

@@ -1,6 +1,7 @@
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
-import { latestEntry } from '../planning/incomplete-run.js';
-import type { JobRecord } from '../record/job-record.js';
+import { canRetry, hasCatchUp, latestEntry } from '../planning/incomplete-run.js';
+import { hasCommonTimes, isPaused, type JobRecord } from '../record/job-record.js';
+import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { overdueTimeOf, type JobStatus } from './job-status.js';
 
@@ -10,8 +11,15 @@ export interface Attention {
   readonly hasJob: boolean;
   /** The next scheduled time follows the latest one within minutes. */
   readonly isFrequent: boolean;
-  /** Only a person can end the problem, so health and alerts report it. */
+  /** The job is overdue or incomplete, and only a person can end that, so health and alerts report it. */
   readonly needsAction: boolean;
+  /** Its owner wants each run completed, so its alerts are critical. */
+  readonly hasCatchUp: boolean;
+  readonly canRetry: boolean;
+  /** The age of the oldest run that has not ended, or 0. */
+  readonly runningMs: number;
+  /** The first time that the present pause has dropped, or the start of the pause if no instance has recorded that time. */
+  readonly droppedFrom: Date | undefined;
 }
 
 export type WatchedJob = JobStatus & Attention;
@@ -28,9 +36,26 @@ export function toAttention(
   // An instance without the job knows only that another one has just planned the next execution.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
   // No later run replaces one that an operator has asked for.
-  const healsItself = (frequent && !incomplete?.requested) || isRepeated || incomplete?.retry === 'delayed';
+  const healsItself =
+    (frequent && !incomplete?.requested) || isRepeated || incomplete?.retry === 'delayed' || incomplete?.harmless;
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
-  return { hasJob, isFrequent: frequent, needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff) };
+  return {
+    hasJob,
+    isFrequent: frequent,
+    needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff),
+    hasCatchUp: hasCatchUp(record),
+    canRetry: canRetry(record),
+    runningMs: Math.max(0, now - (findRunningSince(record) ?? now)),
+    droppedFrom: findDroppedFrom(record, now),
+  };
+}
+
+/** The next time of a schedule does not move on during a pause. */
+function findDroppedFrom(record: JobRecord, now: number): Date | undefined {
+  const current = record.schedules[0]!;
+  const { nextAt = Infinity } = current;
+  if (!isPaused(record) || !hasCommonTimes(record, current) || nextAt > now) return undefined;
+  return new Date(Math.max(nextAt, record.pause!.since));
 }
 
 function runsAgainSoon(record: JobRecord, time: number): boolean {

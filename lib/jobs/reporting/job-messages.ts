@@ -1,4 +1,5 @@
 import { formatTime } from '../../common/errors.js';
+import { formatCompactDuration } from '../../common/format-duration.js';
 import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
@@ -22,6 +23,20 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   if (!job.incomplete) return undefined;
   const time = formatTime(job.incomplete.scheduledAt);
   return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+/** A process that is alive renews the lock of a hanging run forever. One that is dead or frozen loses it without help. */
+export const HANGING_ADVICE = 'If the run hangs, restart its process, and set `maxHold` to limit such runs.';
+
+/** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
+export function describeHangingRun({ name, hanging, runs }: JobStatus): string | undefined {
+  if (!hanging) return undefined;
+  const run = runs.findLast(({ result }) => result === 'running');
+  const place = run ? ` on ${run.pod} (pid ${run.pid})` : '';
+  return (
+    `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
+    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. Find out what it waits for. ${HANGING_ADVICE}`
+  );
 }
 
 /** Each instance that has a job moves its next time on, also if the run does not start. */
@@ -58,10 +73,11 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
 
 /** Returns sentences that each begin with a space. */
 function adviseOnIncomplete(job: ReportedJob, flags: string): string {
-  const { retry, blockedBy, requested, resolveOnly } = job.incomplete!;
+  const { retry, blockedBy, requested, resolveOnly, harmless } = job.incomplete!;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
   if (retry === 'delayed') return '';
+  if (harmless && !job.overdue) return ' That run has succeeded since, so nothing has to be done.';
   if (blockedBy) return ` To give this run up, run \`${command} --resolve\`.`;
   if (isUnattended(job))
     return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
@@ -132,7 +148,7 @@ function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: stri
   const start = `The last run started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
   switch (run.result) {
     case 'running':
-      return `${start}, and has not ended. If that process still responds, the run hangs: find out what it waits for, and limit it with \`maxHold\`. Otherwise restart the process.`;
+      return `${start}, and has not ended. ${HANGING_ADVICE}`;
     case 'failed':
       return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. The log of that process has the error. ${advice}`;
     case 'lost':

@@ -15,7 +15,22 @@ import {
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
+import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
+
+/** A run hangs if it takes this many times as long as the longest recent one. */
+const HANGING_FACTOR = 3;
+/** It must also exceed that one by this time, because a run of seconds can easily take ten times as long. */
+const HANGING_MARGIN_MS = 600_000;
+
+/** A run that has not ended, and takes far longer than the earlier runs of its job. */
+export interface HangingRun {
+  readonly startedAt: Date;
+  /** How long it has run so far. */
+  readonly runningMs: number;
+  /** The duration of the longest recent run that has succeeded. */
+  readonly usualMs: number;
+}
 
 /** One run of a scheduled job. */
 export interface JobRun {
@@ -67,6 +82,8 @@ export interface JobStatus {
    * an operator has asked for, or with `times: 'all'`, the last earlier run that was given up.
    */
   readonly incomplete?: IncompleteRun;
+  /** Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. */
+  readonly hanging?: HangingRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
   readonly resolved?: true;
   /** Set while an operator has paused the job. */
@@ -109,6 +126,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const success = record.success ?? events.findLast(({ type }) => type === 'done');
   const incomplete =
     withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record) ?? findAbandonedRun(record);
+  const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
   // An interval has no later times that would end the effect of the decision.
@@ -123,6 +141,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
     overdue: now > overdueTimeOf(record) && !hasCurrentDecision,
     ...(incomplete ? { incomplete } : {}),
+    ...(hanging ? { hanging } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(current.isOff ? { off: true } : {}),
@@ -142,6 +161,14 @@ export function overdueTimeOf(record: JobRecord): number {
   // During a deployment, an instance with the previous schedule can run the job after the change.
   const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;
   return Math.max(current.overdueAt, afterSuccess);
+}
+
+function findHangingRun(record: JobRecord, now: number): HangingRun | undefined {
+  const [since, usualMs] = [findRunningSince(record), longestDurationOf(record)];
+  if (since === undefined || usualMs === undefined) return undefined;
+  const runningMs = now - since;
+  const limitMs = Math.max(HANGING_FACTOR * usualMs, usualMs + HANGING_MARGIN_MS);
+  return runningMs > limitMs ? { startedAt: new Date(since), runningMs, usualMs } : undefined;
 }
 
 /** The history knows whether a loop has crashed during one of its calls. */

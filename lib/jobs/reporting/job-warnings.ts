@@ -10,6 +10,7 @@ import {
   describeEarlierRun,
   describeFurtherMisses,
   describeGivenUpTimes,
+  describeHangingRun,
   describeLeftTimes,
   describeMissedJobs,
   describeProblem,
@@ -51,6 +52,8 @@ interface TimeReport {
 interface Logged {
   /** Set while the job is overdue. `lastSuccess` is 0 if it has had none. */
   overdue: { readonly lastSuccess: number } | undefined;
+  /** The start of the last run that was reported as hanging. */
+  hangingSince: number | undefined;
   hasZones: boolean;
   hasLeftTimes: boolean;
   /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
@@ -72,7 +75,11 @@ export class JobWarnings {
   constructor(private readonly context: JobContext) {}
 
   report(findings: readonly Finding[]): void {
-    const news = findings.flatMap((finding) => [...this.#findEarlierNews(finding), ...this.#findLatestNews(finding)]);
+    const news = findings.flatMap((finding) => [
+      ...this.#findEarlierNews(finding),
+      ...this.#findLatestNews(finding),
+      ...this.#findHangingNews(finding),
+    ]);
     const misses = news.filter(({ missed }) => missed);
     const isList = misses.some(({ job }) => job.isFrequent || job !== misses[0]!.job);
     for (const { text, missed } of news) if (!(isList && missed)) this.context.log.warn(text);
@@ -200,9 +207,19 @@ export class JobWarnings {
     return [...recovery, { job, text, missed: canBeListed ? incomplete : undefined }];
   }
 
+  /** The warning about an overdue job names its run, with the same advice. */
+  #findHangingNews({ id, job }: Finding): News[] {
+    const logged = this.#loggedOf(id);
+    const since = job.hanging?.startedAt.getTime();
+    if (since === undefined || since === logged.hangingSince || job.overdue) return [];
+    logged.hangingSince = since;
+    return [{ job, text: describeHangingRun(job)! }];
+  }
+
   #loggedOf(id: string): Logged {
     const logged = this.#jobs.get(id) ?? {
       overdue: undefined,
+      hangingSince: undefined,
       hasZones: false,
       hasLeftTimes: false,
       lastCheck: undefined,
@@ -215,9 +232,9 @@ export class JobWarnings {
   }
 }
 
-/** Leaves out what depends on which instance has written the record last. */
+/** Leaves out what depends on which instance has written the record last, and that a problem has become harmless. */
 function stateOf(run: IncompleteRun): string {
-  return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined });
+  return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined, harmless: undefined });
 }
 
 function isMissed({ result, attempts, blockedBy }: IncompleteRun): boolean {

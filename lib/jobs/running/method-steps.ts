@@ -20,6 +20,7 @@ import {
   type ScheduledJob,
   type Transition,
 } from '../record/job-transitions.js';
+import { measured } from '../record/run-durations.js';
 import type { MethodEntry, MissCause } from '../record/time-entry.js';
 import { attemptMarkOf, markOwnersOf, mayHaveRunUnrecorded } from '../storage/compatibility.js';
 import type { RecordedRun } from '../storage/job-events.js';
@@ -113,8 +114,12 @@ export class MethodSteps implements RunSteps {
     const hasFailed = state === 'failed' || ignoresMarks(tick.repeat);
     this.#repeat = { reason: 'decorator', afterToken: run.token, hasFailed };
     const end: Transition = (record, now) => ended(record, entry, state, now);
-    if (state === 'done')
-      return this.#update((record, now) => succeeded(end(record, now), tick.schedule, run.durationMs!, now));
+    if (state === 'done') {
+      const durationMs = run.durationMs!;
+      return this.#update((record, now) =>
+        measured(succeeded(end(record, now), tick.schedule, durationMs, now), durationMs, now),
+      );
+    }
     const decoratorEnded = state === 'failed' && job.isWrapped ? scope?.ended : undefined;
     if (!decoratorEnded) return this.#update(end);
     // A failure is final only when the decorator has given up. Its next execution has a higher token, and replaces both.

@@ -1,6 +1,7 @@
 import { formatTime } from '../../common/errors.js';
 import { messageOf, quote } from '../../common/redact.js';
 import type { Job } from '../job.js';
+import { HANGING_ADVICE } from '../reporting/job-messages.js';
 
 /* What an instance logs about its own runs. */
 
@@ -19,7 +20,7 @@ export function describeHandover(name: string, time: number): string {
 export function describeOverlap(name: string, situation: string): string {
   return (
     `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
-    'If that process still runs and the run hangs, restart it, and set `maxHold` to limit such runs. For an hour, further skipped runs of this job are logged at debug level.'
+    `${HANGING_ADVICE} For an hour, further skipped runs of this job are logged at debug level.`
   );
 }
 

@@ -11,6 +11,7 @@ import {
   type RecordedSchedule,
   type RecordPart,
   type RequestedRun,
+  type RunDurations,
 } from '../record/job-record.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
@@ -62,6 +63,7 @@ const ITEMS = {
     retryAt: optional(isTime),
     backlog: optional(isTime),
     firstKey: optional(isText),
+    startedAt: optional(isTime),
   } satisfies Fields<StoredEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',
@@ -99,6 +101,12 @@ const ITEMS = {
     reason: (value) => OBSTACLE_REASONS.some((reason) => reason === value),
   } satisfies Fields<Obstacle>,
   success: { at: isTime, overdueAt: optional(isTime) } satisfies Fields<NonNullable<JobRecord['success']>>,
+  durations: {
+    at: isTime,
+    runs: Number.isInteger,
+    longestMs: isTime,
+    earlierLongestMs: isTime,
+  } satisfies Fields<RunDurations>,
   schedule: {
     text: isText,
     zone: optional(isText),
@@ -140,7 +148,7 @@ export function ifShort(text: string | undefined): string | undefined {
 
 /** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
-  const { label, times, decision, pause, abandoned, requests = [], obstacle, success, schedules } = record;
+  const { label, times, decision, pause, abandoned, requests = [], obstacle, success, durations, schedules } = record;
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -154,6 +162,7 @@ export function encodeRecord(record: JobRecord): string[] {
     ...requests.map((request) => encodeItem('request', { ...request, key: ifShort(request.key) })),
     ...(obstacle ? [encodeItem('obstacle', obstacle)] : []),
     ...(success ? [encodeItem('success', success)] : []),
+    ...(durations ? [encodeItem('durations', durations)] : []),
     ...schedules.map((schedule) => encodeItem('schedule', schedule)),
     encodeItem('limits', record),
   ];
@@ -201,6 +210,7 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
     case 'pause':
     case 'abandoned':
     case 'success':
+    case 'durations':
       return { [type]: fields };
     case 'limits':
       return fields;

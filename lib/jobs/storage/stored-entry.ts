@@ -23,6 +23,7 @@ export interface StoredEntry extends EntryBase {
   readonly mark?: string | undefined;
   readonly cause?: MissCause | undefined;
   readonly retryAt?: number | undefined;
+  readonly startedAt?: number | undefined;
 }
 
 export function toStoredEntry(entry: TimeEntry): StoredEntry {
@@ -31,9 +32,23 @@ export function toStoredEntry(entry: TimeEntry): StoredEntry {
 }
 
 export function fromStoredEntry(stored: StoredEntry, kind: JobKind): TimeEntry {
-  const { state, handovers, token, key, firstKey, holder, hasFailed, isCall, mark, cause, retryAt, ...base } = stored;
+  const {
+    state,
+    handovers,
+    token,
+    key,
+    firstKey,
+    holder,
+    hasFailed,
+    isCall,
+    mark,
+    cause,
+    retryAt,
+    startedAt,
+    ...base
+  } = stored;
   if (isCall) return { ...base, type: 'call', state: state as CallEntry['state'], token, key, mark, retryAt };
   if (state === 'missed' || state === 'skipped') return { ...base, type: 'unstarted', state, executions: 0, cause };
-  if (JOB_KINDS[kind].isLoop) return { ...base, type: 'loop', state, handovers, retryAt };
+  if (JOB_KINDS[kind].isLoop) return { ...base, type: 'loop', state, handovers, retryAt, startedAt };
   return { ...base, type: 'method', state, handovers, token, key, firstKey, holder, hasFailed, retryAt };
 }

@@ -14,6 +14,8 @@ import {
   KEY,
   NAME,
   passUntil,
+  PERIOD_MS,
+  RARE,
   readJobs,
   readLog,
   run,
@@ -107,7 +109,7 @@ export function stoppedJobs(): void {
     await expectEnd(instance);
   });
 
-  it.each(['an earlier run has not ended', 'the run hangs: find out'])(
+  it.each(['an earlier run has not ended', 'and has not ended'])(
     'a restart with `maxHold`, if a report says "%s"',
     async (subject) => {
       work.durationMs = 1e9;
@@ -123,6 +125,29 @@ export function stoppedJobs(): void {
       expect(work.done).toEqual(['6', '7']);
     },
   );
+
+  it('a restart, if a run takes far longer than the earlier ones', async () => {
+    const options = { catchUp: '15m', ttl: 60 } as const;
+    const first = await start(cronJob(RARE, options));
+    await passUntil(5000);
+    work.durationMs = 1e9;
+    await passUntil(PERIOD_MS + 670_000);
+    expect(readLog('although its recent runs took at most 100ms')).toContain('restart its process');
+    work.durationMs = 100;
+    await stopAll(first);
+    await expectEnd(await start(cronJob(RARE, options)));
+    expect(work.done).toEqual(['0', '20']);
+  });
+
+  it('waiting, if a time was skipped for a long run that then succeeds', async () => {
+    work.durationMs = PERIOD_MS + 60_000;
+    const instance = await start(cronJob(RARE, { ttl: 60 }));
+    await passUntil(PERIOD_MS + 30_000);
+    expect(await alertsOf(instance)).toEqual([NAME]);
+    await pass(40_000);
+    await readJobs('so nothing has to be done');
+    expect([await alertsOf(instance), world.linesWith(NAME).length]).toEqual([[], 1]);
+  });
 
   it('--resume for a paused job', async () => {
     const instance = await start(cronJob(EACH_MINUTE));
