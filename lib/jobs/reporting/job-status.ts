@@ -222,9 +222,10 @@ function findMissedTimes(events: JobEvents, lacksLatestRun: boolean, now: number
     const [start, end] = [runs.get(time)![0]!, runs.get(time)!.at(-1)!];
     const nextRun = times[index + 1] ?? Infinity;
     const hasNewSchedule = runs.get(nextRun)?.[0]!.schedule !== end.schedule;
-    if (nextRun === Infinity ? end.type === 'running' || !lacksLatestRun : hasNewSchedule) continue;
+    if (nextRun === Infinity ? !lacksLatestRun : hasNewSchedule) continue;
     const { nextAt: afterStart = Infinity } = start;
-    const afterEnd = Math.min(end.nextAt ?? Infinity, nextRun);
+    const isStillRunning = nextRun === Infinity && end.type === 'running';
+    const afterEnd = isStillRunning ? Infinity : Math.min(end.nextAt ?? Infinity, nextRun);
     add('skipped', afterStart, afterEnd);
     if (afterEnd + START_GRACE_MS <= now || nextRun < Infinity) add('missed', afterEnd, nextRun);
   }
