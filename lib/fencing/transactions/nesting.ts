@@ -5,10 +5,11 @@ import { HeldLock } from '../../locks/holding/held-lock.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
 import { ReentrantLock } from '../../locks/holding/reentrancy.js';
 import type { Claim } from '../fence.js';
+import type { Database } from './database.js';
 import type { Call, GuardedTransaction, Request } from './guarded-transaction.js';
 
 /** How long a nested call with its own transaction waits for the outer one, which may be waiting for it. */
-export const OUTER_WAIT_MS = 5000;
+const OUTER_WAIT_MS = 5000;
 
 const WAITING_ADVICE =
   'A nested call with `join: false`, with another lock with `once`, or with the lock of another request gets its own transaction. ' +
@@ -39,22 +40,42 @@ function isClaimOf(claim: Claim, lock: HeldLock): boolean {
 /** Waits for an outer transaction that has the connection or the resource that a nested call needs. */
 export async function waitForOuter(outer: GuardedTransaction): Promise<void> {
   await waitAtMost(systemRuntime, OUTER_WAIT_MS, outer.ended);
-  if (!outer.isOpen) return;
-  const remedy =
-    `this call has waited ${OUTER_WAIT_MS / 1000} s for an outer \`fencedTransaction\` that has the only connection or the same key. ` +
-    `Its work has not run. ${WAITING_ADVICE}`;
-  throw new LockOptionsError('db', 'in a transaction', remedy);
+  if (outer.isOpen) throw waitedInVain('an outer `fencedTransaction` that has the only connection or the same key');
 }
 
-/** The database can't see that two transactions wait for each other if one of them waits in the application. */
-export async function warnOfMutualWait(outer: GuardedTransaction, nested: Promise<unknown>): Promise<void> {
-  let hasEnded = false;
-  const either = Promise.race([outer.ended, nested]).finally(() => (hasEnded = true));
+/**
+ * Runs a nested call in its own transaction. The outer call may await it, and neither the pool nor the database can see
+ * that they then wait for each other. So the call fails if it gets no connection, and warns if it takes long.
+ */
+export async function runBesideOuter(
+  outer: GuardedTransaction,
+  database: Database,
+  runOn: (database: Database) => Promise<unknown>,
+): Promise<unknown> {
+  let hasBegun = false;
+  let refusal: Error | undefined;
+  const result = runOn({
+    ...database,
+    transaction: (run, options) =>
+      database.transaction((guard) => {
+        hasBegun = true;
+        return refusal ? guard.close(() => false).then(() => Promise.reject(refusal)) : run(guard);
+      }, options),
+  });
+  let hasEitherEnded = false;
+  const either = Promise.race([outer.ended, result]).finally(() => (hasEitherEnded = true));
   await waitAtMost(systemRuntime, OUTER_WAIT_MS, either);
-  if (hasEnded) return;
+  if (hasEitherEnded) return result;
+  if (!hasBegun) throw (refusal = waitedInVain('a connection, while an outer `fencedTransaction` keeps one'));
   process.emitWarning(
     `A nested fencedTransaction() and the outer one are both still running after ${OUTER_WAIT_MS / 1000} s. ` +
-      `If the outer call awaits the nested one, and has a row or the last connection that it needs, neither can end. ${WAITING_ADVICE}`,
+      `If the outer call awaits the nested one, and has changed a row that it needs, neither can end. ${WAITING_ADVICE}`,
     'LockOptionsWarning',
   );
+  return result;
+}
+
+function waitedInVain(what: string): LockOptionsError {
+  const remedy = `it has waited ${OUTER_WAIT_MS / 1000} s for ${what}. Its work has not run. ${WAITING_ADVICE}`;
+  return new LockOptionsError('nested call of', 'fencedTransaction', remedy);
 }

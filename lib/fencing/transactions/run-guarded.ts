@@ -4,7 +4,7 @@ import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
 import { findLibrary } from '../libraries/index.js';
 import { FailedCommit, type Database } from './database.js';
 import { cannotJoin, GuardedTransaction, openCalls, toError, type Call, type Request } from './guarded-transaction.js';
-import { needsOwnTransaction, waitForOuter, warnOfMutualWait } from './nesting.js';
+import { needsOwnTransaction, runBesideOuter, waitForOuter } from './nesting.js';
 
 /** By what their work has received. */
 const transactions = new WeakMap<object, GuardedTransaction>();
@@ -53,9 +53,7 @@ async function runBeside(outerCalls: readonly Call[], database: Database, reques
     const needsSameObject = database.exclusive !== undefined && database.exclusive === outer.database.exclusive;
     if (needsSameObject || outer.hasClaimedPartOf(request.claim)) await waitForOuter(outer);
   }
-  const result = runInTurn(database, request);
-  void warnOfMutualWait(outerCalls[0]!.transaction, result);
-  return result;
+  return runBesideOuter(outerCalls[0]!.transaction, database, (watched) => runInTurn(watched, request));
 }
 
 function runInTurn(database: Database, request: Request): Promise<unknown> {

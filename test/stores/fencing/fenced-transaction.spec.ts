@@ -247,6 +247,17 @@ describe('fencedTransaction on PostgreSQL', () => {
       });
     });
 
+    it('fails without its work if the outer calls have all connections', async () => {
+      const single = new pg.Pool({ connectionString: database.server.url, max: 1 });
+      const nested = () => fencedTransaction(single, { resource, token: NEW }, (tx) => add(tx, 1), { join: false });
+      const call = fencedTransaction(single, { resource: database.resource(), token: NEW }, nested);
+      await expect(call).rejects.toThrow('has waited 5 s for a connection');
+      // The pool ends only when the refused call has given its late connection back.
+      await single.query('SELECT 1');
+      await single.end();
+      expect(await total()).toBe(0);
+    });
+
     it('causes a warning if it waits for a row of the outer call', async () => {
       using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
       let nested!: Promise<unknown>;
