@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. The page "Monitoring" describes the metrics, and "Troubleshooting" what to do.
+# Alert rules for Prometheus. The page "Monitoring" describes the metrics, and the annotation `runbook` names what to do.
 # The names are those of @opentelemetry/exporter-prometheus. Prometheus itself adds the label `job`, the scraped service.
 groups:
   - name: nestjs-fenced-lock
@@ -9,13 +9,17 @@ groups:
         annotations:
           summary: 'A lock "{{ $labels.lock_label }}" of {{ $labels.job }} was lost during its work ({{ $labels.lock_reason }})'
           description: Another instance may have done the same work at the same time. The log has the key, the cause and what to do.
+          runbook: nestjs-fenced-lock/docs/runbook.md#locklost
 
+      # A failed call stays in the range for 2 minutes, so calls must keep failing for about 3. A restart of a server is shorter.
       - alert: LockStoreUnavailable
-        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="unavailable"}[5m])) > 0
+        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="unavailable"}[2m])) > 0
+        for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'Calls of {{ $labels.job }} fail because the lock store is unavailable'
+          summary: 'Calls of {{ $labels.job }} have failed for minutes, because the lock store is unavailable'
           description: Requests get 503, and scheduled jobs wait. The log has a reason for each server, after "is unavailable".
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockstoreunavailable
 
       # A quarantine or a failover ends by itself, so it is only reported if it takes unusually long.
       - alert: LockStorePaused
@@ -25,6 +29,7 @@ groups:
         annotations:
           summary: 'Calls of {{ $labels.job }} have failed for minutes, because of a quarantine or a failover'
           description: '"npx nestjs-fenced-lock status" shows the state of each server, and when it grants locks again.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockstorepaused
 
       - alert: LockHolderStalled
         expr: sum by (job, lock_manager, lock_label) (increase(lock_stalled_holders_total[5m])) > 0
@@ -32,6 +37,7 @@ groups:
         annotations:
           summary: 'A process has stopped renewing a lock "{{ $labels.lock_label }}", which blocks calls of {{ $labels.job }}'
           description: The key is free when its ttl ends. The log names the process and that time, after "has stopped renewing".
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockholderstalled
 
       - alert: LockClockWrong
         expr: abs(lock_clock_offset) > 1
@@ -40,6 +46,7 @@ groups:
         annotations:
           summary: 'The clock of {{ $labels.instance }} of {{ $labels.job }} differs from the clock of the lock store by {{ $value | humanizeDuration }}'
           description: Scheduled jobs start too early or too late. Synchronize this machine with NTP, or the lock store if all instances have this alert.
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockclockwrong
 
       - alert: LockNodeDown
         expr: max by (job, lock_manager, lock_node) (lock_node_down) == 1
@@ -48,6 +55,7 @@ groups:
         annotations:
           summary: 'At least one instance of {{ $labels.job }} cannot reach the lock server {{ $labels.lock_node }}'
           description: With several Redis nodes, locks work while a majority of them responds. Repair this one before another fails.
+          runbook: nestjs-fenced-lock/docs/runbook.md#locknodedown
 
       - alert: LockRenewalsLate
         expr: sum by (job, lock_manager, lock_label) (increase(lock_late_renewals_total[10m])) > 0
@@ -55,6 +63,7 @@ groups:
         annotations:
           summary: 'Locks "{{ $labels.lock_label }}" of {{ $labels.job }} were nearly lost, because their renewals came late'
           description: The event loop of the application is blocked, or the lock store or the network is slow.
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockrenewalslate
 
       # When all instances ask for a key at once, as for a scheduled job, each of them is refused once for each grant.
       # So the rule compares the grants of all instances with the refusals of one, and their number doesn't matter.
@@ -66,6 +75,7 @@ groups:
         annotations:
           summary: 'Hardly any call of {{ $labels.job }} gets the lock "{{ $labels.lock_label }}"'
           description: Work under this lock hangs or takes too long. "npx nestjs-fenced-lock ls" shows who holds the key.
+          runbook: nestjs-fenced-lock/docs/runbook.md#locknearlyalwaysbusy
 
       - alert: LockWaitsLong
         expr: histogram_quantile(0.95, sum by (job, lock_manager, lock_label, le) (rate(lock_wait_bucket{lock_outcome="granted"}[10m]))) > 10
@@ -74,18 +84,48 @@ groups:
         annotations:
           summary: 'Calls of {{ $labels.job }} wait for the lock "{{ $labels.lock_label }}" for more than 10 s'
           description: 5 % of the calls wait for longer than that. Shorten the work under the lock, or lock less with each key.
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockwaitslong
 
+      # `catchUp` says that the owner of a job wants each run completed, so only such a job is critical.
+      # Earlier releases don't export `lock_catch_up`, and their jobs stay critical.
       - alert: LockJobOverdue
-        expr: max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"}) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
           description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
+
+      - alert: LockJobOverdue
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
+          description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
       # An overdue job has its own alert.
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
           description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
+
+      - alert: LockJobIncomplete
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
+          description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
+
+      # The run may only have more work than usual, so this pages nobody.
+      - alert: LockJobHanging
+        expr: max by (job, lock_manager, lock_job) (lock_job_hanging) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: 'A run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} takes far longer than its earlier runs'
+          description: '"npx nestjs-fenced-lock jobs" shows both durations, and the process.'
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockjobhanging

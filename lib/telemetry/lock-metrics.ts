@@ -43,6 +43,8 @@ interface JobGauge {
   readonly valueOf: (job: WatchedJob) => number | undefined;
   /** The value of a job that was forgotten. Without it, the SDK keeps exporting the last one, and an alert never ends. */
   readonly whenGone?: number;
+  /** Whether the series have `lock.catch_up`. That needs `whenGone`, because a deployment can change the option. */
+  readonly showsCatchUp?: true;
 }
 
 /**
@@ -162,10 +164,23 @@ export class LockMetrics {
       ...{ unit: '1', description: '1 if no run of a scheduled job has succeeded for two periods, otherwise 0' },
       valueOf: ({ overdue }) => Number(overdue),
       whenGone: 0,
+      showsCatchUp: true,
     });
     this.#observeJobs(meter, 'lock.job.incomplete', {
       ...{ unit: '1', description: '1 if a person has to act on the latest run of a scheduled job, otherwise 0' },
       valueOf: ({ incomplete, needsAction }) => Number(incomplete !== undefined && needsAction),
+      whenGone: 0,
+      showsCatchUp: true,
+    });
+    this.#observeJobs(meter, 'lock.job.hanging', {
+      ...{ unit: '1', description: '1 if a run of a scheduled job takes far longer than earlier ones, otherwise 0' },
+      valueOf: ({ hanging }) => Number(hanging !== undefined),
+      whenGone: 0,
+      showsCatchUp: true,
+    });
+    this.#observeJobs(meter, 'lock.job.run_age', {
+      ...{ unit: 's', description: 'How long the current run of a scheduled job has taken so far, or 0 if none runs' },
+      valueOf: ({ runningMs }) => runningMs / MS_PER_SECOND,
       whenGone: 0,
     });
   }
@@ -221,18 +236,23 @@ export class LockMetrics {
   }
 
   /** Each instance reports the jobs of all instances, also those that were removed from the application. */
-  #observeJobs(meter: Meter, name: string, { valueOf, whenGone, ...options }: JobGauge): void {
+  #observeJobs(meter: Meter, name: string, { valueOf, whenGone, showsCatchUp, ...options }: JobGauge): void {
     const gauge = meter.createObservableGauge(name, options);
-    const values = new Map<string, number>();
+    const series = new Map<string, { value: number; readonly attributes: Attributes }>();
     const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
       const jobs = await this.locks.recentJobs();
-      if (whenGone === undefined) values.clear();
-      else for (const job of values.keys()) values.set(job, whenGone);
+      if (whenGone === undefined) series.clear();
+      else for (const each of series.values()) each.value = whenGone;
       for (const job of jobs) {
         const value = valueOf(job);
-        if (value !== undefined) values.set(job.name, value);
+        const attributes = {
+          'lock.manager': this.locks.name,
+          'lock.job': job.name,
+          ...(showsCatchUp && { 'lock.catch_up': String(job.hasCatchUp) }),
+        };
+        if (value !== undefined) series.set(JSON.stringify(attributes), { value, attributes });
       }
-      for (const [job, value] of values) result.observe(value, { 'lock.manager': this.locks.name, 'lock.job': job });
+      for (const { value, attributes } of series.values()) result.observe(value, attributes);
     };
     gauge.addCallback(observe);
     this.#removeListeners.push(() => gauge.removeCallback(observe));

@@ -225,7 +225,7 @@ describe('LockMetrics', () => {
     await runtime.advance(90_000);
     const found = await read();
     expect(values(found.get('lock.job.last_success'))).toEqual({ 'Jobs.done': at / 1000 });
-    expect(allValues(found.get('lock.job.overdue'))).toEqual({ 'Jobs.done': 1, 'Jobs.new': 0 });
+    expect(allValues(found.get('lock.job.overdue'))).toEqual({ 'Jobs.done false': 1, 'Jobs.new false': 0 });
     const readJobs = jest.spyOn(locks, 'recentJobs');
     metrics.stop();
     await read();

@@ -15,10 +15,10 @@ function job(
   name: string,
   schedule: string,
   work: () => unknown = () => sleep(1500),
-  options: { disabled?: true } = {},
+  { catchUp, ...options }: { disabled?: true; catchUp?: string } = {},
 ): Type {
   const cron = Cron(schedule, { ...UTC, name, ...options } as CronOptions);
-  return jobClass(`${name}.run`, [cron, WithLock(`job:${name}`)], work);
+  return jobClass(`${name}.run`, [cron, WithLock(`job:${name}`, catchUp ? { catchUp } : {})], work);
 }
 
 const frequentJobs = (): Type[] => [job('Mail', EVERY_10_S), job('Rates', '*/5 * * * * *'), job('Sync', EVERY_MINUTE)];
@@ -103,6 +103,65 @@ describe('No alert fires for', () => {
   });
 });
 
+describe('Without `catchUp`, nobody is paged for', () => {
+  const NIGHTLY = '0 3 * * *';
+
+  it('a deploy during a nightly cleanup', async () => {
+    const deployment = new Deployment();
+    const cleanup = (): Type[] => [job('Cleanup', NIGHTLY, () => sleep(600_000))];
+    const old = await deployment.start(cleanup());
+    await deployment.pass(40);
+    await deployment.start(cleanup());
+    await deployment.stop(old);
+    await deployment.pass(120);
+    expect(deployment.prometheus.check(['warning LockJobIncomplete'])).toBe('');
+  });
+
+  it('a restart of the store that takes 3 s', async () => {
+    const deployment = new Deployment();
+    const instance = await deployment.start(frequentJobs());
+    await deployment.pass(30);
+    deployment.fail(instance, 'reject');
+    await expect(buy(instance)).rejects.toThrow('unavailable');
+    await deployment.pass(3);
+    instance.store.heal();
+    await deployment.pass(400);
+    expect(deployment.prometheus.check([])).toBe('');
+  });
+
+  it('a job that was removed', async () => {
+    const deployment = new Deployment();
+    const old = await deployment.start([job('Mail', EVERY_10_S)]);
+    await deployment.pass(33);
+    await deployment.stop(old);
+    await deployment.start([]);
+    await deployment.pass(200);
+    expect(deployment.prometheus.check(['warning LockJobOverdue'])).toBe('');
+  });
+
+  it('a laptop that has had a new job on the same store', async () => {
+    const deployment = new Deployment();
+    await deployment.start([job('Sync', EVERY_MINUTE)]);
+    const laptop = await deployment.start([job('Sync', EVERY_MINUTE), job('Draft', NIGHTLY)]);
+    await deployment.pass(5);
+    await deployment.stop(laptop);
+    await deployment.pass(200);
+    expect(deployment.prometheus.check(['warning LockJobIncomplete'])).toBe('');
+  });
+
+  it('a night without instances', async () => {
+    const deployment = new Deployment(60_000);
+    const jobs = (): Type[] => [job('Cleanup', NIGHTLY), job('Report', '0 * * * *'), job('Sync', EVERY_MINUTE)];
+    const old = await deployment.start(jobs());
+    await deployment.pass(5);
+    await deployment.stop(old);
+    await deployment.pass(5.5 * 3600);
+    await deployment.start(jobs());
+    await deployment.pass(360);
+    expect(deployment.prometheus.check(['warning LockJobIncomplete', 'warning LockJobOverdue'])).toBe('');
+  });
+});
+
 describe('One alert fires for', () => {
   it('a monthly run that is lost, seconds after its key is free', async () => {
     const deployment = new Deployment();
@@ -110,12 +169,12 @@ describe('One alert fires for', () => {
     await deployment.pass(22);
     deployment.crash(holder);
     await deployment.pass(30 + 10);
-    expect(deployment.prometheus.check(['critical LockJobIncomplete'])).toBe('');
+    expect(deployment.prometheus.check(['warning LockJobIncomplete'])).toBe('');
   });
 
-  it('a monthly run that has failed, until an operator resolves it', async () => {
+  it('a billing run with `catchUp` that has failed for good, until an operator resolves it', async () => {
     const deployment = new Deployment();
-    const [{ locks }] = await deployment.startThree([job('Billing', MONTHLY, fail)]);
+    const [{ locks }] = await deployment.startThree([job('Billing', MONTHLY, fail, { catchUp: '3d' })]);
     await deployment.pass(21 + 10);
     expect(deployment.prometheus.check(['critical LockJobIncomplete'])).toBe('');
     await locks.resolveJob('Billing.run');
@@ -130,18 +189,44 @@ describe('One alert fires for', () => {
     await deployment.pass(60);
     expect(deployment.prometheus.check([])).toBe('');
     await deployment.pass(60);
-    expect(deployment.prometheus.check(['critical LockJobOverdue'])).toBe('');
+    expect(deployment.prometheus.check(['warning LockJobOverdue'])).toBe('');
     isBroken = false;
     await deployment.pass(75);
-    expect(deployment.prometheus.check(['critical LockJobOverdue'], [])).toBe('');
+    expect(deployment.prometheus.check(['warning LockJobOverdue'], [])).toBe('');
   });
 
-  it('an outage of the store', async () => {
+  it('a job with `catchUp` that is overdue, which is critical until a deployment removes the option', async () => {
     const deployment = new Deployment();
-    const instances = await deployment.startThree(frequentJobs());
-    await deployment.pass(33);
-    for (const instance of instances) deployment.fail(instance, 'reject');
-    await deployment.pass(15);
+    const old = await deployment.start([job('Mail', EVERY_10_S, fail, { catchUp: '1m' })]);
+    await deployment.start([]);
+    await deployment.pass(150);
+    await deployment.stop(old);
+    await deployment.start([job('Mail', EVERY_10_S, fail)]);
+    await deployment.pass(130);
+    const [critical, warning] = ['critical LockJobOverdue', 'warning LockJobOverdue'];
+    expect(deployment.prometheus.check([critical, warning], [warning])).toBe('');
+  });
+
+  it('a run that takes far longer than the one before', async () => {
+    const deployment = new Deployment(60_000);
+    const durations = [1000, 900_000];
+    await deployment.start([job('Backup', '*/20 * * * *', () => sleep(durations.shift()!))]);
+    await deployment.pass(33 * 60);
+    expect(deployment.prometheus.check(['warning LockJobHanging'])).toBe('');
+    expect(deployment.prometheus.lastValue('lock_job_run_age')).toBeGreaterThan(11 * 60);
+    await deployment.pass(5 * 60);
+    expect(deployment.prometheus.check(['warning LockJobHanging'], [])).toBe('');
+    expect(deployment.prometheus.lastValue('lock_job_run_age')).toBe(0);
+  });
+
+  it('an outage of the store that lasts, also if only a monthly job waits for it', async () => {
+    const deployment = new Deployment();
+    const instance = await deployment.start([job('Billing', MONTHLY)]);
+    await deployment.pass(10);
+    deployment.fail(instance, 'reject');
+    await deployment.pass(120);
+    expect(deployment.prometheus.check([])).toBe('');
+    await deployment.pass(210);
     expect(deployment.prometheus.check(['critical LockStoreUnavailable'])).toBe('');
   });
 

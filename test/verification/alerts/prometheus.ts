@@ -28,6 +28,11 @@ export class Prometheus {
     this.#scrapes++;
   }
 
+  /** Returns the last value of the first series of this metric. */
+  lastValue(metric: string): number {
+    return Number([...this.#series].find(([series]) => series.startsWith(`${metric}{`))?.[1].at(-1));
+  }
+
   /** Adds instances with the same values of one metric as this instance. */
   copy(instance: string, metric: string, copies: number): void {
     const label = `instance="${instance}"`;
