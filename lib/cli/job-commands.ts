@@ -1,6 +1,13 @@
 import { formatCompactDuration } from '../common/format-duration.js';
 import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
-import { describePause, describeProblem, isUnattended } from '../jobs/reporting/job-messages.js';
+import type { WatchedJob } from '../jobs/reporting/job-attention.js';
+import {
+  describeDroppedTimes,
+  describeHangingRun,
+  describePause,
+  describeProblem,
+  isUnattended,
+} from '../jobs/reporting/job-messages.js';
 import type { JobRun, JobStatus, MissedTimes } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { toCommandFlags } from '../locks/lock-warnings.js';
@@ -18,22 +25,28 @@ const NONE = '-';
 
 export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   const head = ['JOB', 'SCHEDULE', 'STATE', 'LAST SUCCESS', 'LAST RUN', 'NEXT'];
-  const hasProblem = ({ overdue, incomplete }: JobStatus): number => Number(overdue || incomplete !== undefined);
+  const hasProblem = ({ overdue, incomplete, hanging }: JobStatus): number =>
+    Number(overdue || incomplete !== undefined || hanging !== undefined);
   const problemsFirst = jobs.toSorted((one, other) => hasProblem(other) - hasProblem(one));
-  const rows = problemsFirst.map(
-    ({ name, schedule, overdue, incomplete, resolved, paused, off, lastSuccess, runs: [last], nextAt }) => {
-      const result = (incomplete && stateOf(incomplete)) ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
-      const lastRun = last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE;
-      const cells = [
-        [off && 'off', paused && 'paused', overdue && 'overdue', result].filter(Boolean).join(', '),
-        formatDistance(lastSuccess, now),
-        lastRun,
-        (nextAt && nextAt <= now ? 'was due ' : '') + formatDistance(nextAt, now),
-      ];
-      return [toPrintable(name), toPrintable(schedule), ...cells];
-    },
-  );
+  const rows = problemsFirst.map((job) => {
+    const { name, schedule, lastSuccess, nextAt } = job;
+    const [last] = job.runs;
+    const cells = [
+      describeState(job),
+      formatDistance(lastSuccess, now),
+      last ? `${formatDistance(last.startedAt, now)} on ${formatInstance(last)}` : NONE,
+      (nextAt && nextAt <= now ? 'was due ' : '') + formatDistance(nextAt, now),
+    ];
+    return [toPrintable(name), toPrintable(schedule), ...cells];
+  });
   return alignColumns([head, ...rows]);
+}
+
+function describeState({ overdue, incomplete, hanging, resolved, paused, off, runs: [last] }: JobStatus): string {
+  const result = (incomplete && stateOf(incomplete)) ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
+  return [off && 'off', paused && 'paused', overdue && 'overdue', hanging && 'hanging', result]
+    .filter(Boolean)
+    .join(', ');
 }
 
 function stateOf({ result, retry, requested, attempts }: IncompleteRun): string {
@@ -88,59 +101,95 @@ function describeRequest(job: JobStatus, at: Date | undefined): string {
   return 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.';
 }
 
-export async function jobs(
-  locks: LockManager,
-  { key: given, json, forget, retry, at, resolve, pause, resume, namespace, fallback }: CliArguments,
-  print: (text: string) => void,
-): Promise<number> {
-  const all = await locks.jobs();
+/** What an action of an operator has done. */
+interface Outcome {
+  readonly ok: boolean;
+  readonly message: string;
+  /** For `--resume`: the scheduled times in this range have had no run. */
+  readonly dropped?: { readonly from: Date; readonly until: Date } | undefined;
+}
+
+export async function jobs(locks: LockManager, args: CliArguments, print: (text: string) => void): Promise<number> {
+  const { key: given, json, namespace } = args;
+  const statuses = await locks.jobs();
+  // This returns what was just read, and adds what it means for operators.
+  const all = await locks.recentJobs();
   // Warnings show a name with its unprintable characters escaped.
-  const name =
-    all.find((job) => job.name === given)?.name ?? all.find((job) => toPrintable(job.name) === given)?.name ?? given;
-  if (forget) {
-    const isForgotten = await locks.forgetJob(name);
-    print(
-      isForgotten
-        ? 'Removed. Running instances notice that within a minute. If the job runs again, it is back.\n'
-        : `No such job${namespaceHint(namespace)}\n`,
-    );
-    return isForgotten ? EXIT.ok : EXIT.notFound;
+  const named = all.find((job) => job.name === given) ?? all.find((job) => toPrintable(job.name) === given);
+  const flags = toCommandFlags(namespace, args.fallback);
+  const outcome = named && (await act(locks, named, args, flags));
+  if (outcome) {
+    print(`${json ? toPrintableJson({ name: named.name, ...outcome }) : toPrintable(outcome.message)}\n`);
+    return outcome.ok ? EXIT.ok : EXIT.notFound;
   }
-  const found = name === '' ? all : all.filter((job) => job.name === name);
-  if (pause && found.length > 0) {
-    await locks.pauseJob(name, `the command line${describeUser()}`);
-    print(
-      'Paused. A run that has begun continues, and the times in the pause are not caught up. Instances with an earlier release of this package ignore the pause.\n',
-    );
-    return EXIT.ok;
+  if (given !== '' && !named) {
+    const message = `No such job${namespaceHint(namespace)}`;
+    const hasAction = args.retry || args.resolve || args.forget || args.pause || args.resume;
+    if (json) print(hasAction ? `${toPrintableJson({ name: given, ok: false, message })}\n` : '');
+    else if (all.length === 0 || args.forget) print(`${message}\n`);
+    else print(`No such job. These are the known ones:\n${formatJobs(all, new Date())}`);
+    return EXIT.notFound;
   }
-  if (resume && found.length > 0) {
-    await locks.resumeJob(name);
-    print(found[0]!.paused ? 'Resumed. The job runs at its next scheduled time.\n' : 'This job is not paused.\n');
-    return EXIT.ok;
-  }
-  if ((retry || resolve) && found.length > 0) {
-    const isRecorded = await (resolve
-      ? locks.resolveJob(name)
-      : at
-        ? locks.retryJob(name, { at })
-        : locks.retryJob(name));
-    const outcome = retry ? describeRequest(found[0]!, at) : 'Resolved.';
-    print(`${isRecorded ? outcome : 'This job has no failed, lost or missed run for its latest scheduled time.'}\n`);
-    return isRecorded ? EXIT.ok : EXIT.notFound;
-  }
-  if (json) for (const job of found) print(`${toPrintableJson(job)}\n`);
-  else if (found.length === 0 && all.length > 0)
-    print(`No such job. These are the known ones:\n${formatJobs(all, new Date())}`);
-  else if (found.length === 0) print(`No ${name === '' ? 'jobs' : 'such job'}${namespaceHint(namespace)}\n`);
+  const found = named ? [named] : all;
+  const byName = new Map(statuses.map((status) => [status.name, status]));
+  const shown = found.map((job) => {
+    const status = byName.get(job.name) ?? job;
+    const needsAction = job.needsAction || job.hanging !== undefined;
+    return { ...status, state: describeState(status), needsAction, reports: reportsOf(status, flags) };
+  });
+  if (json) for (const job of shown) print(`${toPrintableJson(job)}\n`);
+  else if (shown.length === 0) print(`No jobs${namespaceHint(namespace)}\n`);
   else {
-    print(formatJobs(found, new Date()));
-    if (name !== '') print(`\n${formatRuns(found[0]!)}`);
-    const flags = toCommandFlags(namespace, fallback);
-    for (const job of found) {
-      const report = job.paused ? describePause(job) : describeProblem(job, flags);
-      if (report) print(`\n${toPrintable(report)}\n`);
-    }
+    print(formatJobs(shown, new Date()));
+    if (named) print(`\n${formatRuns(named)}`);
+    for (const report of shown.flatMap(({ reports }) => reports)) print(`\n${toPrintable(report)}\n`);
   }
-  return name !== '' && found.length === 0 ? EXIT.notFound : EXIT.ok;
+  return args.check && shown.some(({ needsAction }) => needsAction) ? EXIT.needsAction : EXIT.ok;
+}
+
+function reportsOf(job: JobStatus, flags: string): string[] {
+  const reports = [describeHangingRun(job), job.paused ? describePause(job) : describeProblem(job, flags)];
+  return reports.filter((report) => report !== undefined);
+}
+
+/** Returns undefined if the arguments ask for no action. */
+async function act(
+  locks: LockManager,
+  job: WatchedJob,
+  { forget, retry, at, resolve, pause, resume }: CliArguments,
+  flags: string,
+): Promise<Outcome | undefined> {
+  const { name } = job;
+  if (forget) {
+    await locks.forgetJob(name);
+    return {
+      ok: true,
+      message: 'Removed. Running instances notice that within a minute. If the job runs again, it is back.',
+    };
+  }
+  if (pause) {
+    await locks.pauseJob(name, `the command line${describeUser()}`);
+    const message =
+      'Paused. A run that has begun continues, and the times in the pause are not caught up. Instances with an earlier release of this package ignore the pause.';
+    return { ok: true, message };
+  }
+  if (resume) return resumeJob(locks, job, flags);
+  if (resolve) return toDecision(await locks.resolveJob(name), 'Resolved.');
+  if (!retry) return undefined;
+  return toDecision(await (at ? locks.retryJob(name, { at }) : locks.retryJob(name)), describeRequest(job, at));
+}
+
+function toDecision(ok: boolean, message: string): Outcome {
+  return { ok, message: ok ? message : 'This job has no failed, lost or missed run for its latest scheduled time.' };
+}
+
+async function resumeJob(locks: LockManager, job: WatchedJob, flags: string): Promise<Outcome> {
+  await locks.resumeJob(job.name);
+  if (!job.paused) return { ok: true, message: 'This job is not paused.' };
+  const until = new Date();
+  return {
+    ok: true,
+    message: `Resumed. The job runs at its next scheduled time. ${describeDroppedTimes(job, until, flags)}`,
+    dropped: job.droppedFrom && { from: job.droppedFrom, until },
+  };
 }

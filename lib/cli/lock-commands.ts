@@ -2,6 +2,7 @@ import { userInfo } from 'node:os';
 import { createInterface } from 'node:readline/promises';
 import { formatCompactDuration } from '../common/format-duration.js';
 import { toPrintable, UNPRINTABLE } from '../common/printable.js';
+import { readRenewalState, type RenewalState } from '../locks/acquiring/stalled-holders.js';
 import { describeReaders, type LockEntry, type LockInfo } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { StoreHealth } from '../stores/lock-store.js';
@@ -52,7 +53,7 @@ export function alignColumns(rows: readonly (readonly string[])[]): string {
 export function formatDetails(key: string, info: LockInfo, now: Date): string {
   const { locked, owner, fencingToken, lastDone, waiters, readers } = info;
   const lines: [string, string][] = [['key', toPrintable(key)]];
-  if (owner === undefined && !locked && readers === undefined) {
+  if (isFree(info)) {
     lines.push(['state', 'free']);
     if (fencingToken !== undefined) lines.push(['granted', formatLastGrant(fencingToken, now)]);
   } else {
@@ -74,9 +75,35 @@ function describeHold({ released, inTransfer }: LockInfo): string {
   return inTransfer ? 'in transfer, until another process resumes the lock' : 'held';
 }
 
-function describeRenewal({ locked, released, inTransfer, remainingMs }: LockInfo): string {
-  if (!locked || released || inTransfer || remainingMs === undefined) return '';
-  return ' (each renewal raises it; if it only falls, the holder has crashed or is frozen)';
+function findRenewal({ locked, released, inTransfer, owner, remainingMs }: LockInfo): RenewalState | undefined {
+  if (!locked || released || inTransfer || owner === undefined || remainingMs === undefined) return undefined;
+  return readRenewalState(owner, remainingMs);
+}
+
+function describeRenewal(info: LockInfo): string {
+  const renewal = findRenewal(info);
+  if (!renewal) return '';
+  const time = formatCompactDuration(Math.abs(renewal.dueInMs));
+  if (renewal.isStalled)
+    return ` (a renewal was due ${time} ago: the holder has crashed, is frozen, or can't reach the store)`;
+  return ` (the next renewal is due ${renewal.dueInMs > 0 ? `in ${time}` : 'now'})`;
+}
+
+/** Returns the lock with the values that the tables calculate from it. */
+function toJsonLine(lock: LockEntry, now: Date): string {
+  const { since, fencingToken } = lock;
+  const renewal = findRenewal(lock);
+  const calculated = {
+    heldMs: since && heldMsOf(since, now),
+    grantedAt: isFree(lock) && fencingToken !== undefined ? estimateGrant(fencingToken, now) : undefined,
+    renewalDueInMs: renewal && Math.round(renewal.dueInMs),
+    stalled: renewal?.isStalled,
+  };
+  return `${toPrintableJson({ ...lock, ...calculated })}\n`;
+}
+
+function isFree({ locked, owner, readers }: LockInfo): boolean {
+  return !locked && owner === undefined && readers === undefined;
 }
 
 function formatHolder({ pod, pid, owner, released, inTransfer, locked, readers }: LockInfo): string {
@@ -87,15 +114,24 @@ function formatHolder({ pod, pid, owner, released, inTransfer, locked, readers }
 }
 
 /** Tokens start from the time in µs, by the clock of the holder. After a failover, they are ahead of it. */
-function formatLastGrant(fencingToken: number, now: Date): string {
+function estimateGrant(fencingToken: number, now: Date): Date | undefined {
   const grantedAt = new Date(fencingToken / 1000);
-  if (grantedAt > now) return 'unknown, because the token is ahead of the clock';
+  return grantedAt > now ? undefined : grantedAt;
+}
+
+function formatLastGrant(fencingToken: number, now: Date): string {
+  const grantedAt = estimateGrant(fencingToken, now);
+  if (!grantedAt) return 'unknown, because the token is ahead of the clock';
   const ago = formatCompactDuration(now.getTime() - grantedAt.getTime());
   return `${grantedAt.toISOString()} (${ago} ago), estimated from the token, which can be ahead of the clock`;
 }
 
 function formatHeldTime({ since }: LockInfo, now: Date): string {
-  return since ? formatCompactDuration(Math.max(0, now.getTime() - since.getTime())) : UNKNOWN;
+  return since ? formatCompactDuration(heldMsOf(since, now)) : UNKNOWN;
+}
+
+function heldMsOf(since: Date, now: Date): number {
+  return Math.max(0, Math.round(now.getTime() - since.getTime()));
 }
 
 export function durationOrUnknown(ms: number | undefined): string {
@@ -123,16 +159,16 @@ type Print = (text: string) => void;
 export async function list(locks: LockManager, args: CliArguments, print: Print): Promise<number> {
   const { prefix = '', json, namespace } = args;
   const found = new Map<string, LockEntry>();
+  const health = await locks.health();
   for (let cursor: string | undefined, first = true; first || cursor !== undefined; first = false) {
     const page = await locks.list({ prefix, limit: PAGE_SIZE, ...(cursor === undefined ? {} : { cursor }) });
     for (const lock of page.locks) {
-      if (json && !found.has(lock.key)) print(`${toPrintableJson(lock)}\n`);
+      if (json && !found.has(lock.key)) print(toJsonLine(lock, serverTime(health)));
       found.set(lock.key, lock);
     }
     ({ cursor } = page);
   }
   if (json) return EXIT.ok;
-  const health = await locks.health();
   if (found.size > 0) print(formatTable([...found.values()], serverTime(health)));
   else {
     const quarantine = describeQuarantine(health, Date.now()) + quarantineHint(health, args);
@@ -147,8 +183,8 @@ export async function inspect(
   print: Print,
 ): Promise<number> {
   const info = await locks.inspect(key);
-  if (json) print(`${toPrintableJson({ key, ...info })}\n`);
-  else print(formatDetails(key, info, serverTime(await locks.health())));
+  const now = serverTime(await locks.health());
+  print(json ? toJsonLine({ key, ...info }, now) : formatDetails(key, info, now));
   if (!json && !info.locked) print(`The key is free${namespaceHint(namespace)}\n`);
   return info.locked ? EXIT.ok : EXIT.notFound;
 }
@@ -156,23 +192,23 @@ export async function inspect(
 /** @throws UsageError without `--yes` if there is no terminal for the confirmation. */
 export async function release(
   locks: LockManager,
-  { key, yes, namespace }: CliArguments,
+  { key, yes, json, namespace }: CliArguments,
   print: Print,
 ): Promise<number> {
+  if (!yes && json) throw new UsageError('add --yes, because --json asks for no confirmation');
   if (!yes && !process.stdin.isTTY) throw new UsageError('add --yes, because no terminal can ask for confirmation');
   const info = await locks.inspect(key);
-  // If another process gets the lock now, it must keep it, because the user has not confirmed that holder.
-  const isFree = !info.locked && info.owner === undefined && info.readers === undefined;
-  if (!isFree) {
+  if (!isFree(info) && !json) {
     print(`${toPrintable(key)} is held by ${formatHolder(info)}, token ${info.fencingToken ?? 'unknown'}.\n`);
     if (!yes && !(await askForConfirmation())) return EXIT.notFound;
   }
-  if (isFree || !(await locks.forceRelease(key, info.owner, `the command line${describeUser()}`))) {
-    print(`The key was not locked${namespaceHint(namespace)}\n`);
-    return EXIT.notFound;
-  }
-  print('Released. The previous holder notices it at its next renewal.\n');
-  return EXIT.ok;
+  // If another process gets the lock now, it must keep it, because the user has not confirmed that holder.
+  const ok = !isFree(info) && (await locks.forceRelease(key, info.owner, `the command line${describeUser()}`));
+  const message = ok
+    ? 'Released. The previous holder notices it at its next renewal.'
+    : `The key was not locked${namespaceHint(namespace)}`;
+  print(`${json ? toPrintableJson({ key, ok, message, before: info }) : message}\n`);
+  return ok ? EXIT.ok : EXIT.notFound;
 }
 
 export function describeUser(): string {

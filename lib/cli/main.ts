@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import { createRequire } from 'node:module';
 import { toMs } from '../common/duration.js';
 import { messageOf } from '../common/redact.js';
 import { LockBusyError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
@@ -9,7 +10,7 @@ import { toPrintable, inspect, list, release } from './lock-commands.js';
 import { openStore, readStoreAddress } from './open-store.js';
 import { run } from './run.js';
 import { status } from './status-command.js';
-import { parseArguments, type CliArguments, EXIT, USAGE, UsageError } from './usage.js';
+import { parseArguments, type CliArguments, EXIT, hasOwnFlag, USAGE, UsageError } from './usage.js';
 
 const DEFAULT_TTL = 30;
 const SHUTDOWN_TIMEOUT_MS = 2000;
@@ -23,6 +24,7 @@ function printError(message: string): void {
 
 async function main(args: readonly string[]): Promise<number> {
   try {
+    if (hasOwnFlag(args, '--version')) return printVersion(hasOwnFlag(args, '--json'));
     const parsed = parseArguments(args);
     if (parsed) return await execute(parsed);
     print(USAGE);
@@ -32,6 +34,12 @@ async function main(args: readonly string[]): Promise<number> {
     printError(error instanceof LockBusyError ? `${error.situation} ${BUSY_ADVICE}` : messageOf(error));
     return exitCodeOf(error);
   }
+}
+
+function printVersion(asJson: boolean): number {
+  const { version } = createRequire(import.meta.url)('nestjs-fenced-lock/package.json') as { version: string };
+  print(`${asJson ? JSON.stringify({ version }) : version}\n`);
+  return EXIT.ok;
 }
 
 async function execute(args: CliArguments): Promise<number> {

@@ -30,7 +30,7 @@ kill -KILL -"$group" 2>/dev/null
 export class ProcessGroup {
   /** The exit code as in a shell: 128 + n after signal n. */
   readonly exited: Promise<number>;
-  readonly #child: ChildProcess;
+  #child: ChildProcess | undefined;
   readonly #childExited: Promise<void>;
   #running = true;
   #termination: Promise<void> | undefined;
@@ -43,14 +43,15 @@ export class ProcessGroup {
     private readonly graceMs: number,
   ) {
     const guard = HAS_GROUPS ? startGuard(graceMs) : undefined;
-    this.#child = spawn(program!, args, { stdio: 'inherit', detached: HAS_GROUPS, env });
-    if (this.#child.pid !== undefined) guard?.watch(this.#child.pid);
-    const exit = new Promise<number>((resolve) => {
-      this.#child.once('error', (error: NodeJS.ErrnoException) => {
-        this.startError = error.message;
-        resolve(startErrorCode(error));
-      });
+    // `spawn` throws some errors, such as ENOTDIR, and emits the others.
+    const exit = new Promise<number>((resolve, reject) => {
+      this.#child = spawn(program!, args, { stdio: 'inherit', detached: HAS_GROUPS, env });
+      if (this.#child.pid !== undefined) guard?.watch(this.#child.pid);
+      this.#child.once('error', reject);
       this.#child.once('exit', (code, signal) => resolve(code ?? EXIT.signal + constants.signals[signal!]));
+    }).catch((error: NodeJS.ErrnoException) => {
+      this.startError = error.message;
+      return startErrorCode(error);
     });
     this.#childExited = exit.then(() => void (this.#running = false));
     this.exited = exit.then(async (code) => {
@@ -61,7 +62,7 @@ export class ProcessGroup {
   }
 
   signal(signal: NodeJS.Signals): boolean {
-    const { pid } = this.#child;
+    const pid = this.#child?.pid;
     if (pid === undefined || (!HAS_GROUPS && !this.#running)) return false;
     try {
       return process.kill(HAS_GROUPS ? -pid : pid, signal);
@@ -87,7 +88,7 @@ export class ProcessGroup {
 
   /** Returns whether any process of the group runs, even if the command itself has ended. */
   #isAlive(): boolean {
-    return HAS_GROUPS ? this.#child.pid !== undefined && isAlive(-this.#child.pid) : this.#running;
+    return HAS_GROUPS ? this.#child?.pid !== undefined && isAlive(-this.#child.pid) : this.#running;
   }
 }
 

@@ -1,6 +1,7 @@
 import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { toMs } from '../common/duration.js';
+import type { HeldLock } from '../locks/holding/held-lock.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import type { Lock } from '../locks/lock.js';
 import { ProcessGroup } from './process-group.js';
@@ -74,7 +75,9 @@ async function waitForExit(lock: Lock, group: ProcessGroup, printError: (message
   else lock.signal.addEventListener('abort', stop, { once: true });
   const code = await group.exited;
   lock.signal.removeEventListener('abort', stop);
-  await Promise.race([lock.release(), sleep(RELEASE_TIMEOUT_MS, undefined, { ref: false })]);
+  // `--min-hold` must not keep another server from doing the work that has not begun here.
+  const release = group.startError === undefined ? lock.release() : (lock as HeldLock).releaseUnused();
+  await Promise.race([release, sleep(RELEASE_TIMEOUT_MS, undefined, { ref: false })]);
   if (group.startError !== undefined) printError(`The command could not be started: ${group.startError}`);
   if (wasStopped) return EXIT.lost;
   // An error code of the command takes precedence over a lost lock.

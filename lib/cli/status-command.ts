@@ -22,7 +22,7 @@ export async function status(locks: LockManager, args: CliArguments, print: (tex
     ...(failoverState === undefined ? {} : { failoverState }),
   };
   const clock = clockProblem === undefined ? '' : `${clockProblem}\n`;
-  if (args.json) print(`${toPrintableJson({ ...health, clockProblem })}\n`);
+  if (args.json) print(`${toPrintableJson({ ...health, canLock: canLock(health), clockProblem })}\n`);
   else print(formatHealth(health, Date.now()) + quarantineHint(health, args) + replicaHint(health) + clock);
   if (!canLock(health)) return EXIT.unavailable;
   return health.status === 'up' ? EXIT.ok : EXIT.degraded;

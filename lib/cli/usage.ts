@@ -9,6 +9,8 @@ export const EXIT = {
   notFound: 1,
   /** `status`: locks can be taken, but not all servers are up, or the fallback is in use. */
   degraded: 1,
+  /** `jobs --check`: a job needs a person. */
+  needsAction: 1,
   /** EX_USAGE */
   usage: 64,
   /** EX_UNAVAILABLE */
@@ -31,9 +33,10 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock ls [--prefix <text>] [--json]
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
-  nestjs-fenced-lock release <key> [--yes]
-  nestjs-fenced-lock jobs [<name>] [--json] [--retry [--at <time>] | --resolve | --forget | --pause | --resume]
+  nestjs-fenced-lock release <key> [--yes] [--json]
+  nestjs-fenced-lock jobs [<name>] [--json] [--check | --retry [--at <time>] | --resolve | --forget | --pause | --resume]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
+  nestjs-fenced-lock --version
 
 Lock store, as in forRoot():
   --node <url>           URL of a Redis node, or of an etcd server (http or https) or
@@ -54,9 +57,10 @@ Lock store, as in forRoot():
 
 Options of ls:
   --prefix <text>        list only keys that start with this text.
-Options of ls, inspect, jobs and status:
-  --json                 print JSON, with one lock or job per line.
+Options of all commands except run:
+  --json                 print only JSON, with one lock, job or result per line.
 Options of jobs:
+  --check                exit with ${EXIT.needsAction} if a job needs a person.
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
@@ -85,6 +89,7 @@ the variables from which this tool reads the address or the password of the lock
 Exit codes:
   run exits with the code of the command, or with 128 + n if signal n ended it. Other codes:
   ${EXIT.notFound}    inspect, release: the key is not locked; jobs: there is no such job or run
+       jobs --check: a job needs a person
        status: locks can be taken, but not all servers are up
   ${EXIT.usage}   invalid arguments
   ${EXIT.unavailable}   the lock store is unavailable
@@ -112,6 +117,7 @@ export interface CliArguments {
   readonly leaseNamespace: string | undefined;
   readonly json: boolean;
   readonly yes: boolean;
+  readonly check: boolean;
   readonly forget: boolean;
   readonly retry: boolean;
   /** For `--retry`: the scheduled time. */
@@ -151,7 +157,8 @@ export const OPTIONS = {
   namespace: { ...STRING, commands: COMMANDS },
   'lease-namespace': { ...STRING, commands: COMMANDS },
   'node-timeout': { ...STRING, commands: COMMANDS },
-  json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'jobs'] },
+  json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'release', 'jobs'] },
+  check: { ...FLAG, commands: ['jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
   at: { ...STRING, commands: ['jobs'] },
   resolve: { ...FLAG, commands: ['jobs'] },
@@ -169,6 +176,12 @@ export const OPTIONS = {
 
 const TIME_WITH_ZONE = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?)(Z| UTC|[+-]\d\d:\d\d)$/;
 const SECONDS = /^(?:\d+(?:\.\d+)?|\.\d+)$/;
+
+/** An argument after `--` belongs to the command of `run`. */
+export function hasOwnFlag(args: readonly string[], flag: string): boolean {
+  const separator = args.indexOf('--');
+  return (separator < 0 ? args : args.slice(0, separator)).includes(flag);
+}
 
 /** Returns undefined if the user asks for help. @throws UsageError */
 export function parseArguments(args: readonly string[]): CliArguments | undefined {
@@ -188,6 +201,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (command === 'status' && rest.length > 0) throw new UsageError('status takes no key');
   const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
   if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
+  if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
   if (values.at !== undefined && !values.retry) throw new UsageError('--at requires --retry');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
@@ -219,6 +233,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     leaseNamespace: values['lease-namespace'],
     json: values.json ?? false,
     yes: values.yes ?? false,
+    check: values.check ?? false,
     retry: values.retry ?? false,
     at: values.at === undefined ? undefined : parseTime(values.at),
     resolve: values.resolve ?? false,

@@ -1,6 +1,6 @@
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { canRetry, hasCatchUp, latestEntry } from '../planning/incomplete-run.js';
-import { hasCommonTimes, isPaused, type JobRecord } from '../record/job-record.js';
+import { isPaused, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { overdueTimeOf, type JobStatus } from './job-status.js';
@@ -52,9 +52,8 @@ export function toAttention(
 
 /** The next time of a schedule does not move on during a pause. */
 function findDroppedFrom(record: JobRecord, now: number): Date | undefined {
-  const current = record.schedules[0]!;
-  const { nextAt = Infinity } = current;
-  if (!isPaused(record) || !hasCommonTimes(record, current) || nextAt > now) return undefined;
+  const { nextAt = Infinity } = record.schedules[0]!;
+  if (!isPaused(record) || nextAt > now) return undefined;
   return new Date(Math.max(nextAt, record.pause!.since));
 }
 

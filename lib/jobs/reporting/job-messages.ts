@@ -184,10 +184,11 @@ export function describeRecovery(name: string): string {
 }
 
 /** Returns what to do about a time that only an operator can still start. */
-function adviseOnEarlierTime(name: string, time: number, canRetry: boolean, flags: string): string {
+function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: boolean, flags: string): string {
   const byHand = 'call the method yourself with that time';
   if (!canRetry) return byHand;
-  return `run \`${commandFor(name, flags)} --retry --at ${new Date(time).toISOString()}\`, or ${byHand}`;
+  const at = time === undefined ? '<time>' : new Date(time).toISOString();
+  return `run \`${commandFor(name, flags)} --retry --at ${at}\`, or ${byHand}`;
 }
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
@@ -239,6 +240,17 @@ export function describeFullRequests(oldestTime: number): string {
 
 export function describePause({ name, paused }: JobStatus): string {
   return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}. To let it run again, use \`--resume\`.`;
+}
+
+/** Must get the job as it was before the end of its pause. Only an instance with the job can list each time. */
+export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flags: string): string {
+  const { name, schedule, droppedFrom, paused, canRetry } = job;
+  if (!droppedFrom) return 'No scheduled time was dropped.';
+  const first = droppedFrom > paused!.since ? Number(droppedFrom) : undefined;
+  return (
+    `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
+    `If the work of such a time is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}.`
+  );
 }
 
 export function describeIgnoredPause(name: string): string {

@@ -17,6 +17,25 @@ const SHORTEST_TOLERANCE_MS = 2000;
 /** A store hands a key over for up to this time, whatever the ttl is. So a shorter lease proves nothing. */
 const LONGEST_HAND_OFF_MS = 2000;
 
+/** How far a holder has come between two renewals. */
+export interface RenewalState {
+  readonly ttlMs: number;
+  /** The time since the last renewal. */
+  readonly silentMs: number;
+  /** Negative if the renewal is late. */
+  readonly dueInMs: number;
+  readonly isStalled: boolean;
+}
+
+/** Returns undefined if the owner and the rest of its lease don't show when it renews the lock. */
+export function readRenewalState(owner: string, leaseMs: number): RenewalState | undefined {
+  const ttlMs = readRenewedTtl(owner);
+  if (ttlMs === undefined || leaseMs <= LONGEST_HAND_OFF_MS) return undefined;
+  const silentMs = ttlMs - leaseMs;
+  const dueInMs = ttlMs / RENEWALS_PER_TTL - silentMs;
+  return { ttlMs, silentMs, dueInMs, isStalled: -dueInMs >= Math.max(SHORTEST_TOLERANCE_MS, ttlMs * TOLERANCE_SHARE) };
+}
+
 /**
  * Finds holders that have stopped renewing their locks, without a request of its own. The owner in a refusal says with
  * which ttl the lock is renewed, and the rest of the lease then shows when that has last happened.
@@ -34,10 +53,9 @@ export class StalledHolders {
   check(key: string, label: string | undefined, refusal: Refusal): void {
     const { owner, released, retryAfterMs, longestLeaseMs = retryAfterMs } = refusal;
     if (owner === undefined || released || longestLeaseMs === undefined) return;
-    const ttlMs = readRenewedTtl(owner);
-    if (ttlMs === undefined || longestLeaseMs <= LONGEST_HAND_OFF_MS) return;
-    const silentMs = ttlMs - longestLeaseMs;
-    if (silentMs < ttlMs / RENEWALS_PER_TTL + Math.max(SHORTEST_TOLERANCE_MS, ttlMs * TOLERANCE_SHARE)) return;
+    const renewal = readRenewalState(owner, longestLeaseMs);
+    if (!renewal?.isStalled) return;
+    const { ttlMs, silentMs } = renewal;
     const holder = readOwner(owner);
     if (!holder || holder.inTransfer) return;
 

@@ -306,6 +306,11 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     return this.#ending?.release ?? this.#sendRelease(send);
   }
 
+  /** Frees the key despite `minHold`, for a caller whose work has never begun. */
+  releaseUnused(): Promise<boolean> {
+    return this.releaseWith(() => this.context.client.release(this, 0));
+  }
+
   /** Returns the error for a caller that relies on this lock after it has ended. */
   toLostError(reason: LossReason): LockLostError {
     return new LockLostError({ key: this.key, fencingToken: this.token }, reason);

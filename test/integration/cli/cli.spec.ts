@@ -114,6 +114,31 @@ function testCommands(count: number): void {
     expect((await locks.inspect('job:run')).locked).toBe(false);
   });
 
+  it.each([
+    ['no-such-command', 127, false],
+    ['./README.md/file', 126, false],
+    ['false', 1, true],
+  ])('keeps the key for --min-hold only if the command has started: %s', async (command, code, locked) => {
+    const key = `job:hold:${code}`;
+    expect(await cli(under(key, '--min-hold', '1m', '--', command), env)).toMatchObject({ code });
+    expect((await (await pod()).inspect(key)).locked).toBe(locked);
+  });
+
+  it('has the next renewal in JSON, and prints only JSON for a release', async () => {
+    await (await pod()).acquire('job:json', { ttl: '1h' });
+    const inspected = JSON.parse((await cli(['inspect', 'job:json', '--json'], env)).said);
+    expect(inspected).toMatchObject({ heldMs: expect.any(Number), stalled: false });
+    expect(Math.ceil(inspected.renewalDueInMs / 300_000)).toBe(4);
+    const { said } = await cli(['release', 'job:json', '--yes', '--json'], env);
+    expect(JSON.parse(said)).toMatchObject({ key: 'job:json', ok: true, before: { pid: process.pid } });
+  });
+
+  it('prints its version, but passes --version on to a command', async () => {
+    expect(await cli(['--version'])).toEqual({ code: 0, said: expect.stringMatching(/^\d+\.\d+\.\d+\S*\n$/) });
+    const { said } = await cli(under('job:version', '--', process.execPath, '--version'), env);
+    expect(said).toBe(`${process.version}\n`);
+  });
+
   it('does not pass the address of the lock store to the command without --pass-credentials', async () => {
     const own = { ...env, DATABASE_URL: 'postgres://of-the-command' };
     const show = (code: number): string[] => {

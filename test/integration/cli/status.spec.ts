@@ -52,6 +52,7 @@ describe('The command status', () => {
     const json = await cli(['status', '--json'], env);
     expect(JSON.parse(json.said)).toEqual({
       status: 'up',
+      canLock: true,
       nodes: [
         { node: address(server!), state: 'up', latencyMs: expect.any(Number), clockOffsetMs: expect.any(Number) },
       ],

@@ -95,6 +95,36 @@ describe('The command jobs', () => {
     ]);
   });
 
+  it('has the state and the reports of the table in its JSON', async () => {
+    const run = await setUp();
+    expect(JSON.parse((await run('jobs Jobs.late --json')).said)).toMatchObject({
+      state: 'overdue, failed',
+      needsAction: true,
+      reports: [expect.stringContaining('is overdue')],
+    });
+  });
+
+  it.each(['--retry', '--resolve', '--pause', '--resume', '--forget'])('prints only JSON for %s', async (action) => {
+    const run = await setUp(true);
+    for (const [name, ok] of [
+      ['Jobs.added', true],
+      ['Jobs.unknown', false],
+    ] as const) {
+      const { code, said } = await run(`jobs ${name} ${action} --json`);
+      expect([code, JSON.parse(said)]).toEqual([ok ? 0 : 1, { name, ok, message: expect.any(String) }]);
+    }
+  });
+
+  it('fails with --check while a job needs a person', async () => {
+    const run = await setUp();
+    const codeOf = async (line: string): Promise<number> => (await run(line)).code;
+    expect([await codeOf('jobs --check'), await codeOf('jobs --check --json')]).toEqual([1, 1]);
+    expect([await codeOf('jobs Jobs.added --check'), await codeOf('jobs Jobs.unknown --check')]).toEqual([0, 1]);
+    await run('jobs Jobs.late --pause');
+    expect(await codeOf('jobs --check')).toBe(0);
+    await expect(run('jobs Jobs.late --check --retry')).rejects.toThrow('without an action');
+  });
+
   it('explains a missed run, and asks for another attempt or resolves it', async () => {
     const run = await setUp(true);
     expect((await run('jobs Jobs.added')).said).toMatch(/ missed .*was due 1h.*jobs "Jobs.added" --forget/s);

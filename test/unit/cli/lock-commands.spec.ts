@@ -44,7 +44,7 @@ describe('The output for locks', () => {
         ['key       a', 'state     held', 'held by   web-1 (7)', 'owner     web-1-7-0123456789ab/a-b'],
         [
           'since     2031-05-06T07:06:39.500Z (1m30s)',
-          'ttl left  20s (each renewal raises it; if it only falls, the holder has crashed or is frozen)',
+          'ttl left  20s',
           'token     5',
           'done      users',
           'waiters   0',
@@ -55,6 +55,15 @@ describe('The output for locks', () => {
         .join('\n'),
     );
     expect(formatDetails('a', { locked: false }, NOW)).toBe('key       a\nstate     free\ntoken     -\n');
+  });
+
+  it.each([
+    [3_540_000, '59m (the next renewal is due in 19m)'],
+    [2_399_000, '39m59s (the next renewal is due now)'],
+    [1_800_000, '30m (a renewal was due 10m ago: the holder has crashed'],
+  ])('says when a lock with a ttl of an hour and %d ms left is renewed', (remainingMs, text) => {
+    const owner = 'web-1-7-0123456789ab/a-03600000r';
+    expect(formatDetails('a', { locked: true, owner, remainingMs }, NOW)).toContain(`ttl left  ${text}`);
   });
 
   it('says that a lock is in transfer', () => {

@@ -2,6 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { WithLock, type JobStatus, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
 import { emptyRecord } from '../../../lib/jobs/record/job-record.js';
 import { merge } from '../../../lib/jobs/record/record-merge.js';
 import { longestDurationOf, measured } from '../../../lib/jobs/record/run-durations.js';
@@ -44,6 +46,9 @@ describe('A run that takes far longer than the earlier ones', () => {
     const times = [Number(startedAt) - Number(DUE), runningMs, usualMs];
     expect(times.map((ms) => Math.round(ms / MINUTE_MS))).toEqual([60, 15, 1]);
     expect(await health()).toMatchObject({ status: 'degraded', hangingJobs: ['Backup.run'] });
+    let said = '';
+    expect(await jobs(world.operator, parseArguments(['jobs', '--check'])!, (text) => void (said += text))).toBe(1);
+    expect(said).toMatch(/hanging, running.*took at most 1m/s);
     await passUntil(60 + 22);
     expect(world.lines).toEqual([expect.stringMatching(/Backup\.run.*has not ended after 1[12]m.*took at most 1m/)]);
     expect([(await readStatus()).hanging, (await health()).status]).toEqual([undefined, 'up']);

@@ -77,6 +77,10 @@ export const readLog = (subject: string): string => read(world.lines, subject);
 /** Returns what the command `jobs` says about this subject. */
 export const readJobs = async (subject: string): Promise<string> => read((await run('jobs')).split('\n'), subject);
 
+/** Returns what a command says about this subject. */
+export const readCommand = async (subject: string, ...words: string[]): Promise<string> =>
+  read([await run(...words)], subject);
+
 export const readError = (error: unknown, subject: string): string => read([(error as Error).message], subject);
 
 export async function run(...words: string[]): Promise<string> {

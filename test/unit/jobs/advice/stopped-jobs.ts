@@ -10,12 +10,14 @@ import {
   EACH_MINUTE,
   expectEnd,
   follow,
+  followAt,
   intervalJob,
   KEY,
   NAME,
   passUntil,
   PERIOD_MS,
   RARE,
+  readCommand,
   readJobs,
   readLog,
   run,
@@ -158,6 +160,19 @@ export function stoppedJobs(): void {
     await run('jobs', NAME, '--resume');
     await expectEnd(instance);
     expect([work.done, await run('jobs')]).toEqual([['2', '3'], expect.not.stringContaining('paused')]);
+  });
+
+  it('--retry --at for a time that --resume names as dropped', async () => {
+    const instance = await start(cronJob(RARE));
+    await passUntil(5000);
+    await run('jobs', NAME, '--pause');
+    await readCommand('No scheduled time was dropped', 'jobs', NAME, '--resume');
+    await run('jobs', NAME, '--pause');
+    await passUntil(2 * PERIOD_MS + 60_000);
+    const range = 'from 2030-01-01 03:20:00 UTC until 2030-01-01 03:41:00 UTC';
+    await followAt(await readCommand(range, 'jobs', NAME, '--resume'));
+    await expectEnd(instance);
+    expect(work.done).toEqual(['0', '20']);
   });
 
   it('updating the instances that ignore a pause', async () => {
