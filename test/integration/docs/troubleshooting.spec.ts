@@ -7,6 +7,7 @@ import { root } from './root.js';
 import { codeBlocks, tables } from './markdown.js';
 
 const text = readFileSync(join(root, 'docs/troubleshooting.md'), 'utf8');
+const runbook = readFileSync(join(root, 'docs/runbook.md'), 'utf8');
 const lib = join(root, 'lib');
 /** The texts of each source file. */
 const sources = readdirSync(lib, { recursive: true, encoding: 'utf8' })
@@ -44,6 +45,24 @@ function canCreate(texts: readonly string[], message: string): boolean {
 }
 
 const isInCode = (message: string): boolean => sources.some((texts) => canCreate(texts, message));
+
+describe('The runbook', () => {
+  const lines = codeBlocks(runbook, 'text').flatMap(({ code }) => code.trim().split('\n'));
+
+  it.each(lines)('quotes the code: %s', (message) => {
+    expect(isInCode(message)).toBe(true);
+  });
+
+  it('has the section that each alert names', () => {
+    const rules = readFileSync(join(root, 'docs/monitoring/alerts.yml'), 'utf8').split('- alert: ').slice(1);
+    expect(rules).not.toEqual([]);
+    for (const rule of rules) {
+      const name = rule.split('\n')[0]!;
+      expect(rule).toContain(`docs/runbook.md#${name.toLowerCase()}\n`);
+      expect(runbook).toContain(`\n### ${name}\n`);
+    }
+  });
+});
 
 describe('The page on troubleshooting', () => {
   const lines = codeBlocks(text, 'text').flatMap(({ code }) => code.trim().split('\n'));
