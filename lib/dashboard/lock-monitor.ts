@@ -2,16 +2,14 @@ import type { ServerResponse } from 'node:http';
 import { LockError, LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import { messageOf, quote } from '../common/redact.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
-import { explainIncomplete, explainOverdue, isUnattended } from '../jobs/reporting/job-messages.js';
-import type { JobStatus } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../locks/lock-manager.js';
 import { podName } from '../stores/support/owner.js';
-import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { withDeprecatedFields } from './deprecated-fields.js';
+import { toJobRow } from './job-row.js';
 import { JobTable } from './job-table.js';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from './lock-table.js';
 import { ProcessStatistics, recordLockEvents } from './process-statistics.js';
-import type { JobRequest, JobRow, ServerInfo, Update } from './protocol.js';
+import type { JobRequest, ServerInfo, Update } from './protocol.js';
 import type { ReleaseRequest } from './request-checks.js';
 import { Viewers, type ComposeUpdate, type Fields } from './viewers.js';
 
@@ -242,34 +240,6 @@ function describeRequest(request: JobRequest): string {
   const name = quote(request.name);
   if (!('scheduledAt' in request)) return `${request.action} the job ${name}`;
   return `${request.action} the run of ${name} for ${new Date(request.scheduledAt).toISOString()}`;
-}
-
-function toJobRow(job: JobStatus, commandFlags: string): JobRow {
-  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs, missed } = job;
-  return {
-    ...{ name, schedule },
-    ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
-    ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
-    ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
-    ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
-    ...(incomplete && {
-      incomplete: {
-        scheduledAt: incomplete.scheduledAt.getTime(),
-        result: incomplete.result,
-        reason: explainIncomplete(job),
-        ...(incomplete.resolveOnly && { resolveOnly: true }),
-        ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
-      },
-    }),
-    // The store keeps this many entries for each result, so some of the earlier runs are missing.
-    runs: runs
-      .slice(0, MAX_LOG_ENTRIES)
-      .map(({ scheduledAt: _, key: _key, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
-    missed: missed.map(({ result, scheduledAt, until }) => ({
-      ...{ result, scheduledAt: scheduledAt.getTime() },
-      ...(until ? { until: until.getTime() } : {}),
-    })),
-  };
 }
 
 /** Returns a text without secrets. Only the messages of this library's own errors are safe to show: they name the nodes that failed. */

@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import type { Clock } from '../common/runtime.js';
 import { describeReaders, type LockEntry } from '../locks/lock-info.js';
 import type { LockManager } from '../locks/lock-manager.js';
+import { readRenewedTtl } from '../stores/support/owner.js';
 import { holdId, OVERDUE_SHARE, type HoldEnd, type LockRow, type PastHold } from './protocol.js';
 
 /** One page of the list of locks. The store read it between these two times of the wall clock. */
@@ -101,6 +102,8 @@ export interface TableChanges {
 
 /** Round trips differ in length, so an expiry that moves by less than this is no renewal. */
 const RENEWAL_TOLERANCE_MS = 250;
+/** A store hands a key over for up to this time, whatever the ttl is. So a shorter lease does not show a stall. */
+const LONGEST_HAND_OFF_MS = 2000;
 const MAX_REMOVED_KEYS = 10_000;
 const HOLDER_ID_LENGTH = 8;
 const MAX_HOLDER_LENGTH = 80;
@@ -201,6 +204,8 @@ export class LockTable {
 function toRow(lock: LockEntry, holderId: string, readAt: number): LockRow {
   const { key, owner, pod, pid, since, remainingMs, fencingToken, waiters, nodes, released } = lock;
   const { inTransfer, lastDone, leader, slots, readers } = lock;
+  // Without the ttl, a holder that has stalled before the first read would seem to have a full lease.
+  const ttlMs = owner !== undefined && (remainingMs ?? 0) > LONGEST_HAND_OFF_MS ? readRenewedTtl(owner) : undefined;
   return {
     key,
     holderId,
@@ -209,7 +214,8 @@ function toRow(lock: LockEntry, holderId: string, readAt: number): LockRow {
       pid,
       since: since?.getTime(),
       expiresAt: remainingMs === undefined ? undefined : readAt + remainingMs,
-      leaseMs: remainingMs,
+      leaseMs: ttlMs ?? remainingMs,
+      renewed: ttlMs === undefined ? undefined : (true as const),
       // While readers hold the key, this is the token of an earlier holder.
       token: readers === undefined ? fencingToken : undefined,
       waiters,

@@ -1,5 +1,6 @@
 import type { LossReason } from '../common/errors.js';
 import type { JobRun, MissedTimes } from '../jobs/reporting/job-status.js';
+import type { LockHealth } from '../locks/lock-info.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 
 /** The header that a release request needs. HTML forms can't send it, and browsers send it to another site only if that site allows it. */
@@ -32,7 +33,7 @@ export interface Update {
   readonly readError?: string;
   /** Holds that ended. The same hold can be sent again with a more precise end. */
   readonly pastHolds: readonly PastHold[];
-  readonly health?: StoreHealth & { readonly clockProblem?: string };
+  readonly health?: StoreHealth & Partial<Pick<LockHealth, 'lateRenewals' | 'clockProblem'>>;
   /** The scheduled jobs of all instances, by name. */
   readonly jobs?: readonly JobRow[];
   /** With `fields=changes`, these two replace `jobs` once the viewer has the list. */
@@ -60,9 +61,9 @@ export interface LockRow {
   readonly since?: number;
   /** When the lease expires, unless it is renewed. */
   readonly expiresAt?: number;
-  /** The longest remaining lease that was seen with this holder. This is about the ttl. */
+  /** The ttl. If the holder does not announce it, the longest remaining lease that was seen with this holder. */
   readonly leaseMs?: number;
-  /** At least one renewal was seen. */
+  /** The holder renews the lock: it announces that, or a renewal was seen. */
   readonly renewed?: true;
   readonly token?: number;
   readonly waiters?: number;
@@ -131,6 +132,8 @@ export interface JobRow {
     /** A retry would not start, because the job is off, or no instance has had it since that time. */
     readonly isUnattended?: true;
   };
+  /** What an operator should do about the problem of the job. Undefined if no action on the job helps. */
+  readonly advisedAction?: 'retry' | 'resolve' | 'forget';
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
   /** Scheduled times without a run, latest first. */

@@ -69,7 +69,7 @@ export function App({ path }: { readonly path: string }) {
 
   return (
     <>
-      <PageHeader state={state} connection={connection} />
+      <PageHeader state={state} connection={connection} seenAt={seenAt} />
       <main>
         <Tiles state={state} seenAt={seenAt} lossCount={losses.length} />
         <JobsCard jobs={state.jobs} now={now} onRequest={state.server?.release ? setJobRequest : undefined} />

@@ -1,11 +1,12 @@
 import type { ComponentChildren } from 'preact';
 import './bar-chart.css';
 
-export const CHART_WIDTH = 600;
 const BAR_HEIGHT = 120;
-/** Space above the bars for their values, and below them for the axis. */
-const TOP = 14;
+/** Space for texts above and below the bars. */
+const TOP = 18;
 const BOTTOM = 20;
+/** The share of its column that a bar fills. */
+const BAR_SHARE = 0.9;
 
 export const AXIS_Y = TOP + BAR_HEIGHT + 15;
 
@@ -20,18 +21,12 @@ export interface Bar {
   /** Shown while the mouse is over the bar. */
   readonly title: string;
   readonly parts: readonly BarPart[];
-  /** Shown above the bar. */
-  readonly value?: string | undefined;
-  /** Shown below the bar. */
-  readonly name?: string;
 }
 
 export interface BarChartProps {
   /** The content of the chart, for screen readers. */
   readonly label: string;
   readonly bars: readonly Bar[];
-  /** The space between two bars. */
-  readonly gap: number;
   /** More SVG elements, such as the texts of an axis. */
   readonly children?: ComponentChildren;
 }
@@ -43,39 +38,27 @@ export function highestValue(bars: readonly Bar[]): number {
   return Math.max(1, ...bars.map(sumOf));
 }
 
-/** Stacked vertical bars. */
-export function BarChart({ label, bars, gap, children }: BarChartProps) {
-  const width = CHART_WIDTH / bars.length;
+/** Stacked vertical bars. Widths are in percent, because a `viewBox` would shrink the texts on a narrow screen. */
+export function BarChart({ label, bars, children }: BarChartProps) {
+  const width = 100 / bars.length;
   const scale = BAR_HEIGHT / highestValue(bars);
   const bottom = TOP + BAR_HEIGHT;
   return (
-    <svg viewBox={`0 0 ${CHART_WIDTH} ${bottom + BOTTOM}`} role="img" aria-label={label} class="chart">
+    <svg height={bottom + BOTTOM} role="img" aria-label={label} class="chart">
       {bars.map((bar, index) => {
-        const middle = (index + 0.5) * width;
+        const x = `${index * width}%`;
         let top = bottom;
         return (
           <g key={index}>
             <title>{bar.title}</title>
             {/* Without it, the title would only appear over the parts. */}
-            <rect class="ground" x={index * width} y={TOP} width={width} height={BAR_HEIGHT} />
+            <rect class="ground" x={x} y={TOP} width={`${width}%`} height={BAR_HEIGHT} />
             {bar.parts.map(({ kind, value }) => {
               // A small value stays visible.
               const height = value === 0 ? 0 : Math.max(1, value * scale);
               top -= height;
-              return (
-                <rect key={kind} class={kind} x={index * width + gap / 2} y={top} width={width - gap} height={height} />
-              );
+              return <rect key={kind} class={kind} x={x} y={top} width={`${width * BAR_SHARE}%`} height={height} />;
             })}
-            {bar.value !== undefined && (
-              <text class="value" x={middle} y={top - 4} text-anchor="middle">
-                {bar.value}
-              </text>
-            )}
-            {bar.name !== undefined && (
-              <text x={middle} y={AXIS_Y} text-anchor="middle">
-                {bar.name}
-              </text>
-            )}
           </g>
         );
       })}

@@ -1,6 +1,6 @@
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { CallCounts, Interval, LabelStatistics } from '../protocol.js';
-import { AXIS_Y, BarChart, CHART_WIDTH, formatShort, highestValue } from './bar-chart.js';
+import { AXIS_Y, BarChart, formatShort, highestValue } from './bar-chart.js';
 import type { DashboardState } from './dashboard-state.js';
 import { formatTime } from './format.js';
 
@@ -43,14 +43,14 @@ function ContentionChart({ intervals, now }: { readonly intervals: readonly Inte
   }));
   const covered = formatSpacedDuration(now - (intervals[0]?.from ?? now));
   return (
-    <BarChart label={`In ${covered}: ${describeCounts(intervals)}`} bars={bars} gap={1}>
+    <BarChart label={`In ${covered}: ${describeCounts(intervals)}`} bars={bars}>
       <text x={0} y={AXIS_Y}>
         −{covered}
       </text>
-      <text x={CHART_WIDTH} y={AXIS_Y} text-anchor="end">
+      <text x="100%" y={AXIS_Y} text-anchor="end">
         now
       </text>
-      <text class="value" x={0} y={10}>
+      <text class="value" x={0} y={12}>
         up to {formatShort(highestValue(bars))} in ten seconds
       </text>
     </BarChart>

@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks';
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
 import { formatCount, formatDateTime, formatDistance, formatProcess } from './format.js';
+import { hasProblem, problemOf } from './job-problem.js';
 import './jobs-card.css';
 
 /** More jobs are hidden behind a button, so that the locks stay in view. Paused jobs and those with a problem are always visible. */
@@ -14,9 +15,6 @@ export interface JobsCardProps {
   /** Undefined if this dashboard changes nothing. */
   readonly onRequest: ((request: JobRequest) => void) | undefined;
 }
-
-const hasProblem = ({ overdue, incomplete, paused }: JobRow): boolean =>
-  !paused && (overdue ?? incomplete) !== undefined;
 
 /** The scheduled jobs of all instances, with their last runs. Jobs with a problem come first. */
 export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
@@ -61,10 +59,10 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
 
 function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs } = job;
+  const { name, schedule, paused, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
-  const badge = paused ? 'paused' : overdue === undefined ? incomplete?.result : 'overdue';
+  const badge = paused ? 'paused' : problemOf(job);
   return (
     <tbody class={`job ${hasProblem(job) ? 'problem' : ''}`}>
       <tr class="job-summary">
@@ -126,7 +124,7 @@ const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
 };
 
 function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onRequest: (request: JobRequest) => void }) {
-  const { name, incomplete, paused } = job;
+  const { name, incomplete, paused, advisedAction } = job;
   const requests: JobRequest[] = [];
   if (incomplete) {
     const { scheduledAt, resolveOnly, isUnattended } = incomplete;
@@ -134,10 +132,16 @@ function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onReque
     requests.push({ action: 'resolve', name, scheduledAt });
   }
   requests.push({ action: paused ? 'resume' : 'pause', name }, { action: 'forget', name });
+  const isAdvised = ({ action }: JobRequest): boolean => action === advisedAction;
   return (
     <div class="job-actions">
-      {requests.map((request) => (
-        <button key={request.action} type="button" onClick={() => onRequest(request)}>
+      {[...requests.filter(isAdvised), ...requests.filter((request) => !isAdvised(request))].map((request) => (
+        <button
+          key={request.action}
+          type="button"
+          class={isAdvised(request) ? 'primary' : undefined}
+          onClick={() => onRequest(request)}
+        >
           {ACTION_TITLES[request.action]}
         </button>
       ))}

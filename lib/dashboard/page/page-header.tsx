@@ -1,6 +1,7 @@
-import type { FailoverState } from '../../stores/lock-store.js';
-import type { DashboardState } from './dashboard-state.js';
-import { formatProcess, formatTime } from './format.js';
+import type { FailoverState, StoreHealth } from '../../stores/lock-store.js';
+import { conditionOf, type DashboardState } from './dashboard-state.js';
+import { formatCount, formatProcess, formatTime } from './format.js';
+import { problemOf } from './job-problem.js';
 import type { ConnectionStatus } from './update-stream.js';
 import './page-header.css';
 
@@ -20,12 +21,15 @@ export interface PageHeaderProps {
   readonly state: DashboardState;
   /** Undefined before the first connection. */
   readonly connection: ConnectionStatus | undefined;
+  /** When the locks were last read. */
+  readonly seenAt: number;
 }
 
-/** The name of the lock manager, the state of the connection and of the store, and errors that affect the whole page. */
-export function PageHeader({ state, connection }: PageHeaderProps) {
+/** The name of the lock manager, the state of the connection and of the store, and the present problems. */
+export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
   const { server, health, readError, readAt } = state;
   const failoverState = health?.failoverState;
+  const storeStatus = health && storeStatusOf(health);
   return (
     <>
       <header class="top">
@@ -39,9 +43,9 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
           <span id="connection" class={`pill ${connection === 'live' ? 'up' : 'degraded'}`}>
             {connection ? CONNECTION_STATES[connection] : 'connecting'}
           </span>
-          {health && (
-            <span id="health" class={`pill ${health.status}`}>
-              {describeHealth(health)}
+          {storeStatus && (
+            <span id="health" class={`pill ${storeStatus}`}>
+              store {storeStatus}
             </span>
           )}
           {failoverState && (
@@ -49,6 +53,16 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
               {FAILOVER_STATES[failoverState]}
             </span>
           )}
+          {describeJobProblems(state).map((text) => (
+            <span key={text} class="pill down">
+              {text}
+            </span>
+          ))}
+          {describeProcessProblems(state, seenAt).map((text) => (
+            <span key={text} class="pill degraded">
+              {text}
+            </span>
+          ))}
         </p>
         <p class="dim from">served by {server ? formatProcess(server) : '–'}</p>
       </header>
@@ -68,9 +82,31 @@ export function PageHeader({ state, connection }: PageHeaderProps) {
 }
 
 /** The health also depends on the clock, renewals and jobs. Then the store itself is up. */
-function describeHealth(health: NonNullable<DashboardState['health']>): string {
-  const { status, failoverState = 'REDIS', nodes, clockProblem } = health;
+function storeStatusOf({ status, failoverState = 'REDIS', nodes }: StoreHealth): StoreHealth['status'] {
   const isStoreUp = failoverState === 'REDIS' && nodes.every(({ state }) => state === 'up');
-  if (!isStoreUp || status !== 'degraded') return `store ${status}`;
-  return clockProblem === undefined ? 'check jobs or renewals' : 'check the clock';
+  return isStoreUp && status === 'degraded' ? 'up' : status;
+}
+
+/** Returns one text for each kind of problem, so that the header stays short with many jobs. */
+function describeJobProblems({ jobs }: DashboardState): string[] {
+  const problems = new Set(jobs.flatMap((job) => problemOf(job) ?? []));
+  return [...problems].map((problem) => {
+    const names = jobs.filter((job) => problemOf(job) === problem).map(({ name }) => name);
+    return `${names.length === 1 ? names[0] : formatCount(names.length, 'job')}: ${problem}`;
+  });
+}
+
+function describeProcessProblems({ locks, health, server, readError }: DashboardState, seenAt: number): string[] {
+  // While the locks can't be read, their holders may well renew them.
+  const renewed = readError === undefined ? [...locks.values()].filter((lock) => lock.renewed) : [];
+  const stalled = new Set(renewed.filter((lock) => conditionOf(lock, seenAt) !== 'well').map(formatProcess));
+  // With some stores, only the holder knows that its renewals are late.
+  if (server && health?.lateRenewals) stalled.add(formatProcess(server));
+  const problems: string[] = [];
+  if (stalled.size > 0) {
+    const subject = stalled.size === 1 ? [...stalled][0] : formatCount(stalled.size, 'process', 'processes');
+    problems.push(`${subject}: renewal overdue`);
+  }
+  if (health?.clockProblem !== undefined) problems.push('wrong clock');
+  return problems;
 }

@@ -1,4 +1,5 @@
 import { conditionOf, type DashboardState } from './dashboard-state.js';
+import { hasProblem } from './job-problem.js';
 import './tiles.css';
 
 export interface TilesProps {
@@ -8,19 +9,31 @@ export interface TilesProps {
 }
 
 /** The most important numbers. */
-export function Tiles({ state: { locks, truncated }, seenAt, lossCount }: TilesProps) {
+export function Tiles({ state: { locks, truncated, jobs }, seenAt, lossCount }: TilesProps) {
   const all = [...locks.values()];
   const waiters = all.flatMap((lock) => lock.waiters ?? []);
   const lateCount = all.filter((lock) => conditionOf(lock, seenAt) !== 'well').length;
   // Some stores don't count waiting processes. Then 0 would be wrong.
   const isWaitingUnknown = waiters.length === 0 && all.length > 0;
   const waitingCount = waiters.reduce((sum, count) => sum + count, 0);
+  const problemCount = jobs.filter(hasProblem).length;
   return (
-    <dl class="tiles">
-      <Tile id="held" title="Held" value={`${all.length.toLocaleString('en')}${truncated ? '+' : ''}`} />
+    <dl class={`tiles ${jobs.length > 0 ? 'with-jobs' : ''}`}>
+      {jobs.length > 0 && (
+        <>
+          <Tile id="jobs" title="Jobs" value={jobs.length.toLocaleString('en')} />
+          <Tile
+            id="problems"
+            title="Jobs with a problem"
+            value={problemCount.toLocaleString('en')}
+            isAlarm={problemCount > 0}
+          />
+        </>
+      )}
+      <Tile id="held" title="Locks held" value={`${all.length.toLocaleString('en')}${truncated ? '+' : ''}`} />
       <Tile id="waiting" title="Waiting processes" value={isWaitingUnknown ? '–' : waitingCount.toLocaleString('en')} />
       <Tile id="late" title="Renewal overdue" value={lateCount.toLocaleString('en')} isAlarm={lateCount > 0} />
-      <Tile id="lost" title="Lost" value={lossCount.toLocaleString('en')} isAlarm={lossCount > 0} />
+      <Tile id="lost" title="Locks lost" value={lossCount.toLocaleString('en')} isAlarm={lossCount > 0} />
     </dl>
   );
 }

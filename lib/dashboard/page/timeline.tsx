@@ -66,12 +66,20 @@ export function layoutTimeline({ pastHolds, locks, now, seenAt }: TimelineProps)
   return { spanMs, lanes: [...lanes.values()].slice(-MAX_LANES) };
 }
 
-const WIDTH = 400;
+/** Widths are in percent, because a `viewBox` would shrink the texts on a narrow screen. */
+const WIDTH = 100;
 const LANE_HEIGHT = 34;
 const BAR_HEIGHT = 14;
 const AXIS_HEIGHT = 22;
 const TICKS = 4;
-const MIN_BAR_WIDTH = 2;
+const MIN_BAR_WIDTH = 0.5;
+/** This many characters fit on a phone. */
+const LONGEST_NAME = 38;
+
+/** Pods of a deployment differ only at the end of their names. */
+function shortenName(name: string): string {
+  return name.length > LONGEST_NAME ? `…${name.slice(1 - LONGEST_NAME)}` : name;
+}
 
 /** A diagram of who held a key when: one lane for each process, and the time from left to right. */
 export function Timeline(props: TimelineProps) {
@@ -81,9 +89,9 @@ export function Timeline(props: TimelineProps) {
   const toX = (time: number): number => ((Math.max(time, from) - from) / spanMs) * WIDTH;
   const label = `${formatCount(lanes.length, 'process', 'processes')} in the last ${formatSpacedDuration(spanMs)}`;
   return (
-    <svg viewBox={`0 0 ${WIDTH} ${height}`} role="img" aria-label={label} class="timeline">
+    <svg height={height} role="img" aria-label={label} class="timeline">
       {Array.from({ length: TICKS + 1 }, (_, index) => {
-        const x = (index / TICKS) * WIDTH;
+        const x = `${(index / TICKS) * WIDTH}%`;
         const anchor = index === 0 ? 'start' : index === TICKS ? 'end' : 'middle';
         return (
           <g key={index} class="tick">
@@ -97,7 +105,7 @@ export function Timeline(props: TimelineProps) {
       {lanes.map(({ name, bars }, lane) => (
         <g key={name}>
           <text class="lane" x={0} y={lane * LANE_HEIGHT + 13}>
-            {name}
+            {shortenName(name)}
           </text>
           {bars.map(({ from: start, to, kind, title }) => {
             const width = Math.max(MIN_BAR_WIDTH, toX(to) - toX(start));
@@ -105,9 +113,9 @@ export function Timeline(props: TimelineProps) {
               <rect
                 key={start}
                 class={`hold ${kind}`}
-                x={Math.min(toX(start), WIDTH - width).toFixed(1)}
+                x={`${Math.min(toX(start), WIDTH - width).toFixed(2)}%`}
                 y={(lane + 1) * LANE_HEIGHT - BAR_HEIGHT - 2}
-                width={width.toFixed(1)}
+                width={`${width.toFixed(2)}%`}
                 height={BAR_HEIGHT}
                 rx={2}
               >

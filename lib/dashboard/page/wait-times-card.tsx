@@ -1,26 +1,35 @@
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import { WAIT_LIMITS_MS } from '../protocol.js';
-import { BarChart, formatShort } from './bar-chart.js';
+import { formatShort } from './bar-chart.js';
 import type { DashboardState } from './dashboard-state.js';
 import { formatCount, formatProcess } from './format.js';
+import './wait-times-card.css';
 
-/** How long the calls of the server process took to get their locks. */
+/** How long the calls of the server process took to get their locks. The bars are horizontal, so that their names fit on a phone. */
 export function WaitTimesCard({ state: { statistics, server } }: { readonly state: DashboardState }) {
   const counts = statistics?.waitHistogram ?? [];
   const bars = counts.map((count, index) => {
     const limitMs = WAIT_LIMITS_MS[index];
     const name = limitMs === undefined ? 'longer' : `≤ ${formatSpacedDuration(limitMs)}`;
-    const value = count > 0 ? formatShort(count) : undefined;
-    return { name, value, title: `${name}: ${count}`, parts: [{ kind: 'granted', value: count }] };
+    return { name, count };
   });
   const all = counts.reduce((sum, count) => sum + count, 0);
-  const parts = bars.flatMap(({ title, value }) => (value === undefined ? [] : title));
+  const highest = Math.max(1, ...counts);
+  const parts = bars.filter(({ count }) => count > 0).map(({ name, count }) => `${name}: ${count}`);
   return (
     <section class="card" aria-labelledby="waits-title">
       <h2 id="waits-title">Time to acquire a lock</h2>
       <div id="waits">
         {bars.length > 0 && (
-          <BarChart label={`${formatCount(all, 'grant')}. ${parts.join(', ')}`} bars={bars} gap={4} />
+          <div class="histogram" role="img" aria-label={`${formatCount(all, 'grant')}. ${parts.join(', ')}`}>
+            {bars.map(({ name, count }) => (
+              <div key={name} title={`${name}: ${count}`}>
+                <span class="dim">{name}</span>
+                <span>{count > 0 && <span class="granted" style={{ width: `${(100 * count) / highest}%` }} />}</span>
+                <span>{count > 0 && formatShort(count)}</span>
+              </div>
+            ))}
+          </div>
         )}
       </div>
       <p class="dim">Calls of {server ? formatProcess(server) : 'this process'} since it started.</p>

@@ -69,7 +69,7 @@ export class DashboardPage {
   }
 
   /** Returns the number in a tile at the top. */
-  async tile(id: 'held' | 'waiting' | 'late' | 'lost'): Promise<number> {
+  async tile(id: 'jobs' | 'problems' | 'held' | 'waiting' | 'late' | 'lost'): Promise<number> {
     return Number((await this.page.locator(`#tile-${id}`).textContent())!.replace(/,/g, ''));
   }
 

@@ -84,6 +84,23 @@ describe('The dashboard in a browser', () => {
     await c.free('job:calm');
   });
 
+  it('marks a holder that has stalled before the page was opened', async () => {
+    const [, b, c] = pods as [PodProcess, PodProcess, PodProcess];
+    await c.hold('job:stalled', { ttl: '12s' });
+    c.process.freeze();
+    try {
+      await dashboard.page.locator('.row.late', { hasText: 'job:stalled' }).waitFor();
+      // This pod has not read the locks yet.
+      const second = await stage.open({}, b);
+      expect(await second.row('job:stalled').getAttribute('class')).toMatch(/late|critical/);
+      await second.page.getByRole('banner').getByText(`${c.holder}: renewal overdue`).waitFor();
+      await second.close();
+    } finally {
+      c.process.thaw();
+    }
+    await c.free('job:stalled');
+  });
+
   it('releases a lock after a confirmation, and the next holder gets a higher token', async () => {
     const [a, b, c] = pods as [PodProcess, PodProcess, PodProcess];
     const first = await b.hold('job:stuck', { ttl: '9s' });

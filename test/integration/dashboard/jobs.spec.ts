@@ -75,7 +75,10 @@ describe('The dashboard', () => {
     await overdue.getByRole('button', { name: 'Reports.send' }).press('Enter');
     const run = overdue.locator('.small-table').getByRole('row').filter({ hasText: 'failed' });
     expect(await run.getByRole('cell').allTextContents()).toEqual(['failed', '3 s', 'report (7)']);
-    await page.getByText('check jobs or renewals').waitFor();
+    await page.getByRole('banner').getByText('Reports.send: overdue').waitFor();
+    await page.getByRole('banner').getByText('store up').waitFor();
+    expect(await page.locator('#tile-jobs, #tile-problems').allTextContents()).toEqual(['2', '1']);
+    expect(await overdue.locator('.primary').allTextContents()).toEqual(['Run again …']);
     expect(await contrastFaults(page)).toEqual([]);
 
     const confirm = async (name: string) => {
@@ -84,6 +87,7 @@ describe('The dashboard', () => {
     };
     await confirm('Run again');
     await overdue.getByText('(on request)').waitFor();
+    expect(await overdue.locator('.primary').count()).toBe(0);
     await confirm('Mark as resolved');
     await overdue.locator('.reason').waitFor({ state: 'detached' });
     await confirm('Pause');
@@ -92,6 +96,8 @@ describe('The dashboard', () => {
     await overdue.getByText('Paused since').waitFor({ state: 'detached' });
     await confirm('Forget');
     await jobs.getByText('1 job, none has a problem').waitFor();
+    expect(await page.locator('#tile-jobs, #tile-problems').allTextContents()).toEqual(['1', '0']);
+    expect(await page.locator('.top .pill').allTextContents()).toEqual(['live', 'store up']);
     const fromElsewhere = { method: 'POST', headers: { origin: 'https://example.com' } };
     expect((await fetch(`${page.url()}/jobs`, fromElsewhere)).status).toBe(403);
     expect((await page.locator('.viewport').boundingBox())?.height ?? 0).toBeLessThan(200);

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { BrowserContextOptions } from 'playwright-core';
+import { measureLabels, overlap } from './chart-labels.js';
 import { contrastFaults } from './contrast.js';
 import type { DashboardPage } from './dashboard-page.js';
 import type { PodProcess } from './pod-process.js';
@@ -56,6 +57,21 @@ describe('The dashboard on a phone', () => {
     const box = (await dashboard.dialog.boundingBox())!;
     expect([box.x >= 0, box.x + box.width <= 375]).toEqual([true, true]);
     await dashboard.dialog.getByRole('button', { name: 'Cancel' }).click();
+  });
+
+  it.each([320, 375])('has chart labels of 12 px that fit and do not overlap, at a width of %d px', async (width) => {
+    await pods[0]!.hold('job:counted');
+    await pods[0]!.free('job:counted');
+    const { page } = await open({ ...phone, viewport: { width, height: 720 } });
+    await dashboard.open('job:billing');
+    await page.locator('#waits .granted').first().waitFor();
+    for (const chart of ['#waits', '#contention', '.timeline']) {
+      const labels = await measureLabels(page.locator(chart));
+      expect(labels.length).toBeGreaterThan(2);
+      expect(labels.filter(({ size }) => size < 12)).toEqual([]);
+      expect(labels.filter(({ left, right }) => left < 0 || right > width)).toEqual([]);
+      expect(labels.filter((one) => labels.some((other) => one !== other && overlap(one, other)))).toEqual([]);
+    }
   });
 
   it('shows key, holder, time and lease of a row within the screen', async () => {

@@ -26,7 +26,7 @@ export class Stage {
     await stopAll(this.redis);
   }
 
-  open(options?: BrowserContextOptions): Promise<DashboardPage> {
-    return DashboardPage.open(this.browser, this.pods[0]!.url, options);
+  open(options?: BrowserContextOptions, pod = this.pods[0]!): Promise<DashboardPage> {
+    return DashboardPage.open(this.browser, pod.url, options);
   }
 }

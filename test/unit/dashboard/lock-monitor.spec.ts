@@ -234,7 +234,8 @@ describe('LockMonitor', () => {
     };
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
     const overdue = expect.stringContaining('no run has succeeded since');
-    expect(sent()).toEqual([job, { ...job, missed, incomplete }, { ...job, missed, incomplete, overdue }]);
+    const unattended = { ...job, missed, incomplete, advisedAction: 'forget' };
+    expect(sent()).toEqual([job, unattended, { ...unattended, overdue }]);
   });
 
   it('continues if the health check fails', async () => {

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockManager, LockUnavailableError, MemoryStore, type LockPage, type LockQuery } from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { hashOwner, HoldHistory, LockTable, readSnapshot } from '../../../lib/dashboard/lock-table.js';
+import { conditionOf } from '../../../lib/dashboard/page/dashboard-state.js';
 import type { PastHold } from '../../../lib/dashboard/protocol.js';
 import type { LockEntry } from '../../../lib/locks/lock-info.js';
 
@@ -171,6 +172,18 @@ describe('LockTable', () => {
     expect(table.changesSince(known).changed).toEqual([
       expect.objectContaining({ key: 'a', expiresAt: now + 29_990, leaseMs: 30_000, renewed: true }),
     ]);
+  });
+
+  it.each([
+    ['a healthy holder', 'well', { remainingMs: 410_000 }],
+    ['a holder that has missed a renewal', 'late', { remainingMs: 300_000 }],
+    ['a holder that has missed two renewals', 'critical', { remainingMs: 100_000 }],
+    ['a key that was just handed over', 'well', { remainingMs: 2000 }],
+    ['a key that minHold keeps', 'well', { remainingMs: 100_000, released: true as const }],
+  ])('shows %s as %s from the first read', (_, condition, state) => {
+    const owner = 'pod-1-0123456789ab/abc-0600000r1';
+    read(0, [lock('a', { owner, ...state })]);
+    expect(conditionOf(table.changesSince(undefined).changed[0]!, now)).toBe(condition);
   });
 
   it('does not mistake a slow response for a renewal', () => {

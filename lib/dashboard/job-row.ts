@@ -1,0 +1,47 @@
+import { explainIncomplete, explainOverdue, isUnattended } from '../jobs/reporting/job-messages.js';
+import type { JobStatus } from '../jobs/reporting/job-status.js';
+import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
+import type { JobRow } from './protocol.js';
+
+export function toJobRow(job: JobStatus, commandFlags: string): JobRow {
+  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs, missed } = job;
+  const advisedAction = findAdvisedAction(job);
+  return {
+    ...{ name, schedule },
+    ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
+    ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
+    ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
+    ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
+    ...(incomplete && {
+      incomplete: {
+        scheduledAt: incomplete.scheduledAt.getTime(),
+        result: incomplete.result,
+        reason: explainIncomplete(job),
+        ...(incomplete.resolveOnly && { resolveOnly: true }),
+        ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
+      },
+    }),
+    ...(advisedAction && { advisedAction }),
+    // The store keeps this many entries for each result, so some of the earlier runs are missing.
+    runs: runs
+      .slice(0, MAX_LOG_ENTRIES)
+      .map(({ scheduledAt: _, key: _key, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
+    missed: missed.map(({ result, scheduledAt, until }) => ({
+      ...{ result, scheduledAt: scheduledAt.getTime() },
+      ...(until ? { until: until.getTime() } : {}),
+    })),
+  };
+}
+
+/** Returns the first command that the report about the job advises. Undefined if waiting or a look at the process helps. */
+function findAdvisedAction(job: JobStatus): JobRow['advisedAction'] {
+  const { overdue, incomplete, paused, nextAt, runs } = job;
+  // No action on the job ends a run, and a retry would wait for it.
+  if (paused || runs[0]?.result === 'running') return undefined;
+  if (!incomplete) return overdue ? 'forget' : undefined;
+  if (incomplete.retry === 'delayed') return undefined;
+  if (incomplete.blockedBy) return 'resolve';
+  if (isUnattended(job)) return 'forget';
+  if (incomplete.retry) return undefined;
+  return incomplete.resolveOnly || !nextAt ? 'resolve' : 'retry';
+}

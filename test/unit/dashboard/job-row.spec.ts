@@ -1,0 +1,44 @@
+import { describe, expect, it } from '@jest/globals';
+import { toJobRow } from '../../../lib/dashboard/job-row.js';
+import type { IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
+import { describeProblem } from '../../../lib/jobs/reporting/job-messages.js';
+import type { JobStatus } from '../../../lib/jobs/reporting/job-status.js';
+
+const DUE = new Date('2030-01-01T03:00Z');
+const STOPPED: JobStatus = { name: 'Billing.bill', schedule: '0 3 * * *', overdue: false, runs: [], missed: [] };
+const HEALTHY: JobStatus = { ...STOPPED, nextAt: new Date('2030-01-02T03:00Z') };
+
+function failed(details: Partial<IncompleteRun> = {}, job = HEALTHY): JobStatus {
+  return { ...job, incomplete: { scheduledAt: DUE, result: 'failed', attempts: 1, ...details } };
+}
+
+describe('The advised action for a job', () => {
+  it.each([
+    ['a failed run', 'retry', failed()],
+    ['a run that cannot be repeated', 'resolve', failed({ resolveOnly: true })],
+    ['a failed run of a stopped job', 'resolve', failed({}, STOPPED)],
+    ['a repetition that does not start', 'resolve', failed({ blockedBy: 'unknown' })],
+    [
+      'a job that no instance has',
+      'forget',
+      failed({ result: 'missed', cause: 'absent' }, { ...HEALTHY, nextAt: DUE }),
+    ],
+    ['an overdue job without an incomplete run', 'forget', { ...HEALTHY, overdue: true }],
+  ])('for %s is %s, as in the log', (_, action, job) => {
+    expect(toJobRow(job, '').advisedAction).toBe(action);
+    expect(/--(retry|resolve|forget)/.exec(describeProblem(job, '')!)?.[1]).toBe(action);
+  });
+
+  it.each<[string, JobStatus]>([
+    ['a healthy job', HEALTHY],
+    ['a paused job', { ...failed(), paused: { by: 'admin', since: DUE } }],
+    ['a run that catchUp repeats', failed({ retry: 'catchUp' })],
+    ['a delayed run', failed({ retry: 'delayed' })],
+    [
+      'a run that has not ended',
+      { ...HEALTHY, overdue: true, runs: [{ result: 'running', startedAt: DUE, pod: 'a', pid: 1 }] },
+    ],
+  ])('does not exist for %s', (_, job) => {
+    expect(toJobRow(job, '')).not.toHaveProperty('advisedAction');
+  });
+});
