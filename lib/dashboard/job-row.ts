@@ -1,10 +1,13 @@
-import { explainIncomplete, explainOverdue, isUnattended } from '../jobs/reporting/job-messages.js';
+import type { Attention } from '../jobs/reporting/job-attention.js';
+import { describeHangingRun, explainIncomplete, explainOverdue, isUnattended } from '../jobs/reporting/job-messages.js';
 import type { JobStatus } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import type { JobRow } from './protocol.js';
 
-export function toJobRow(job: JobStatus, commandFlags: string): JobRow {
-  const { name, schedule, overdue, incomplete, paused, nextAt, lastSuccess, runs, missed } = job;
+type ReportedJob = JobStatus & Partial<Attention>;
+
+export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
+  const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   return {
     ...{ name, schedule },
@@ -12,11 +15,13 @@ export function toJobRow(job: JobStatus, commandFlags: string): JobRow {
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
     ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
+    ...(hanging && { hanging: describeHangingRun(job)! }),
     ...(incomplete && {
       incomplete: {
         scheduledAt: incomplete.scheduledAt.getTime(),
         result: incomplete.result,
         reason: explainIncomplete(job),
+        ...(incomplete.harmless && { harmless: true }),
         ...(incomplete.resolveOnly && { resolveOnly: true }),
         ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
       },
@@ -34,14 +39,14 @@ export function toJobRow(job: JobStatus, commandFlags: string): JobRow {
 }
 
 /** Returns the first command that the report about the job advises. Undefined if waiting or a look at the process helps. */
-function findAdvisedAction(job: JobStatus): JobRow['advisedAction'] {
-  const { overdue, incomplete, paused, nextAt, runs } = job;
+function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
+  const { overdue, incomplete, paused, nextAt, runs, hasJob, isFrequent } = job;
   // No action on the job ends a run, and a retry would wait for it.
   if (paused || runs[0]?.result === 'running') return undefined;
-  if (!incomplete) return overdue ? 'forget' : undefined;
-  if (incomplete.retry === 'delayed') return undefined;
+  if (!incomplete) return overdue && !hasJob ? 'forget' : undefined;
+  if (incomplete.retry === 'delayed' || (incomplete.harmless && !overdue)) return undefined;
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
-  if (incomplete.retry) return undefined;
+  if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested)) return undefined;
   return incomplete.resolveOnly || !nextAt ? 'resolve' : 'retry';
 }

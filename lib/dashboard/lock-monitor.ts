@@ -196,7 +196,11 @@ export class LockMonitor {
   private async readJobs(): Promise<void> {
     this.nextJobsReadAt = Number.POSITIVE_INFINITY;
     try {
-      const jobs = (await this.locks.jobs()).map((job) => toJobRow(job, this.locks.context.warnings.commandFlags));
+      // Only `jobs()` reads at once and reports errors. `recentJobs()` then adds the facts that the advice depends on.
+      await this.locks.jobs();
+      const jobs = (await this.locks.recentJobs()).map((job) =>
+        toJobRow(job, this.locks.context.warnings.commandFlags),
+      );
       this.jobsPauseMs = JOBS_INTERVAL_MS;
       if (this.jobs.update(jobs) && this.lastRead) this.sendChanges();
     } catch {

@@ -1,9 +1,12 @@
 import type { JobRow } from '../protocol.js';
 
 /** Returns the problem of a job in one word, such as `overdue` or `failed`. Undefined if it has none. */
-export function problemOf({ paused, overdue, incomplete }: JobRow): string | undefined {
+export function problemOf({ hanging, paused, overdue, incomplete }: JobRow): string | undefined {
+  // A pause does not end a run. A hanging run is also the cause of the other problems.
+  if (hanging !== undefined) return 'hanging';
   if (paused) return undefined;
-  return overdue === undefined ? incomplete?.result : 'overdue';
+  if (overdue !== undefined) return 'overdue';
+  return incomplete?.harmless ? undefined : incomplete?.result;
 }
 
 export function hasProblem(job: JobRow): boolean {

@@ -21,7 +21,7 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
   const [showsAll, setShowsAll] = useState(false);
   if (jobs.length === 0) return null;
   const problems = jobs.filter(hasProblem);
-  const notable = [...problems, ...jobs.filter(({ paused }) => paused)];
+  const notable = [...problems, ...jobs.filter((job) => job.paused && !hasProblem(job))];
   const sorted = [...notable, ...jobs.filter((job) => !notable.includes(job))];
   const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, notable.length));
   return (
@@ -62,7 +62,7 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
   const { name, schedule, paused, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
-  const badge = paused ? 'paused' : problemOf(job);
+  const badge = problemOf(job) ?? (paused && 'paused');
   return (
     <tbody class={`job ${hasProblem(job) ? 'problem' : ''}`}>
       <tr class="job-summary">
@@ -109,11 +109,19 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
   );
 }
 
-/** The reason of an overdue job includes its incomplete run. */
-function describeProblem({ overdue, incomplete }: JobRow): string {
+/** The reason of an overdue job includes its incomplete run, and the advice. */
+function describeProblem({ hanging, overdue, incomplete, advisedAction }: JobRow): string {
+  if (hanging !== undefined) return hanging;
   if (overdue !== undefined || !incomplete) return overdue ?? '';
-  return `No run is completed for ${formatDateTime(incomplete.scheduledAt)}: ${incomplete.reason}`;
+  const advice = advisedAction ? ` ${ADVICE[advisedAction]}` : '';
+  return `No run is completed for ${formatDateTime(incomplete.scheduledAt)}: ${incomplete.reason}${advice}`;
 }
+
+const ADVICE: Readonly<Record<NonNullable<JobRow['advisedAction']>, string>> = {
+  retry: 'Check what was done. Then run it again from the beginning, or mark it as resolved if nothing is left to do.',
+  resolve: 'To give this run up, do the rest in another way, and mark it as resolved.',
+  forget: 'If the job was removed on purpose, forget it. Otherwise, start an instance that has it.',
+};
 
 const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
   retry: 'Run again …',
@@ -155,15 +163,19 @@ function withCode(text: string): ComponentChild[] {
 }
 
 /** What happened at a scheduled time: a run, or no run. */
-type JobEntry = JobRunRow | MissedTimesRow;
+type JobEntry = ShownRun | MissedTimesRow;
+type ShownRun = Omit<JobRunRow, 'result'> & { readonly result: JobRunRow['result'] | 'hanging' };
 
-const RESULTS: readonly JobEntry['result'][] = ['done', 'running', 'failed', 'lost', 'skipped', 'missed'];
+const RESULTS: readonly JobEntry['result'][] = ['done', 'running', 'hanging', 'failed', 'lost', 'skipped', 'missed'];
 
 const timeOf = (entry: JobEntry): number => ('startedAt' in entry ? entry.startedAt : entry.scheduledAt);
 
 /** Returns the history of a job, latest first. */
-function entriesOf({ runs, missed }: JobRow): readonly JobEntry[] {
-  return [...runs, ...missed].sort((one, other) => timeOf(other) - timeOf(one));
+function entriesOf({ runs, missed, hanging }: JobRow): readonly JobEntry[] {
+  // If several runs overlap, the oldest one hangs.
+  const hangingRun = hanging === undefined ? undefined : runs.findLast(({ result }) => result === 'running');
+  const shownRuns = runs.map((run): ShownRun => (run === hangingRun ? { ...run, result: 'hanging' } : run));
+  return [...shownRuns, ...missed].sort((one, other) => timeOf(other) - timeOf(one));
 }
 
 function ResultLegend({ jobs }: { readonly jobs: readonly JobRow[] }) {

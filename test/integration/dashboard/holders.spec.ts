@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { Redis } from 'ioredis';
 import { eventually } from '../../support/eventually.js';
 import type { DashboardPage } from './dashboard-page.js';
 import type { PodProcess } from './pod-process.js';
@@ -86,18 +87,15 @@ describe('The dashboard in a browser', () => {
 
   it('marks a holder that has stalled before the page was opened', async () => {
     const [, b, c] = pods as [PodProcess, PodProcess, PodProcess];
-    await c.hold('job:stalled', { ttl: '12s' });
-    c.process.freeze();
-    try {
-      await dashboard.page.locator('.row.late', { hasText: 'job:stalled' }).waitFor();
-      // This pod has not read the locks yet.
-      const second = await stage.open({}, b);
-      expect(await second.row('job:stalled').getAttribute('class')).toMatch(/late|critical/);
-      await second.page.getByRole('banner').getByText(`${c.holder}: renewal overdue`).waitFor();
-      await second.close();
-    } finally {
-      c.process.thaw();
-    }
+    await c.hold('job:stalled', { ttl: '10m' });
+    // This much of the lease is left after five minutes without a renewal.
+    const redis = new Redis(stage.redis.url);
+    expect(await redis.pexpire('lock:{job:stalled}', 300_000).finally(() => redis.disconnect())).toBe(1);
+    // This pod has not read the locks yet.
+    const second = await stage.open({}, b);
+    expect(await second.row('job:stalled').getAttribute('class')).toContain('late');
+    await second.page.getByRole('banner').getByText(`${c.holder}: renewal overdue`).waitFor();
+    await second.close();
     await c.free('job:stalled');
   });
 

@@ -9,6 +9,7 @@ import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-
 import { contrastFaults } from './contrast.js';
 import { DashboardPage } from './dashboard-page.js';
 import { PodProcess } from './pod-process.js';
+import { recordJobs } from './recorded-jobs.js';
 import { historyOf } from '../../support/job-history.js';
 
 let nodes: RedisServer[];
@@ -102,5 +103,26 @@ describe('The dashboard', () => {
     expect((await fetch(`${page.url()}/jobs`, fromElsewhere)).status).toBe(403);
     expect((await page.locator('.viewport').boundingBox())?.height ?? 0).toBeLessThan(200);
     expect(dashboard.faults.list).toEqual([]);
+  });
+
+  it('shows a hanging run as a problem, missed times in the history, and the advised button first', async () => {
+    const other = new LockManager(await connectRedis({ nodes: [nodes[0]!.url], ttlMs: 30_000 }));
+    await recordJobs(other);
+    await other.shutdown(500);
+
+    const { page, faults } = await DashboardPage.open(browser, pod.url, { colorScheme: 'dark' });
+    const job = (name: string) => page.locator('.job', { hasText: name });
+    await page.getByRole('banner').getByText('BackupService.run: hanging').waitFor();
+    const hanging = job('BackupService.run');
+    expect(await hanging.getAttribute('class')).toContain('problem');
+    expect(await hanging.locator('.reason').textContent()).toMatch(/has not ended after 6h.* took at most [23]/);
+    expect(await hanging.locator('.run').last().getAttribute('class')).toBe('run hanging');
+    expect(await hanging.locator('.primary').count()).toBe(0);
+    expect(await job('ReportsService.create').getAttribute('class')).not.toContain('problem');
+    expect(await job('RatesService.update').locator('.run.missed').count()).toBe(1);
+    const firstAction = job('InvoicesService.send').locator('.job-actions button').first();
+    expect([await firstAction.textContent(), await firstAction.getAttribute('class')]).toEqual(['Forget …', 'primary']);
+    expect(await contrastFaults(page)).toEqual([]);
+    expect(faults.list).toEqual([]);
   });
 });

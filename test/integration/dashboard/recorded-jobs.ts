@@ -1,5 +1,7 @@
 import type { LockManager } from 'nestjs-fenced-lock';
+import { measured } from '../../../lib/jobs/record/run-durations.js';
 import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
+import { JobRecords } from '../../../lib/jobs/storage/job-records.js';
 import { historyOf } from '../../support/job-history.js';
 
 const MINUTE_MS = 60_000;
@@ -15,7 +17,7 @@ interface RecordedJob {
   readonly results?: Readonly<Record<number, 'running' | 'failed' | 'lost' | 'missed'>>;
 }
 
-/** The first one does not run any more. */
+/** The first one does not run any more, and the last one hangs. */
 const JOBS: readonly RecordedJob[] = [
   { name: 'InvoicesService.send', schedule: '0 * * * *', periodMinutes: 60, lastRun: 5 },
   {
@@ -23,6 +25,7 @@ const JOBS: readonly RecordedJob[] = [
     results: { 4: 'failed', 9: 'missed', 10: 'missed', 11: 'lost' },
   },
   { name: 'ReportsService.create', schedule: '0 3 * * *', periodMinutes: 1440, results: { 0: 'running' } },
+  { name: 'BackupService.run', schedule: '0 1 * * *', periodMinutes: 1440, lastRun: 0.25, results: { 0: 'running' } },
 ];
 const PERIODS = 16;
 
@@ -30,6 +33,7 @@ const PERIODS = 16;
 export async function recordJobs(locks: LockManager): Promise<void> {
   const history = historyOf(locks);
   const now = Date.now();
+  const writes: Promise<void>[] = [];
   for (const { name, schedule, periodMinutes, lastRun = 0, results = {} } of JOBS) {
     const periodMs = periodMinutes * MINUTE_MS;
     const record = (type: JobEventType, scheduledAt: number, period: number, durationMs?: number): void => {
@@ -41,7 +45,7 @@ export async function recordJobs(locks: LockManager): Promise<void> {
         ...(type === 'failed' ? { error: 'TimeoutError' } : {}),
       };
       const nextAt = scheduledAt + periodMs;
-      void history.record(name, type, { at, schedule, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run });
+      writes.push(history.record(name, type, { at, schedule, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run }));
     };
     for (let period = PERIODS - 1; period >= 0; period--) {
       const result = results[period] ?? 'done';
@@ -50,5 +54,12 @@ export async function recordJobs(locks: LockManager): Promise<void> {
       record('running', scheduledAt, period);
       if (result !== 'running') record(result, scheduledAt, period, 2000 + ((period * 7919) % 900));
     }
+  }
+  await Promise.all(writes);
+  // Only the record of a job says how long its runs usually take.
+  const records = new JobRecords(history, () => []);
+  for (const { record } of await records.load()) {
+    records.change(record.label, (current, at) => measured(current, 2900, at));
+    await records.save(record.label);
   }
 }

@@ -7,7 +7,7 @@ import { PodProcess } from './pod-process.js';
 /** A Redis node, pods that use it, and a browser with the dashboard of the first pod. */
 export class Stage {
   private constructor(
-    private readonly redis: RedisServer,
+    readonly redis: RedisServer,
     private readonly browser: TestBrowser,
     readonly pods: readonly PodProcess[],
   ) {}

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import type { IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
+import type { Attention } from '../../../lib/jobs/reporting/job-attention.js';
 import { describeProblem } from '../../../lib/jobs/reporting/job-messages.js';
 import type { JobStatus } from '../../../lib/jobs/reporting/job-status.js';
 
@@ -29,10 +30,13 @@ describe('The advised action for a job', () => {
     expect(/--(retry|resolve|forget)/.exec(describeProblem(job, '')!)?.[1]).toBe(action);
   });
 
-  it.each<[string, JobStatus]>([
+  it.each<[string, JobStatus & Partial<Attention>]>([
     ['a healthy job', HEALTHY],
     ['a paused job', { ...failed(), paused: { by: 'admin', since: DUE } }],
     ['a run that catchUp repeats', failed({ retry: 'catchUp' })],
+    ['a job that runs again within minutes', { ...failed(), isFrequent: true }],
+    ['an overdue job that this instance has', { ...HEALTHY, overdue: true, hasJob: true }],
+    ['a time that was skipped for a successful run', failed({ result: 'skipped', harmless: true })],
     ['a delayed run', failed({ retry: 'delayed' })],
     [
       'a run that has not ended',
