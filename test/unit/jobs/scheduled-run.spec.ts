@@ -249,7 +249,7 @@ describe('A @Cron method with a lock', () => {
     await pass(50_000);
   });
 
-  it('is reported by the instance that runs next if its process froze', async () => {
+  it('is reported once by each instance if its process froze', async () => {
     let isFrozen = true;
     class Jobs {
       @Cron('*/10 * * * * *')
@@ -272,11 +272,8 @@ describe('A @Cron method with a lock', () => {
     await start(Jobs);
     await pass(35_000);
     expect(runs).toEqual(['run 0', 'run 10', 'run 20', 'run 30']);
-    expect(lines.filter((line) => line.includes('not completed'))).toEqual([
-      expect.stringMatching(
-        /^warn The run of Jobs\.run at 2030-01-01 00:00:00 UTC was not completed\. \S+ \(pid \d+\) had its lock since 2030-01-01 00:00:00 UTC, and has crashed/,
-      ),
-    ]);
+    const report = /^warn No run of Jobs\.run .* is completed for 2030-01-01 00:00:00 UTC: it was interrupted on /;
+    expect(lines.filter((line) => line.includes('completed'))).toEqual(Array(3).fill(expect.stringMatching(report)));
     await pass(60_000);
   });
 

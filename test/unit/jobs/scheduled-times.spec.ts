@@ -131,7 +131,8 @@ describe('A method with `oncePerTick`', () => {
     for (const method of ['acquire', 'appendToLog', 'readLogs'] as const) store.fail(method, 'reject');
     await pass(30_000);
     store.heal();
-    await pass(4000);
+    // The pause after failed reads has grown to its limit.
+    await pass(31_000);
     expect([runs, linesWith('03:00:00 UTC: it was missed').length]).toEqual([[], 1]);
   });
 
