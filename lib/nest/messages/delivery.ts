@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { finalize, isObservable, Observable, tap } from 'rxjs';
+import { isObservable, Observable } from 'rxjs';
 import { Backoff } from '../../common/backoff.js';
 import {
   LockBusyError,
@@ -110,13 +110,19 @@ export class Delivery {
     let hasFailed = false;
     // A server subscribes at once, or never if its client has gone.
     setImmediate(() => isSubscribed || void this.#end(true));
-    const observed = result.pipe(
-      tap({ error: () => (hasFailed = true) }),
-      finalize(() => void this.#end(hasFailed)),
-    );
+    // Without operators, because rxjs 7.1 has them in an entry point that an ES module can't import.
     return new Observable((subscriber) => {
       isSubscribed = true;
-      return links.run(this.#link, () => observed.subscribe(subscriber));
+      const observer = {
+        next: (value: unknown): void => subscriber.next(value),
+        complete: (): void => subscriber.complete(),
+        error(error: unknown): void {
+          hasFailed = true;
+          subscriber.error(error);
+        },
+      };
+      subscriber.add(links.run(this.#link, () => result.subscribe(observer)));
+      return () => void this.#end(hasFailed);
     });
   }
 
