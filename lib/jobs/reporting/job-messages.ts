@@ -2,6 +2,7 @@ import { formatTime } from '../../common/errors.js';
 import { formatCompactDuration } from '../../common/format-duration.js';
 import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
+import { HANGING_ADVICE } from '../hanging-advice.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { MOST_REQUESTS } from '../record/job-record.js';
 import type { Attention } from './job-attention.js';
@@ -24,9 +25,6 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   const time = formatTime(job.incomplete.scheduledAt);
   return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
-
-/** A process that is alive renews the lock of a hanging run forever. One that is dead or frozen loses it without help. */
-export const HANGING_ADVICE = 'If the run hangs, restart its process, and set `maxHold` to limit such runs.';
 
 /** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
 export function describeHangingRun({ name, hanging, runs }: JobStatus): string | undefined {

@@ -1,7 +1,7 @@
 import { formatTime } from '../../common/errors.js';
 import { messageOf, quote } from '../../common/redact.js';
 import type { Job } from '../job.js';
-import { HANGING_ADVICE } from '../reporting/job-messages.js';
+import { HANGING_ADVICE } from '../hanging-advice.js';
 
 /* What an instance logs about its own runs. */
 
