@@ -1,2 +1,2 @@
-/** The runner and the reports both warn of a long run, and must give the same advice. */
+/** A process that is alive renews the lock of a hanging run forever. One that is dead or frozen loses it without help. */
 export const HANGING_ADVICE = 'If the run hangs, restart its process, and set `maxHold` to limit such runs.';

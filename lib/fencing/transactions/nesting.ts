@@ -57,9 +57,11 @@ export async function runBesideOuter(
   const result = runOn({
     ...database,
     transaction: (run, options) =>
-      database.transaction((guard) => {
+      database.transaction(async (guard) => {
         hasBegun = true;
-        return refusal ? guard.close(() => false).then(() => Promise.reject(refusal)) : run(guard);
+        if (!refusal) return run(guard);
+        await guard.close(() => false);
+        throw refusal;
       }, options),
   });
   let hasEitherEnded = false;

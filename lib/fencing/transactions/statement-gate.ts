@@ -122,7 +122,7 @@ export class StatementGate {
     let isAnswered = false;
     const run = (): Promise<void> =>
       new Promise((resolve, reject) => {
-        function answer(this: unknown, error: unknown, ...results: unknown[]): unknown {
+        function answer(this: unknown, error: Error | null, ...results: unknown[]): unknown {
           isAnswered = true;
           if (error) reject(error);
           else resolve();

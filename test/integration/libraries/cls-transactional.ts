@@ -1,6 +1,7 @@
 /** Runs in a process of its own, because Jest can't let these CommonJS packages load Nest. */
 import 'reflect-metadata';
 import { createRequire } from 'node:module';
+import { compileFunction } from 'node:vm';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { transformSync } from '@swc/core';
@@ -21,7 +22,7 @@ export async function overtake(manifest: string, url: string, method: string): P
   const scope = { ...locking, Transactional };
   const jsc = { parser: { syntax: 'typescript', decorators: true }, target: 'es2022' } as const;
   const { code } = transformSync(`class Invoices { ${method} }`, { jsc, swcrc: false });
-  const Invoices = new Function(...Object.keys(scope), `${code}; return Invoices;`)(...Object.values(scope));
+  const Invoices = compileFunction(`${code}; return Invoices;`, Object.keys(scope))(...Object.values(scope));
   Injectable()(Invoices);
 
   @Module({ providers: [{ provide: 'source', useValue: source }], exports: ['source'] })
