@@ -23,7 +23,9 @@ import { EXIT, type CliArguments } from './usage.js';
 
 const NONE = '-';
 
-export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
+type ShownJob = JobStatus & Partial<Pick<WatchedJob, 'runningMs'>>;
+
+export function formatJobs(jobs: readonly ShownJob[], now: Date): string {
   const head = ['JOB', 'SCHEDULE', 'STATE', 'LAST SUCCESS', 'LAST RUN', 'NEXT'];
   const hasProblem = ({ overdue, incomplete, hanging }: JobStatus): number =>
     Number(overdue || incomplete !== undefined || hanging !== undefined);
@@ -42,8 +44,10 @@ export function formatJobs(jobs: readonly JobStatus[], now: Date): string {
   return alignColumns([head, ...rows]);
 }
 
-function describeState({ overdue, incomplete, hanging, resolved, paused, off, runs: [last] }: JobStatus): string {
-  const result = (incomplete && stateOf(incomplete)) ?? (resolved ? 'resolved' : (last?.result ?? 'waiting'));
+function describeState({ overdue, incomplete, hanging, resolved, paused, off, runs, runningMs }: ShownJob): string {
+  // The last run of a loop is only one of its calls.
+  const lastResult = runningMs ? 'running' : (runs[0]?.result ?? 'waiting');
+  const result = (incomplete && stateOf(incomplete)) ?? (resolved ? 'resolved' : lastResult);
   return [off && 'off', paused && 'paused', overdue && 'overdue', hanging && 'hanging', result]
     .filter(Boolean)
     .join(', ');
@@ -135,12 +139,12 @@ export async function jobs(locks: LockManager, args: CliArguments, print: (text:
   const shown = found.map((job) => {
     const status = byName.get(job.name) ?? job;
     const needsAction = job.needsAction || job.hanging !== undefined;
-    return { ...status, state: describeState(status), needsAction, reports: reportsOf(status, flags) };
+    return { ...status, state: describeState(job), needsAction, reports: reportsOf(status, flags) };
   });
   if (json) for (const job of shown) print(`${toPrintableJson(job)}\n`);
   else if (shown.length === 0) print(`No jobs${namespaceHint(namespace)}\n`);
   else {
-    print(formatJobs(shown, new Date()));
+    print(formatJobs(found, new Date()));
     if (named) print(`\n${formatRuns(named)}`);
     for (const report of shown.flatMap(({ reports }) => reports)) print(`\n${toPrintable(report)}\n`);
   }

@@ -56,7 +56,7 @@ export function explainIncomplete({ incomplete, runs }: JobStatus): string {
   const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable. An instance keeps trying to start it.';
-  const cause = explainCause(runs, incomplete!);
+  const cause = explainCause(runs, incomplete!) + describeOtherCalls(runs, incomplete!);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
   if (retry === 'catchUp' && result === 'failed')
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
@@ -118,6 +118,16 @@ function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): strin
       ? `it was missed, because ${MISS_CAUSES[cause]}.`
       : 'it was missed. No instance has recorded a start.',
   }[result];
+}
+
+/** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */
+function describeOtherCalls(runs: readonly JobRun[], incomplete: IncompleteRun): string {
+  const named = findRun(runs, incomplete)?.key;
+  const calls = runs.filter(({ key, scheduledAt }) => key && Number(scheduledAt) === Number(incomplete.scheduledAt));
+  // The latest run comes first, and decides about its key.
+  const results = new Map(calls.toReversed().map(({ key, result }) => [key!, result]));
+  const keys = [...results].filter(([key, result]) => key !== named && result !== 'done').map(([key]) => quote(key));
+  return named === undefined || keys.length === 0 ? '' : ` These calls are not completed either: ${keys.join(', ')}.`;
 }
 
 /** The history may lack the run. */

@@ -2,6 +2,8 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { CronJob } from 'cron';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import type { CliArguments } from '../../../lib/cli/usage.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -153,6 +155,32 @@ describe('A loop', () => {
     await startLoop(billAll, { options: { maxHold: '3s' }, work: () => new Promise(() => undefined) });
     await pass(50_000);
     expect((await status()).incomplete).toMatchObject({ scheduledAt: DUE, attempts: 1 });
+  });
+});
+
+describe('The command `jobs`', () => {
+  const print = async () => {
+    let output = '';
+    await jobs(world.operator, { key: '' } as CliArguments, (text) => (output += text));
+    return output;
+  };
+
+  it('shows a loop as running between its calls', async () => {
+    await startLoop((bill) => bill('a').then(() => sleep(60_000)));
+    await pass(20_000);
+    expect(await print()).toMatch(/ running /);
+    await pass(60_000);
+    expect(await print()).toMatch(/ done /);
+  });
+
+  it('names a crashed call beside a failed one', async () => {
+    const work = (tenant: string) => (tenant === 'a' ? Promise.reject(new RangeError()) : sleep(60_000));
+    const instance = await startLoop((bill) => Promise.allSettled([bill('a'), bill('b')]), { work });
+    await pass(20_000);
+    instance.crash();
+    await pass(120_000);
+    const output = await print();
+    for (const key of ['"tenant:a"', '"tenant:b"']) expect(output).toContain(key);
   });
 });
 
