@@ -60,6 +60,9 @@ export function findNeededScope(record: JobRecord, isOwn: boolean, now: number):
     [...times, ...requests].some(({ state }) => state !== 'done' && state !== 'resolved') ||
     (abandoned !== undefined && !abandoned.isResolved);
   if (!isLate && !hasOpenRun) return isOwn ? 'schedule' : undefined;
+  // The report about a crashed run names its process, also if a later run has started since.
+  const lastStart = times.findLast(({ executions }) => executions > 0)?.time ?? 0;
+  if (times.some(({ time, state }) => time < lastStart && (state === 'running' || state === 'lost'))) return 'all';
   // The last events of a loop can belong to different calls.
   return JOB_KINDS[label.kind].isLoop && hasOpenRun ? 'all' : 'latest';
 }
