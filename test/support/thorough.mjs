@@ -23,7 +23,8 @@ export const INSTRUMENT_TESTS = ['providers', 'http', 'schedule'];
 export const HAS_TIME_LIMIT = process.env.CI === 'true' && !IS_THOROUGH;
 
 /**
- * The files that such a run leaves out. It also runs only a part of the tests of the sample and of the fault lab.
+ * The files that such a run leaves out. It also runs only a part of the tests of the sample and of the fault lab,
+ * only the current versions of the database libraries, and one simulated year of jobs instead of two.
  * `npm run test:long` runs everything outside of CI.
  */
 export const BEYOND_TIME_LIMIT = [

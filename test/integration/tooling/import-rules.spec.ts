@@ -11,7 +11,7 @@ const RULES = resolve('.dependency-cruiser.cjs');
 const VIOLATIONS: Record<string, { imports: string; breaks: string }> = {
   'lib/common/errors.ts': { imports: `export * from '../stores/memory.store.js';`, breaks: 'layers-common' },
   'lib/stores/memory.store.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-stores' },
-  'lib/fencing/claim-fence.ts': { imports: `export * from '../locks/lock.js';`, breaks: 'layers-fencing' },
+  'lib/fencing/claim-fence.ts': { imports: `export * from '../nest/lock.module.js';`, breaks: 'layers-fencing' },
   'lib/locks/watchdog.ts': {
     imports: `import type { Module } from '../nest/lock.module.js';\nexport type M = Module;`,
     breaks: 'layers-locks',

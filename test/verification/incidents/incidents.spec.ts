@@ -205,7 +205,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     );
     const { output } = await run('inspect ticket:7');
     expect(output).toMatch(new RegExp(`^held by +${podName()} \\(${crashed.pid}\\)$`, 'm'));
-    expect(output).toMatch(/^ttl left +\d+s \(each renewal raises it/m);
+    expect(output).toMatch(/^ttl left +\d+s \(the next renewal is due in/m);
   });
 
   it('if all nodes have restarted without data, errors and `ls` say that nothing has to be repaired', async () => {
