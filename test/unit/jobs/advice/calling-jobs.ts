@@ -58,6 +58,22 @@ export function callingJobs(): void {
       expect(work.done).toEqual(billedAt(0));
     });
 
+    it('doing each named call, and --resolve, after several calls have failed', async () => {
+      const instance = await startLoop({}, 1, async (billOne) => {
+        for (const tenant of TENANTS) await billOne(tenant).catch(() => undefined);
+      });
+      await passUntil(150);
+      work.isBroken = true;
+      await pass(5000);
+      work.isBroken = false;
+      const report = readLog('These calls are not completed either');
+      const named = [...report.matchAll(/"tenant:(\w)"/g)].map(([, tenant]) => tenant!);
+      await Promise.all([...named.map((tenant) => instance.billOne(tenant, DUE)), pass(1000)]);
+      await follow(report, '--resolve');
+      await expectEnd(instance);
+      expect(work.done.sort()).toEqual(billedAt(0));
+    });
+
     it('doing the rest, and --resolve, after the job has thrown between two calls', async () => {
       const instance = await startLoop({}, 1, (billOne) => billOne('a').then(() => Promise.reject(new RangeError())));
       await passUntil(5000);
