@@ -24,7 +24,7 @@ export const HAS_TIME_LIMIT = process.env.CI === 'true' && !IS_THOROUGH;
 
 /**
  * The files that such a run leaves out. It also runs only a part of the tests of the sample and of the fault lab,
- * only the current versions of the database libraries, and one simulated year of jobs instead of two.
+ * only the current versions of the database libraries, and only the simulations of jobs that have loops.
  * `npm run test:long` runs everything outside of CI.
  */
 export const BEYOND_TIME_LIMIT = [

@@ -29,15 +29,20 @@ function experimentsOf(topology: TopologyName, usual: FaultName[], others: Fault
 export const EXPERIMENTS: readonly Experiment[] = [
   ...experimentsOf(
     'one address',
-    ['an old primary that keeps writing', 'a replica that hangs for 10 s'],
-    ['a planned switchover', 'a replica that lags'],
+    ['a replica that hangs for 10 s'],
+    ['an old primary that keeps writing', 'a planned switchover', 'a replica that lags'],
   ),
   ...experimentsOf(
     'Sentinel',
-    ['a planned switchover', 'a primary and a Sentinel that hang'],
-    ['a replica that lags', 'an old primary that keeps writing', 'a server that is killed for 15 s'],
+    ['a primary and a Sentinel that hang'],
+    [
+      'a planned switchover',
+      'a replica that lags',
+      'an old primary that keeps writing',
+      'a server that is killed for 15 s',
+    ],
   ),
-  ...experimentsOf('Cluster', ['a replica that lags'], ['a planned switchover', 'an old primary that keeps writing']),
+  ...experimentsOf('Cluster', [], ['a replica that lags', 'a planned switchover', 'an old primary that keeps writing']),
   ...experimentsOf('three nodes', [], ['a server that is killed for 15 s']),
   ...experimentsOf(
     'PostgreSQL',

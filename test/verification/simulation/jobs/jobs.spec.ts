@@ -5,17 +5,17 @@ import { MUTATIONS, SCENARIOS } from './scenarios.js';
 
 const call = inPlainNode<typeof import('../run-scenario.js')>(new URL('../run-scenario.ts', import.meta.url));
 
-describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', () => {
-  it.each(HAS_TIME_LIMIT ? SCENARIOS.filter(({ hasVisitors }) => !hasVisitors) : SCENARIOS)(
-    'violates no invariant: $name',
-    async (scenario) => {
-      const { failed, grants } = await call('run', scenario.name, 1, 1);
-      expect(failed).toEqual([]);
-      expect(grants).toBeGreaterThan(1.5 * (scenario.hasLoops ? 60 : 365));
-    },
-  );
+/** The scenarios with loops have the daily jobs too, but not for a whole year. */
+const isSelected = ({ hasLoops }: { hasLoops?: true }) => !HAS_TIME_LIMIT || hasLoops;
 
-  it.each(MUTATIONS)('detects the mutation: $name', async (scenario) => {
+describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', () => {
+  it.each(SCENARIOS.filter(isSelected))('violates no invariant: $name', async (scenario) => {
+    const { failed, grants } = await call('run', scenario.name, 1, 1);
+    expect(failed).toEqual([]);
+    expect(grants).toBeGreaterThan(1.5 * (scenario.hasLoops ? 60 : 365));
+  });
+
+  it.each(MUTATIONS.filter(isSelected))('detects the mutation: $name', async (scenario) => {
     expect((await call('run', scenario.name, 1, 1)).failed).not.toEqual([]);
   });
 });
