@@ -99,7 +99,7 @@ export class LockCall implements Task {
       throw new LockShutdownError(keys[0]);
     }
     this.isNested = outer !== undefined;
-    this.#group = shutdown.add(this, outer?.group, shutdown.isStartingUp && !settings.isElection);
+    this.#group = shutdown.add(this, outer?.group, shutdown.isStartupWork && !settings.isElection);
     this.#openParts++;
     const startedAt = runtime.clock.monotonic();
     try {

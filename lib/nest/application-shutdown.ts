@@ -3,6 +3,7 @@ import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
+import { currentTick } from '../jobs/job.js';
 import type { Shutdown } from '../locks/shutdown/shutdown.js';
 import { OpenRequests } from './calls/open-requests.js';
 import { instancesOf } from './internals/container.js';
@@ -54,6 +55,7 @@ export class ApplicationShutdown {
       currentDelivery()?.usesLock();
     };
     shutdown.isCallerTooLate = () => currentDelivery()?.isTooLate ?? false;
+    shutdown.isScheduled = () => currentTick.getStore() !== undefined;
     if (timeoutMs === undefined) return;
     this.longestDelayMs = undefined;
     // The option promises that the signal of each call aborts.

@@ -33,6 +33,8 @@ export class Shutdown {
    * so the first step does not wait for it.
    */
   isStartingUp = false;
+  /** Whether the scheduler has started the running code. No hook ends such work, even if it begins during the startup. */
+  isScheduled: (() => boolean) | undefined = undefined;
   /** Returns the open request of the running code. Undefined without an HTTP server. */
   findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
   /** Called in the async context of each call for a lock, before anything else. */
@@ -55,6 +57,11 @@ export class Shutdown {
 
   get hasStarted(): boolean {
     return this.#timeoutMs !== undefined;
+  }
+
+  /** Whether the running code may belong to a startup hook of the application. */
+  get isStartupWork(): boolean {
+    return this.isStartingUp && !this.isScheduled?.();
   }
 
   get hasTasks(): boolean {

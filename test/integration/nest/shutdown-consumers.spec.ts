@@ -4,6 +4,7 @@ import { Controller, Global, Injectable, Module, type ModuleMetadata } from '@ne
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { ClientProxyFactory, MessagePattern, Transport } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
+import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { Queue } from 'bullmq';
@@ -167,6 +168,40 @@ describe('During a shutdown', () => {
     }
     await (await (await create({ providers: [Singleton] })).init()).close();
     expect(outcomes).toEqual([true, 'LockShutdownError']);
+  });
+
+  it.each([
+    ['a locked `@Cron` method', Cron('* * * * * *'), 'bill'],
+    ['a locked `@Interval` method', Interval(20), 'bill'],
+    ['a locked method that a `@Cron` method calls', Cron('* * * * * *'), 'callBill'],
+  ] as const)('the database stays open for %s that has begun during the startup', async (_, schedule, method) => {
+    const started = deferred();
+    const steps: string[] = [];
+    @Injectable()
+    class Billing {
+      @WithLock('billing')
+      async bill(): Promise<void> {
+        started.resolve();
+        await sleep(200);
+        steps.push('billed');
+      }
+
+      async callBill(): Promise<void> {
+        await this.bill();
+      }
+
+      onApplicationBootstrap(): Promise<void> {
+        return started.promise;
+      }
+
+      onModuleDestroy(): void {
+        steps.push('closed');
+      }
+    }
+    schedule(Billing.prototype, method, Object.getOwnPropertyDescriptor(Billing.prototype, method)!);
+    const app = await (await create({ imports: [ScheduleModule.forRoot()], providers: [Billing] })).init();
+    await app.close();
+    expect(steps.slice(0, 2)).toEqual(['billed', 'closed']);
   });
 
   it('the port stays open for an application that waits for its load balancer', async () => {

@@ -16,6 +16,7 @@ it(`loses and doubles no work while the oldest of three instances is replaced ${
   const ledger = new pg.Pool({ connectionString: postgres.url });
   const queue = new Queue('orders', { connection: { host: '127.0.0.1', port: redis.port } });
   const instances: { child: ChildProcess; url: string }[] = [];
+  let logs = '';
   let isDeploying = true;
   onTestFinished(async () => {
     isDeploying = false;
@@ -31,7 +32,7 @@ it(`loses and doubles no work while the oldest of three instances is replaced ${
   // Like a load balancer, the test still sends requests to an instance that shuts down.
   const stopOldest = async () => {
     expect(await instances[0]!.child.stop(90_000)).toEqual({ code: null, signal: 'SIGTERM' });
-    instances.shift();
+    logs += instances.shift()!.child.output;
   };
   let requests = 0;
   const post = (path: string) =>
@@ -67,6 +68,8 @@ it(`loses and doubles no work while the oldest of three instances is replaced ${
   const written = async (kind: string) =>
     (await ledger.query('SELECT id FROM ledger WHERE kind = $1', [kind])).rows.map(({ id }) => id as string).sort();
   const runs = await written('run');
+  // The log has the cause of a failed run, which the comparisons below can't show.
+  expect(logs).not.toContain('[Scheduler]');
   expect((await queue.getFailed()).map(({ failedReason }) => failedReason)).toEqual([]);
   expect(await written('order')).toEqual(orders);
   expect(await written('shipment')).toEqual(orders);
