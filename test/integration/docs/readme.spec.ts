@@ -1,4 +1,4 @@
-import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import nest11 from '../packed-package/applications/nest11-cjs/package.json' with { type: 'json' };
@@ -7,12 +7,6 @@ import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('README.md');
-// The unit test of the README defines its tests when it is loaded.
-await snippets.write();
-
-// These examples define tests.
-afterEach(() => void jest.restoreAllMocks());
-await snippets.claim("from 'vitest'").load();
 
 it('The README names the version of the scheduler that is tested with Nest 11 under Jest', () => {
   const [major] = nest11.dependencies['@nestjs/schedule'].split('.');
@@ -20,6 +14,7 @@ it('The README names the version of the scheduler that is tested with Nest 11 un
 });
 
 describe('the snippets of the README', () => {
+  beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
   firstExample(snippets);

@@ -5,17 +5,19 @@ import { Test } from '@nestjs/testing';
 import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
 import pg from 'pg';
+import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
+import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
-it('The page on scheduled jobs shows a job that can be repeated, and its test', async () => {
-  const snippets = new Snippets('docs/scheduled-jobs.md');
+it('The page on billing shows a job that can be repeated, and its test', async () => {
+  const snippets = new Snippets('docs/billing.md');
   const [server] = await Promise.all([PostgresServer.start(), snippets.write()]);
   const pool = new pg.Pool({ connectionString: (process.env.DATABASE_URL = server.url) });
-  await pool.query(
-    `${fencingSchemaSql()} CREATE TABLE customers AS SELECT 1 AS id; CREATE TABLE invoices (customer int, period timestamptz)`,
-  );
+  const [tables] = codeBlocks(snippets.text, 'sql');
+  expect(tables!.code).toContain(fencingSchemaSql().trim());
+  await pool.query(`${tables!.code} INSERT INTO customers VALUES (1)`);
   const { BillingService } = await snippets.claim('class BillingService').load<any>();
   const { billTwice } = await snippets.claim('billTwice').load<any>();
   const app = await Test.createTestingModule({
@@ -46,7 +48,7 @@ it('The page on scheduled jobs shows a job that can be repeated, and its test', 
 });
 
 async function startReports() {
-  const snippets = new Snippets('docs/scheduled-jobs.md');
+  const snippets = new Snippets('docs/tenant-jobs.md');
   await snippets.write();
   const { ReportsService } = await snippets.claim('class ReportsService').load<any>();
   const log = jest.spyOn(console, 'log').mockReturnValue();
@@ -59,7 +61,7 @@ async function startReports() {
   return { app, log, reports: app.get(ReportsService) };
 }
 
-it('The page on scheduled jobs shows a schedule from the configuration that is caught up', async () => {
+it('The page on tenants shows a schedule from the configuration that is caught up', async () => {
   const { app, log } = await startReports();
   await app.get(TestLocks).catchUp('ReportsService.send', '2d', { caller: 'reports' });
   expect(log.mock.calls.flat()).toEqual(
@@ -69,7 +71,7 @@ it('The page on scheduled jobs shows a schedule from the configuration that is c
   );
 });
 
-it('The page on scheduled jobs shows a loop that finishes the other tenants, and reports each one that fails', async () => {
+it('The page on tenants shows a loop that finishes the other tenants, and reports each one that fails', async () => {
   const { app, log, reports } = await startReports();
   const errors = jest.spyOn(Logger, 'error').mockReturnValue();
   onTestFinished(async () => errors.mockRestore());
@@ -87,4 +89,36 @@ it('The page on scheduled jobs shows a loop that finishes the other tenants, and
     'report:west failed',
   ]);
   expect(errors.mock.calls.flat()).toEqual(['east', 'west'].map((tenant) => expect.stringContaining(tenant)));
+});
+
+async function startExample(name: string) {
+  const snippets = new Snippets('docs/scheduled-jobs.md');
+  await snippets.write();
+  const { [name]: Service } = await snippets.claim(`class ${name}`).load<any>();
+  const log = jest.spyOn(console, 'log').mockReturnValue();
+  const app = await Test.createTestingModule({
+    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot()],
+    providers: [Service],
+  }).compile();
+  onTestFinished(() => Promise.all([app.close(), snippets.remove()]).then(() => log.mockRestore()));
+  await app.enableShutdownHooks().init();
+  return { app, log, service: app.get(Service) };
+}
+
+it('The page on scheduled jobs shows a cleanup without options that runs once each night', async () => {
+  const { app, log, service } = await startExample('CleanupService');
+  for (const day of ['01', '01', '02']) {
+    await app.get(TestLocks).runScheduled(`2027-01-${day}T02:00Z`, () => service.clean());
+  }
+  expect(log).toHaveBeenCalledTimes(2);
+});
+
+it('The page on scheduled jobs shows a report that runs again for an earlier day', async () => {
+  const { app, log } = await startExample('ReportService');
+  const locks = app.get(LockManager);
+  const at = new Date(Date.now() - 4 * 86_400_000);
+  at.setUTCHours(6, 0, 0, 0);
+  await eventually(async () => expect(await locks.jobs()).toHaveLength(1));
+  await locks.retryJob('ReportService.send', { at });
+  await eventually(() => expect(log).toHaveBeenCalledWith(`Report for ${at.toISOString()}`));
 });

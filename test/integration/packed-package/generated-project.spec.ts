@@ -28,12 +28,12 @@ describe('A project that the latest `nest new` generates, after the first steps 
     folder = join(applications, 'shop');
 
     const readme = await readFile(join(root, 'README.md'), 'utf8');
-    const [example, unitTest] = codeBlocks(readme, 'ts').filter(({ code }) =>
-      /BillingService|billing\.service/.test(code),
-    );
+    const guide = await readFile(join(root, 'docs/get-started.md'), 'utf8');
+    const [example] = codeBlocks(readme, 'ts');
+    const unitTest = codeBlocks(guide, 'ts').find(({ code }) => code.includes("from 'vitest'"));
     const [appModule] = codeBlocks(readme, 'diff');
     const [e2eTest] = codeBlocks(await readFile(join(root, 'docs/testing.md'), 'utf8'), 'diff');
-    const [, hooks = ''] = /`(app\.enableShutdownHooks\(\);)`/.exec(readme) ?? [];
+    const [hooks = ''] = /app\.enableShutdownHooks\(\);/.exec(guide) ?? [];
     const [install] = codeBlocks(readme, 'sh');
     await writeFile(join(folder, 'src/billing.service.ts'), example!.code);
     await writeFile(join(folder, 'src/billing.service.spec.ts'), unitTest!.code);

@@ -37,7 +37,7 @@ const STORES: [string, number][] = [
 it.each(IS_THOROUGH ? STORES : STORES.slice(0, 1))(
   `${RUNS} billing runs under SIGKILL and SIGTERM leave one invoice for each customer and period, on %s`,
   async (_, nodeCount) => {
-    const snippets = new Snippets('docs/scheduled-jobs.md');
+    const snippets = new Snippets('docs/billing.md');
     const [redis, postgres] = await Promise.all([startRedisNodes(nodeCount), PostgresServer.start(), snippets.write()]);
     const nodes = redis.map(({ url }) => url);
     const operator = new LockManager(await openStore(nodeCount > 0 ? { nodes } : { postgres: postgres.url }));
