@@ -1,7 +1,14 @@
 /**
  * `npm run bench -- [--smoke | --write] [--json] [--only <name> | --against <folder>] [--rounds <factor>]`, or
  * `--render`.
- * Starts its own servers. docs/benchmarks.md explains the options and the results.
+ *
+ * - `--write` updates results.json, docs/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
+ * - `--smoke` only checks that the scenarios run, and `--json` prints the tables as JSON.
+ * - `--rounds 3` triples the number of rounds.
+ * - `--against` compares free locks and hand-offs with those of another built clone.
+ *
+ * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
+ * without a network.
  */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';

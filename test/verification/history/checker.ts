@@ -130,6 +130,8 @@ export class Hold {
  * Checks whether a history is linearizable: whether a fenced mutex with leases can explain it. That mutex has at most one holder at a time, grants rising tokens, and frees the key when the
  * holder releases it or the lease is over. Each operation takes effect at some time between its call and its reply.
  *
+ * A lease starts before the request, as its holder calculates it. Only the holder can renew and release, and every reported loss and every refusal needs a reason in the history.
+ *
  * In general, a search for these times has to try all orders of the operations. Here the tokens determine the order of the holders. So it is enough to start and end each hold as early as possible,
  * and to check whether the next one can still start in time.
  *

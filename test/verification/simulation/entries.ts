@@ -1,3 +1,28 @@
+/*
+ * The invariants of the simulations. All but the campaign `tokens` run the real lock manager.
+ *
+ * - Two leases of a key are never valid at the same time, as their holders calculate them, if the speeds of the clocks
+ *   differ by at most 1 %. A paused process still relies on its lock.
+ * - A key has at most as many holders as slots, also while instances use different numbers.
+ * - An exclusive holder has no other holder beside it.
+ * - `onLeadershipLost` runs once for each leadership, and has ended before the next leader starts, unless the lock was lost.
+ * - A lease never becomes valid again after another attempt got the key.
+ * - Tokens rise, whatever the clocks show. Only after data loss do they depend on wall clocks.
+ * - The signal aborts at the end of the lease, or a few ms later. After a suspension or a change of the wall clock, it
+ *   aborts within a second.
+ * - Work with `once` is not granted again after its completion was confirmed, while a majority of the nodes has its mark.
+ *   Failed work does not count as done.
+ * - At most one process resumes a ticket, and none after the key was granted to another attempt.
+ * - Each scheduled time, and each tenant of a loop, is completed or reported. A run that is marked as done does not start
+ *   again, `catchUp` keeps to its attempts, and each start that a warning promises comes or is withdrawn.
+ * - Every call ends within its limit. Pauses of the process don't count.
+ * - No timer, no listener, and no key beyond its ttl is left. Nothing renews a lock after its release.
+ *
+ * The guarantees exclude two combinations of faults, so no run contains them: a suspended machine whose wall clock is set
+ * back, and changes of wall clocks together with data loss.
+ *
+ * No known seed needs the rule that locks migrate only in their own epoch, so a test on a real PostgreSQL checks it.
+ */
 import type { Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';

@@ -9,7 +9,7 @@ export type LimitName =
   | 'recovery' // next grant ≤ 100 ms after the fault
   | 'quarantine' // next grant ≤ the quarantine + 0.5 s after the fault
   | 'renewal' // notified within one renewal interval, overlap 0
-  | 'minority' // throughput ≥ 80 % of the baseline, releases ≤ 50 ms
+  | 'minority' // throughput ≥ 80 % of the baseline, 95 of 100 releases ≤ 50 ms
   | 'kill' // next grant ≤ 0.1 s after the server frees the key
   | 'immediate' // notified ≤ 50 ms after the fault, overlap ≤ 20 ms
   | 'notified by renewal' // like renewal, but two holders are possible
@@ -29,7 +29,8 @@ const DRIFT_MS = TTL_MS * 0.01 + 2;
 const RENEWAL_MS = TTL_MS / 3;
 
 /**
- * The delay of timers on two cores that run four workers, the servers and the proxies.
+ * The delay of timers on two cores that run four workers, the servers and the proxies. It extends the limits that depend
+ * on timers or replies, but not those for two holders.
  */
 export const MARGIN_MS = 30;
 

@@ -31,6 +31,16 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
  * the results and renders docs/reliability.md, `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
+ *
+ * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
+ * its own proxies, which can delay, drop and reset connections. Times in which a process is paused or its event loop is
+ * blocked don't count as times with two holders.
+ *
+ * To add a store:
+ * 1. If it has its own servers, start them in `CLUSTERS` in clusters.ts. The faults of clusters then apply to them.
+ * 2. Open the store in adapters/ours.ts, and add it to `ADAPTERS` in adapters.ts.
+ * 3. Try it with `npm run faults -- --with <id>`.
+ * 4. Add its id to `STORES` or `CLUSTERS` in page.ts, and run `npm run faults -- --peers --write --resume`.
  */
 const flag = { type: 'boolean', default: false } as const;
 const many = { type: 'string', multiple: true, default: [] as string[] } as const;
