@@ -13,7 +13,11 @@
  *    that only PostgreSQL has on Redis as well.
  * 4. BOTH → REDIS, when Redis has all locks.
  *
- * DRAINING can also return to REDIS, and BOTH to POSTGRES.
+ * DRAINING can also return to REDIS, and BOTH to POSTGRES. After the latter, all holders already have their advisory lock.
+ * Their next renewal marks it as a lock that only PostgreSQL has, or fails.
+ *
+ * NOTIFY tells the other instances of each change at once. An instance that reads the state only after two changes reports
+ * only the second one.
  */
 import { Deadline, now, withClockDrift, validityMs } from '../../common/deadline.js';
 import { messageOf } from '../../common/redact.js';

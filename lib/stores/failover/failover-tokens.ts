@@ -12,6 +12,11 @@ const COPY_TTL_MS = 5000;
 /**
  * Keeps the tokens of each key rising when the other store takes over. The floor and the ceiling do that for all keys
  * at once. A token from the future would move all keys with them, so it is written to the other store for its own key.
+ * In REDIS, its grant counts only after PostgreSQL has stored it, in the same epoch. Before the change back to REDIS, an
+ * instance raises the fence of each such key on Redis, and the floor leaves out only the keys for which it has done that.
+ *
+ * After that change, the tokens of Redis stay as far ahead of the clock as the floor was. So they still rise if a Redis
+ * server loses its data.
  */
 export class FailoverTokens {
   constructor(

@@ -1,4 +1,10 @@
-/** `npm run faults:failover [-- --only <part of a name>] [--mutation <name>]`. The exit code is 1 if a scenario found a violation. */
+/**
+ * `npm run faults:failover [-- --only <part of a name>] [--mutation <name>]`. The exit code is 1 if a scenario found a violation.
+ *
+ * Three processes compete for four keys on three Redis nodes and a PostgreSQL, with shortened timeouts, and increment
+ * counters with guarded writes. Each scenario kills, freezes or disconnects a store, for all instances or for some.
+ * The scenarios detect each mutation except `no-confirmation`, which needs a pause of the right length.
+ */
 import { parseArgs } from 'node:util';
 import { LabServers } from '../lab-servers.js';
 import { runScenario, type ScenarioResult } from './run-scenario.js';
