@@ -1,7 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { DynamicModule } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { LockManager } from 'nestjs-fenced-lock';
 import { connectPostgres, schemaSql } from 'nestjs-fenced-lock/postgres';
+import pg from 'pg';
 import { toMs } from '../../../lib/common/duration.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
+import { eventually } from '../../support/eventually.js';
+import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';
@@ -48,9 +54,36 @@ describe('docs/postgres.md', () => {
     await checkLocksModule(snippets, openOther, afterwards);
   });
 
-  it('shows a store for a proxy in transaction mode', async () => {
-    const { store } = await snippets.claim("mode: 'transaction'").load<{ store: object }>();
-    expect(store).toHaveProperty('open');
+  it('shows a module for a transaction pool, whose five locks occupy five backends and let VACUUM work', async () => {
+    const server = await PostgresServer.start();
+    afterwards(() => server.stop());
+    const pool = await PgBouncer.start({ target: server, poolMode: 'transaction', poolSize: 6 });
+    afterwards(() => pool.stop());
+    const admin = new pg.Client(server.url);
+    await admin.connect();
+    afterwards(() => admin.end());
+    process.env['DATABASE_URL'] = pool.url;
+    const { locksModule } = await snippets.claim("mode: 'transaction'").load<{ locksModule: DynamicModule }>();
+    const app = await Test.createTestingModule({ imports: [locksModule] }).compile();
+    afterwards(() => app.close());
+    const locks = app.get(LockManager);
+
+    const held = await Promise.all([1, 2, 3, 4, 5].map((id) => locks.acquire(`order:${id}`)));
+    await expect(locks.acquire('order:6')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    const waiting = locks.acquire('order:6', { wait: '30s' });
+
+    await admin.query('create table dead as select generate_series(1, 1000)');
+    await admin.query('delete from dead');
+    await eventually(async () => {
+      await admin.query('vacuum dead');
+      const { rows } = await admin.query(`
+        select pg_relation_size('dead')::int as bytes, count(*)::int as backends
+        from pg_stat_activity where state = 'idle in transaction'`);
+      expect(rows).toEqual([{ bytes: 0, backends: 5 }]);
+    });
+
+    for (const lock of held) expect(await lock.release()).toBe(true);
+    expect(await (await waiting).release()).toBe(true);
   });
 
   it('has a test for each example', () => {

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import type { DynamicModule, Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
 import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
@@ -29,8 +30,11 @@ describe('docs/redis.md', () => {
     expect(commands.map((name) => name.replace('\\|', '|')).sort()).toEqual([...given].sort());
   });
 
-  async function expectLocking(module: new () => object): Promise<LockManager> {
-    const app = await NestFactory.createApplicationContext(module, { logger: false });
+  async function expectLocking(module: Type | DynamicModule): Promise<LockManager> {
+    const app = await NestFactory.createApplicationContext(
+      { module: class AppModule {}, imports: [module] },
+      { logger: false },
+    );
     afterwards(() => app.close());
     const locks = app.get(LockManager);
     const lock = await locks.acquire('job:billing');
@@ -57,21 +61,19 @@ describe('docs/redis.md', () => {
     jest
       .spyOn(DistributedLockModule, 'forRoot')
       .mockImplementationOnce((options) => forRoot({ ...options, nodeTimeout: '2s' }));
-    const { RedlockModule } = await snippets.claim('class RedlockModule').load<{ RedlockModule: new () => object }>();
-    await expect(expectLocking(RedlockModule)).rejects.toThrow(/quarantine/);
+    const { locksModule } = await snippets.claim('REDIS_URLS').load<{ locksModule: DynamicModule }>();
+    await expect(expectLocking(locksModule)).rejects.toThrow(/quarantine/);
     await Promise.all(servers.map((server) => on(server, (redis) => redis.set('lock:marker', '1'))));
     await servers[0]!.kill();
-    await expectLocking(RedlockModule);
+    await expectLocking(locksModule);
   });
 
   it('shows a module whose locks are on the replica before they count', async () => {
     const group = await RedisReplicas.start();
     afterwards(() => group.stop());
-    Object.assign(process.env, { REDIS_URL: group.url, REDIS_REPLICAS: '1' });
-    const { ReplicatedLocksModule } = await snippets
-      .claim('class ReplicatedLocksModule')
-      .load<{ ReplicatedLocksModule: new () => object }>();
-    const locks = await expectLocking(ReplicatedLocksModule);
+    process.env['REDIS_URL'] = group.url;
+    const { locksModule } = await snippets.claim('replicas: 1').load<{ locksModule: DynamicModule }>();
+    const locks = await expectLocking(locksModule);
     await group.replica.kill();
     await expect(locks.acquire('job:billing')).rejects.toThrow(/no replica has acknowledged/);
   });
@@ -84,10 +86,8 @@ describe('docs/redis.md', () => {
       SENTINEL_PORT: String(sentinel.port),
       REDIS_PASSWORD: 'secret',
     });
-    const { SentinelLocksModule } = await snippets
-      .claim('class SentinelLocksModule')
-      .load<{ SentinelLocksModule: new () => object }>();
-    const locks = await expectLocking(SentinelLocksModule);
+    const { locksModule } = await snippets.claim('sentinels').load<{ locksModule: DynamicModule }>();
+    const locks = await expectLocking(locksModule);
     await using lock = await locks.acquire('job:long', { ttl: '60s' });
     await sentinel.failOver();
     const { port } = await sentinel.primary();
@@ -100,22 +100,20 @@ describe('docs/redis.md', () => {
   it('shows a module that uses Redis Cluster', async () => {
     const cluster = await RedisCluster.start();
     afterwards(() => cluster.stop());
-    process.env['REDIS_CLUSTER'] = cluster.servers.map(({ port }) => `127.0.0.1:${port}`).join(',');
-    const { ClusterLocksModule, cluster: client } = await snippets
-      .claim('class ClusterLocksModule')
-      .load<{ ClusterLocksModule: new () => object; cluster: Cluster }>();
+    process.env['REDIS_CLUSTER_URLS'] = cluster.servers.map(({ port }) => `redis://127.0.0.1:${port}`).join(',');
+    const { locksModule, cluster: client } = await snippets
+      .claim('new Cluster')
+      .load<{ locksModule: DynamicModule; cluster: Cluster }>();
     afterwards(async () => client.disconnect());
-    await expectLocking(ClusterLocksModule);
+    await expectLocking(locksModule);
   }, 60_000);
 
   it('shows a module that uses the connection options of a client of node-redis', async () => {
     const server = await RedisServer.start();
     afterwards(() => server.stop());
     process.env['REDIS_URL'] = server.url;
-    const { NodeRedisLocksModule } = await snippets
-      .claim('class NodeRedisLocksModule')
-      .load<{ NodeRedisLocksModule: new () => object }>();
-    await expectLocking(NodeRedisLocksModule);
+    const { locksModule } = await snippets.claim('createClient').load<{ locksModule: DynamicModule }>();
+    await expectLocking(locksModule);
     expect(await on(server, (redis) => redis.exists('lock:{job:billing}:fence'))).toBe(1);
   });
 

@@ -108,7 +108,7 @@ export async function whenReadyForLocks(
 
 /**
  * A backend that waits for the standby doesn't notice that its client has left. If each new session tried to write, they
- * would soon take all connections of the server.
+ * would soon take all connections of the server. Those that already wait keep their keys until the standby is back.
  */
 async function refuseBlockedCommits(session: Session, { timeoutMs }: PostgresSettings): Promise<void> {
   const blocked = await queryIfOffered(session, FIND_BLOCKED_COMMITS, [timeoutMs / 2]);

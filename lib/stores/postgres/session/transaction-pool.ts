@@ -125,7 +125,10 @@ export class TransactionPool {
   }
 }
 
-/** An open transaction, which holds one lock until it ends. */
+/**
+ * An open transaction, which holds one lock until it ends. It doesn't hold up VACUUM, because each write is committed at
+ * once, and READ COMMITTED keeps no snapshot beyond the next ping.
+ */
 export class LockTransaction {
   /** Called once if the connection is lost, and the lock with it. */
   onLost: (() => void) | undefined;

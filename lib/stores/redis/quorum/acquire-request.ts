@@ -15,6 +15,9 @@ const MISSED_RENEWAL_MS = 1000;
  *    becomes the fencing token.
  * 2. If fewer than a majority have this token, a second round writes it to the nodes with a lower one (`raiseFence`).
  * 3. If the attempt fails, each grant is undone, also one that arrives late.
+ *
+ * An attempt needs only the fastest majority. If two attempts each get some of the fast nodes, both wait for a slow one,
+ * at most until its timeout.
  */
 export class AcquireRequest extends QuorumRequest<AcquireResult> {
   /** `granted`: a majority granted the key, but the second round may still fail. */
