@@ -17,6 +17,7 @@ const MOST_PAST_TIMES = 5;
 const MOST_PAST_TIMES_WITH_BACKLOG = 12;
 const MOST_FUTURE_TIMES = 3;
 const MOST_CALLS = 5;
+/** So many runs with different keys for one scheduled time are reported and repeated separately. */
 const MOST_KEYS = 5;
 /** Stands for the calls for which the record has no room. */
 export const FURTHER_CALLS = '…';

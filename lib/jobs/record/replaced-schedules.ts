@@ -15,6 +15,16 @@ import {
 /*
  * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
  * them is in charge: the one with the last run, or before the first run, the one that was registered first.
+ *
+ * Each instance confirms its schedule when it starts, and then once a minute. Earlier releases confirm nothing. The
+ * schedule that was confirmed last is the current one. A schedule that returns after an absence has missed times:
+ * - If it is in charge, its return is a rollback, and it catches them up.
+ * - If it is still the current one, no instance has confirmed another schedule since it left. That looks like a restart
+ *   after a deployment, so it catches them up too, even if it belongs to a withdrawn canary.
+ * - Otherwise it was replaced, and only reports them.
+ *
+ * If one deployment changes the schedule and switches the job off, it can also be a developer's machine with other
+ * settings. So an earlier schedule that returns reports the times in between, but does not catch them up.
  */
 
 /** An instance has checked its jobs within this time after its start. */

@@ -123,6 +123,7 @@ export class MethodSteps implements RunSteps {
     const decoratorEnded = state === 'failed' && job.isWrapped ? scope?.ended : undefined;
     if (!decoratorEnded) return this.#update(end);
     // A failure is final only when the decorator has given up. Its next execution has a higher token, and replaces both.
+    // If the decorator waits for longer than the lease, the error is reported anyway.
     const pending = { ...entry, aliveUntil: history.now + RUN_LEASE_MS };
     const written = this.#update((record, now) => ended(record, pending, state, now));
     void decoratorEnded.then(() => this.#update(end)).then(() => monitor.changed(job));
@@ -148,6 +149,7 @@ export class MethodSteps implements RunSteps {
     return this.jobs.ownJobs.scheduled(this.call.job, this.call.tick.schedule);
   }
 
+  /** If the store is slow, the run uses the record from the last check, and so can miss a pause that has just begun. */
   async #readRecord(time: number): Promise<void> {
     const { context, history, records } = this.jobs;
     const { job, tick } = this.call;
