@@ -10,8 +10,11 @@ import type { Statement } from './session/session.js';
 
 type Query = (key: string, statement: Statement, values: readonly unknown[]) => Promise<readonly Row[]>;
 
-/** The logs of the archive are rows of the same table, so that it needs no migration and no further rights. */
-const ARCHIVE_PREFIX = '%archive ';
+/**
+ * The logs of the archive are rows of the same table, so that it needs no migration and no further rights.
+ * Their names have no space, because an earlier release parses each row with one as the events of a job.
+ */
+const ARCHIVE_PREFIX = '%archive:';
 const ROWS_PER_PAGE = 100;
 
 const EXPIRY = "clock_timestamp() + $3::float8 * interval '1 ms'";

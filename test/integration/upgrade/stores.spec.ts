@@ -14,6 +14,12 @@ const DIRECTIONS = [
   ['new', 'old'],
 ] as const;
 
+/** The runs of one instance. All instances are in this process, so only the time tells them apart. */
+interface JobRuns {
+  readonly job: string;
+  readonly since: Date;
+}
+
 describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
   describe.each(storesOf(release))('on $name', (store) => {
     const apps = new Set<INestApplicationContext>();
@@ -22,6 +28,7 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
     let locks: Record<'old' | 'new', LockManager>;
     let heldDuringUpgrade: Lock;
     let ticket: string;
+    let runsBefore: JobRuns;
 
     async function start(version: Version, { imports = [], providers = [] }: ModuleMetadata = {}) {
       const lockModule = version.DistributedLockModule.forRoot(deployment.options(version));
@@ -30,24 +37,26 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       return { locks: app.get(version.LockManager), close: () => app.close().then(() => apps.delete(app)) };
     }
 
-    /** Runs a cron job in another instance, and returns its name. */
-    async function runJob(version: Version, name: string): Promise<string> {
+    /** Runs a cron job in another instance, until one of its runs there is recorded. */
+    async function runJob(version: Version, name: string): Promise<JobRuns> {
       class Jobs {
         @Cron('* * * * * *')
         @version.WithLock(`job:${name}`)
         async run(): Promise<void> {}
       }
       Object.defineProperty(Jobs, 'name', { value: name });
+      const runs = { job: `${name}.run`, since: new Date() };
       const instance = await start(version, { imports: [ScheduleModule.forRoot()], providers: [Jobs] });
       // `cron` can start a run during the startup, which the release does not record.
-      await eventually(() => expectSuccess(instance.locks, `${name}.run`), PATIENT);
+      await eventually(() => expectSuccess(instance.locks, runs), PATIENT);
       await instance.close();
-      return `${name}.run`;
+      return runs;
     }
 
-    async function expectSuccess(reader: LockManager, job: string): Promise<void> {
+    async function expectSuccess(reader: LockManager, { job, since }: JobRuns): Promise<void> {
       const status = (await reader.jobs()).find(({ name }) => name === job);
-      expect(status?.runs).toContainEqual(expect.objectContaining({ result: 'done', pid: process.pid }));
+      const runs = status?.runs.filter(({ startedAt }) => startedAt >= since);
+      expect(runs).toContainEqual(expect.objectContaining({ result: 'done', pid: process.pid }));
     }
 
     async function expectHandOver(from: LockManager, to: LockManager, key: string): Promise<void> {
@@ -68,7 +77,7 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       const { locks: old } = await start(versions.old);
       heldDuringUpgrade = await old.acquire('held', WAIT);
       if (store.features.includes('marks')) await old.withLock('import', { once: 'before' }, () => undefined);
-      if (store.features.includes('history')) await runJob(versions.old, 'Before');
+      if (store.features.includes('history')) runsBefore = await runJob(versions.old, 'Before');
       if (store.features.includes('tickets')) ticket = await (await old.acquire('export')).transfer({ within: '5m' });
       locks = { old, new: (await start(today)).locks };
     }, 120_000);
@@ -148,10 +157,9 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
 
     if (store.features.includes('history')) {
       it('reads the job history of the other version', async () => {
-        await expectSuccess(locks.new, 'Before.run');
+        await expectSuccess(locks.new, runsBefore);
         // In an archive, only the runs of a job that the release has had are copied for it.
-        const job = await runJob(today, 'Before');
-        await expectSuccess(locks.old, job);
+        await expectSuccess(locks.old, await runJob(today, 'Before'));
         await expectSuccess(locks.new, await runJob(today, 'After'));
       });
     }
