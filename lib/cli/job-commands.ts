@@ -138,6 +138,7 @@ export async function jobs(locks: LockManager, args: CliArguments, print: (text:
   const byName = new Map(statuses.map((status) => [status.name, status]));
   const shown = found.map((job) => {
     const status = byName.get(job.name) ?? job;
+    // This process has no jobs, so it can't tell whether an instance is about to start a run that is still owed.
     const needsAction = job.needsAction || job.hanging !== undefined;
     return { ...status, state: describeState(job), needsAction, reports: reportsOf(status, flags) };
   });

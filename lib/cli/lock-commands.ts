@@ -106,6 +106,7 @@ function isFree({ locked, owner, readers }: LockInfo): boolean {
   return !locked && owner === undefined && readers === undefined;
 }
 
+/** `kept by minHold`: the lock was released, but its `minHold` is not over. `not held`: only a minority of the nodes has it. */
 function formatHolder({ pod, pid, owner, released, inTransfer, locked, readers }: LockInfo): string {
   const unnamed = readers === undefined ? toPrintable(owner ?? UNKNOWN) : describeReaders(readers);
   const name = pod === undefined ? unnamed : `${pod} (${pid})`;

@@ -17,7 +17,7 @@ export interface LockDashboardOptions {
    * because a website can point its own host name at this server, and then read the dashboard through an operator's browser.
    */
   readonly hosts?: readonly string[];
-  /** Allows viewers to release the locks of other processes. Until these notice it, two processes can do the same work. Also allows them to repeat, resolve and forget jobs. Requires `guards`. Default false. */
+  /** Allows viewers to release the locks of other processes. Until these notice it, two processes can do the same work. Also allows them to repeat, resolve, pause and forget jobs. Requires `guards`. Default false. */
   readonly release?: boolean;
   /** The name of the lock manager, as in `forRoot({ name })`. Default: the manager without a name. */
   readonly manager?: string;
