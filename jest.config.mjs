@@ -1,15 +1,11 @@
 import { availableParallelism } from 'node:os';
 import { swcOptions } from './test/support/swc-options.mjs';
-import { BEYOND_TIME_LIMIT, HAS_TIME_LIMIT, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
+import { allIfThorough, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
 /** @type {import('jest').Config} */
 const common = {
   roots: ['<rootDir>/lib', '<rootDir>/test'],
   modulePathIgnorePatterns: ['/packed-package/applications/'],
-  testPathIgnorePatterns: [
-    '/node_modules/',
-    ...(HAS_TIME_LIMIT ? BEYOND_TIME_LIMIT : []).map((file) => `/test/${file}[.]spec[.]ts$`),
-  ],
   testEnvironment: './test/support/jest/environment.mjs',
   extensionsToTreatAsEsm: ['.ts', '.tsx'],
   resolver: './test/support/jest/resolver.cjs',
@@ -45,6 +41,12 @@ const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
 const NEST = 'integration/nest/*';
 const DOCS = 'integration/docs/*';
 const PACKED = 'integration/packed-package/*';
+const LEAST_USER = [
+  'integration/nest/module',
+  'integration/nest/{http,providers,schedule,shutdown}*',
+  'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
+  'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
+];
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
@@ -82,17 +84,6 @@ export default {
         setupFiles: ['./test/support/instrumented-nest.ts'],
       }),
     ),
-    project(
-      'least-user',
-      [
-        'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
-        'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
-        'integration/nest/{http,module,providers,schedule,shutdown}*',
-      ],
-      {
-        testEnvironmentOptions: { env: { LOCKS_USER: 'least' } },
-        ...(HAS_TIME_LIMIT && { testMatch: ['**/test/integration/nest/module.spec.ts'] }),
-      },
-    ),
+    project('least-user', allIfThorough(LEAST_USER), { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } }),
   ],
 };

@@ -8,7 +8,7 @@ import type { Exit, ManagedProcess } from '../support/managed-process.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
 import { startTypeScript } from '../support/child-process.js';
-import { HAS_TIME_LIMIT } from '../support/thorough.mjs';
+import { IS_THOROUGH } from '../support/thorough.mjs';
 
 /** How long a test waits for a line of the demo. */
 const LIMIT_MS = 600_000;
@@ -105,7 +105,7 @@ describe('the demo of the sample', () => {
   });
 
   // Each further test starts the whole demo again. `.ci/run` starts it with the memory store in a step of its own.
-  if (HAS_TIME_LIMIT) return;
+  if (!IS_THOROUGH) return;
 
   it('runs in one process with the memory store, and finds no work done twice', async () => {
     const once = await run(['--once']);

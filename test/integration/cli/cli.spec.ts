@@ -9,6 +9,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { CliRun } from './cli-run.js';
 import { releaseAndShutDown } from '../../support/shut-down.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 
 const WORK = 'test/integration/cli/fixtures/work.mjs';
 const NO_LOCKS = 'No locks. If the application has a namespace, give --namespace.\n';
@@ -33,7 +34,7 @@ async function cli(args: string[], env: Record<string, string> = {}): Promise<{ 
 }
 
 describe('The command line with one Redis node', () => testCommands(1));
-describe('The command line with three Redis nodes', () => testCommands(3));
+if (IS_THOROUGH) describe('The command line with three Redis nodes', () => testCommands(3));
 
 function testCommands(count: number): void {
   let servers: RedisServer[] = [];

@@ -2,14 +2,14 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { inPlainNode } from '../../support/plain-node.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { HAS_TIME_LIMIT } from '../../support/thorough.mjs';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { installLibraries } from './application.js';
 import { checksOf } from './differential/guard-checks.js';
 import type { Server } from './differential/subject.js';
 import { programsOf, runsOn, SUBJECTS } from './differential/subjects.js';
 import { startMongoReplicaSet, startMysql, type Database } from './servers.js';
 
-const VERSIONS = HAS_TIME_LIMIT ? ['current'] : ['current', 'previous'];
+const VERSIONS = allIfThorough(['current', 'previous']);
 /** The programs that must fail. Otherwise two runs that both fail by mistake would count as equal. */
 const FAILING = /^an error|^a duplicate key|^a record that is not found|^`rollback\(\)`/;
 

@@ -15,13 +15,16 @@ describe('a CommonJS application with Nest 11', () => {
     await app.node('dist-webpack/main.js');
   });
 
+  it('locks when Jest installs fake timers before it loads the package', () =>
+    app.tool('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
+
+  // The applications with Nest 10 and 12 always run these.
+  if (!IS_THOROUGH) return;
+
   it('passes the tests of test/integration/nest under Jest with ts-jest', async () => {
     const files = await copyTests(app, NEST_TESTS, 'src/nest', toCommonJsJest);
     expect(await runJest(app)).toEqual({ passedFiles: files.sort(), skippedTests: [] });
   });
 
-  it('locks when Jest installs fake timers before it loads the package', () =>
-    app.tool('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
-
-  if (IS_THOROUGH) testOtherNodeVersions(app);
+  testOtherNodeVersions(app);
 });

@@ -1,4 +1,5 @@
 import { expect, it } from '@jest/globals';
+import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 import type { Application } from './application.js';
 import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
 
@@ -26,6 +27,9 @@ export function testNestApplication(app: Application, resolutions: Readonly<Reco
     expect(await app.cli('ls', ...node)).toMatch(/^No locks\./);
   });
 
+  // package.spec.ts always checks the types of the tarball under each resolution, but without an application.
+  if (!IS_THOROUGH) return;
+
   it.each(Object.entries(resolutions))('finds the types with moduleResolution %s', async (moduleResolution, module) => {
     await app.tsc('-p', 'tsconfig.types.json', '--module', module, '--moduleResolution', moduleResolution);
   });
@@ -39,7 +43,7 @@ export function testRedisClientTypes(app: Application): void {
 
 /** Runs programs that `testNestApplication` has compiled and run with the current version of Node. */
 export function testOtherNodeVersions(app: Application, ...programs: string[][]): void {
-  it.each(OTHER_NODE_VERSIONS)('runs on Node %s', async (version) => {
+  it.each(allIfThorough(OTHER_NODE_VERSIONS.toReversed()))('runs on Node %s', async (version) => {
     const node = await installNode(version, `${app.folder}/node-${version}`);
     for (const program of [['identity.cjs'], ['dist/main.js'], ['redis.cjs'], ...programs]) {
       await app.run(node, ...program);

@@ -10,6 +10,7 @@ import { eventually } from '../../support/eventually.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
 const lab = new RedisFixture();
 let cluster: RedisCluster;
@@ -131,13 +132,15 @@ describe('A Cluster', () => {
   });
 });
 
-describe.each<[string, (of: RedisCluster) => RedisNodeEntry]>([
+const CLIENTS: [string, (of: RedisCluster) => RedisNodeEntry][] = [
   ['ioredis', (of) => client(of)],
   ...Object.entries(NODE_REDIS).map(([name, { cluster: create }]): [string, (of: RedisCluster) => RedisNodeEntry] => [
     name,
     ({ addresses }) => create(addresses),
   ]),
-])('A Cluster that loses a server, by %s,', (_name, connect) => {
+];
+
+describe.each(allIfThorough(CLIENTS))('A Cluster that loses a server, by %s,', (_name, connect) => {
   it('keeps a held lock when a replica replaces the primary, and other keys are not affected', async () => {
     const cluster = await RedisCluster.start({ replicas: true });
     onTestFinished(() => cluster.stop());

@@ -5,7 +5,8 @@ import { Test } from '@nestjs/testing';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 import { RELEASE_NAMES } from '../../support/releases.js';
-import { loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
+import { LATER_STORES, loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
 
 const WAIT = { wait: '50s' };
 const PATIENT = { timeoutMs: 50_000 };
@@ -21,7 +22,11 @@ interface JobRuns {
 }
 
 describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
-  describe.each(storesOf(release))('on $name', (store) => {
+  // The servers of the later stores take long to start.
+  const hasAllStores = IS_THOROUGH || release === RELEASE_NAMES.at(-1);
+  const stores = storesOf(release).filter((store) => hasAllStores || !LATER_STORES.includes(store));
+
+  describe.each(stores)('on $name', (store) => {
     const apps = new Set<INestApplicationContext>();
     let deployment: Deployment;
     let versions: Record<'old' | 'new', Version>;

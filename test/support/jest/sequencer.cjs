@@ -2,7 +2,7 @@ const { default: TestSequencer } = require('@jest/test-sequencer');
 
 /** The files that take longest. In a new clone, Jest knows no durations, and would start the largest files first. */
 const LONG =
-  /\/(simulation|packed-package|deploys|schedule|kubernetes|libraries|site)\/|\/(sample|every-store|lab|replicas|types|failover|get-started|[\w-]*contract)\.spec/;
+  /\/(simulation|packed-package|deploys|schedule|kubernetes|libraries|site)\/|\/(sample|every-store|server-states|history|soak|cli|stores|lab|replicas|types|failover|get-started|[\w-]*contract)\.spec/;
 
 const rank = ({ path }) => (LONG.test(path) ? 0 : 1);
 

@@ -8,7 +8,7 @@ import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
-import { IS_THOROUGH } from '../../support/thorough.mjs';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { openStore } from '../../stores/fixtures/open-store.js';
 import { Prng } from '../simulation/prng.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -34,7 +34,7 @@ const STORES: [string, number][] = [
   ['PostgreSQL', 0],
 ];
 
-it.each(IS_THOROUGH ? STORES : STORES.slice(0, 1))(
+it.each(allIfThorough(STORES))(
   `${RUNS} billing runs under SIGKILL and SIGTERM leave one invoice for each customer and period, on %s`,
   async (_, nodeCount) => {
     const snippets = new Snippets('docs/billing.md');

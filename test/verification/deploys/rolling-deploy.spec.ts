@@ -9,7 +9,7 @@ import { RedisServer } from '../../support/redis-server.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
-const REPLACEMENTS = Number(process.env.REPLACEMENTS ?? (IS_THOROUGH ? 20 : 10));
+const REPLACEMENTS = Number(process.env.REPLACEMENTS ?? (IS_THOROUGH ? 20 : 6));
 
 it(`loses and doubles no work while the oldest of three instances is replaced ${REPLACEMENTS} times`, async () => {
   const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);

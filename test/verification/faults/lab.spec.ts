@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { machineTime } from '../../support/machine-time.js';
 import { on } from '../../support/on-redis.js';
-import { HAS_TIME_LIMIT } from '../../support/thorough.mjs';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { adapterOf, TTL_MS } from './lab/adapters.js';
 import { runFault, type Fault } from './lab/fault.js';
 import { faultOf } from './lab/faults.js';
@@ -27,20 +27,16 @@ const EXCLUSIVE = { wrongChecks: 0 };
 const NOTIFIED = { ...EXCLUSIVE, notifiedMs: expect.any(Number) };
 
 type Case = [fault: string, adapter: string, outcome: object];
-const ON_REDIS: Case[] = [
+const CASES: Case[] = [
   ['pause', 'ours-3', NOTIFIED],
   ['holder-cut', 'ours-3', NOTIFIED],
   ['majority-hung', 'ours-3', NOTIFIED],
-];
-/** Each of these starts a cluster, which takes too long for a run with a time limit. */
-const ON_OTHER_STORES: Case[] = [
   ['etcd-leader-killed', 'ours-etcd', EXCLUSIVE],
   // The backup lacks the lock, so only the tokens protect the data.
   ['etcd-restored', 'ours-etcd', {}],
   ['zookeeper-holder-cut', 'ours-zookeeper', NOTIFIED],
   ['kubernetes-holder-cut', 'ours-kubernetes', NOTIFIED],
 ];
-const CASES = HAS_TIME_LIMIT ? ON_REDIS : [...ON_REDIS, ...ON_OTHER_STORES];
 
 /** The nodes lose their data, and the holder writes only after another worker has completed its work. */
 const FLUSH_UNTIL_OVERTAKEN: Fault = {
@@ -62,7 +58,7 @@ describe('The fault lab, with four workers on three nodes,', () => {
   const run = async (fault: Fault, adapter: string, ttlMs = TTL_MS): Promise<Findings> =>
     (await runExperiment(servers!, fault, adapterOf(adapter), { isPatient: true, ttlMs })).findings;
 
-  it.each(CASES)('finds no violation in the fault: %s, with %s', async (fault, adapter, outcome) => {
+  it.each(allIfThorough(CASES))('finds no violation in the fault: %s, with %s', async (fault, adapter, outcome) => {
     expect(await run(faultOf(fault), adapter)).toMatchObject({ ...SAFE_AND_RECOVERED, ...outcome });
   });
 

@@ -10,6 +10,7 @@ import { NODE_REDIS } from '../../support/node-redis.js';
 import type { RedisServer } from '../../support/redis-server.js';
 import { on } from '../../support/on-redis.js';
 import { address, RedisFixture, lockName, owners, pttls, renewed, urls } from '../../support/redis-fixture.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
 interface State {
   readonly name: string;
@@ -170,10 +171,9 @@ const states: State[] = [
 ];
 
 const { client: nodeRedis, cluster: nodeRedisCluster } = NODE_REDIS['node-redis 6']!;
-const cases = states.flatMap((state) => [
-  { ...state, client: 'ioredis' },
-  { ...state, client: 'node-redis' },
-]);
+const cases = states.flatMap((state) =>
+  allIfThorough(['ioredis', 'node-redis']).map((client) => ({ ...state, client })),
+);
 
 describe.each(cases)('A node that replies $name to $client', (state) => {
   const { reason, isTemporary, args = [], start, end, password = '', client } = state;

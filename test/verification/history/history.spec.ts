@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { recordHistory, STORES } from './history-run.js';
 import type { Operation } from './checker.js';
 
@@ -25,7 +26,7 @@ describe('The history of three processes that acquire, renew and release keys, o
   );
 
   // With shared keys, another attempt explains almost every refusal.
-  it.each(STORES)('has no refusal of a key that only one call uses: %s', async (name) => {
+  it.each(allIfThorough(STORES))('has no refusal of a key that only one call uses: %s', async (name) => {
     const { history, violations } = await recordHistory(name, SECONDS * 1000, 3, []);
     expect(violations).toEqual([]);
     expect(count(history, 'acquire', 'ok')).toBeGreaterThan(30);

@@ -7,6 +7,7 @@ import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
 const INSTANCES = 15;
 const PERIOD_MS = 3000;
@@ -43,11 +44,13 @@ function startInstance(offsetMs: number, env: NodeJS.ProcessEnv): Promise<Manage
   return ManagedProcess.start(process.execPath, [`${folder}/instance.mjs`], options);
 }
 
-describe.each<[string, () => Promise<Servers>]>([
+const STORES = allIfThorough<[string, () => Promise<Servers>]>([
   ['one Redis', () => startRedis(1)],
   ['three Redis', () => startRedis(3)],
   ['PostgreSQL', startPostgres],
-])('Scheduled jobs with default options on many instances whose clocks differ, and %s', (_, startServers) => {
+]);
+
+describe.each(STORES)('Jobs with default options on many instances whose clocks differ, and %s', (_, startServers) => {
   let servers: Servers | undefined;
   let instances: ManagedProcess[] = [];
   /** The first tick after all instances have started. */

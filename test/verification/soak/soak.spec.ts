@@ -1,11 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { audit, type HoldRecord } from './audit.js';
 import { type Sample, findGrowth } from './resource-usage.js';
 import { soak } from './soak-run.js';
 import { STORES } from './stores.js';
 
 describe('The soak test, in which servers crash and hang, and processes are paused,', () => {
-  it.each(STORES)(
+  it.each(IS_THOROUGH ? STORES : (['three nodes', 'fallback'] as const))(
     'finds no second holder, falling token, lost update or leftover: %s',
     async (name) => {
       const { violations, holdsEach, faults } = await soak(name, 8000, 1);

@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import { inPlainNode } from '../../../support/plain-node.js';
-import { HAS_TIME_LIMIT } from '../../../support/thorough.mjs';
+import { IS_THOROUGH } from '../../../support/thorough.mjs';
 import { MUTATIONS, SCENARIOS } from './scenarios.js';
 
 const call = inPlainNode<typeof import('../run-scenario.js')>(new URL('../run-scenario.ts', import.meta.url));
 
 /** The scenarios with loops have the daily jobs too, but not for a whole year. */
-const isSelected = ({ hasLoops }: { hasLoops?: true }) => !HAS_TIME_LIMIT || hasLoops;
+const isSelected = ({ hasLoops }: { hasLoops?: true }) => IS_THOROUGH || hasLoops;
 
 describe('Simulation of jobs, with crashes, deployments, outages and clocks apart', () => {
   it.each(SCENARIOS.filter(isSelected))('violates no invariant: $name', async (scenario) => {
