@@ -53,7 +53,7 @@ export async function detectStore(args: CliArguments, env: NodeJS.ProcessEnv): P
       `${problem}, and ${node} can't be checked for locks (${reason}). ${CHOOSE}`,
     );
   }
-  if (redis === 'used') throw new UsageError(`${problem}, and both have been used for locks. ${CHOOSE}`);
+  if (redis === 'used') throw new UsageError(`${problem}, and both have the keys or tables of locks. ${CHOOSE}`);
   const scope =
     args.namespace === undefined
       ? 'without a namespace. If the application has a `namespace`, add --namespace <name>. Otherwise'

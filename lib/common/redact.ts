@@ -13,6 +13,7 @@ export function describeValue(value: unknown): string {
   if (isAddress(value)) return quote(withoutCredentials(value));
   if (typeof value === 'string') return quote(value);
   if (typeof value === 'function') return 'function';
+  if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
   if (typeof value === 'object' && value !== null) return Array.isArray(value) ? 'array' : 'object';
   return shorten(String(value));
 }

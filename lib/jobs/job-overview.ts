@@ -103,8 +103,10 @@ export class JobOverview {
   async request(name: string, scheduledAt: Date): Promise<JobRecord | undefined> {
     const time = isDate(scheduledAt) ? scheduledAt.getTime() : NaN;
     const job = await this.#find(name);
-    if (!(time > 0 && time + START_GRACE_MS <= this.history.now))
+    if (Number.isNaN(time))
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
+    if (time <= 0 || time + START_GRACE_MS > this.history.now)
+      throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
     if (!job) return undefined;
     if (!canRetry(job.record)) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
     const latest = await this.#decideOnLatest(job, 'retry', scheduledAt);

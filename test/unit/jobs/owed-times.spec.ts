@@ -271,6 +271,7 @@ describe('A request for an earlier time', () => {
     await startTwo({ once: 'january' });
     for (const at of [new Date(NaN), new Date('2030-02-01T03:00Z'), '2029-12-01' as never])
       await expect(request(at)).rejects.toThrow('give a scheduled time that has passed');
+    await expect(request(new Date('2030-02-01T03:00Z'))).rejects.toThrow('retry 2030-02-01T03:00:00.000Z: give');
     await expect(request()).rejects.toThrow(LockOptionsError);
     expect(await world.operator.retryJob('Other.run', { at: LAST_MONTH })).toBe(false);
   });
