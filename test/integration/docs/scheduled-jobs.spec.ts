@@ -91,8 +91,8 @@ it('The page on tenants shows a loop that finishes the other tenants, and report
   expect(errors.mock.calls.flat()).toEqual(['east', 'west'].map((tenant) => expect.stringContaining(tenant)));
 });
 
-async function startExample(name: string) {
-  const snippets = new Snippets('docs/scheduled-jobs.md');
+async function startExample(name: string, page = 'docs/scheduled-jobs.md') {
+  const snippets = new Snippets(page);
   await snippets.write();
   const { [name]: Service } = await snippets.claim(`class ${name}`).load<any>();
   const log = jest.spyOn(console, 'log').mockReturnValue();
@@ -104,6 +104,25 @@ async function startExample(name: string) {
   await app.enableShutdownHooks().init();
   return { app, log, service: app.get(Service) };
 }
+
+it('The page on tenants shows a locked loop that fails for one tenant, and completes only that one later', async () => {
+  const { app, log, service } = await startExample('StatementsService', 'docs/tenant-jobs.md');
+  const errors = jest.spyOn(Logger, 'error').mockReturnValue();
+  onTestFinished(async () => errors.mockRestore());
+  const [locks, period] = [app.get(TestLocks), '2027-01-01T03:00:00.000Z'];
+  log.mockImplementationOnce(() => {
+    throw new RangeError('no account');
+  });
+  await expect(locks.runScheduled(period, () => service.sendAll())).rejects.toThrow('no statement: north');
+
+  // The key of a tenant can outlast a crash for longer than that of the job.
+  const crashed = await locks.holdElsewhere('statement:north');
+  app.get(LockManager).on('waiting', () => void crashed.release());
+  await locks.repeatScheduled(period, () => service.sendAll());
+  expect(log.mock.calls.flat()).toEqual(
+    ['north', 'south', 'north'].map((tenant) => `Statement of ${tenant} for ${period}`),
+  );
+});
 
 it('The page on scheduled jobs shows a cleanup without options that runs once each night', async () => {
   const { app, log, service } = await startExample('CleanupService');
