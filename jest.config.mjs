@@ -78,7 +78,7 @@ export default {
     project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
     project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
     // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
-    ...['binding', 'transparent', 'marking'].map((INSTRUMENT) =>
+    ...allIfThorough(['binding', 'transparent', 'marking']).map((INSTRUMENT) =>
       project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {
         testEnvironmentOptions: { env: { INSTRUMENT } },
         setupFiles: ['./test/support/instrumented-nest.ts'],

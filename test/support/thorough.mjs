@@ -15,16 +15,7 @@ export function allIfThorough(cases) {
 }
 
 /** The files of test/integration/nest that depend most on the version of Nest. */
-export const VERSION_TESTS = [
-  'module',
-  'providers',
-  'http',
-  'filters',
-  'schedule',
-  'shutdown',
-  'with-and-without',
-  'bullmq',
-];
+export const VERSION_TESTS = ['module', 'http', 'schedule', 'shutdown'];
 
 /** The files of test/integration/nest that depend most on how an instrument wraps instances. */
 export const INSTRUMENT_TESTS = ['providers', 'http', 'schedule'];

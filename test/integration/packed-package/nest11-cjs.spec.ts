@@ -8,7 +8,6 @@ describe('a CommonJS application with Nest 11', () => {
   const app = installApplication('nest11-cjs');
 
   testNestApplication(app, { node10: 'commonjs', bundler: 'esnext' });
-  testRedisClientTypes(app);
 
   it('runs as a single file built by webpack', async () => {
     await app.tool('node_modules/@nestjs/cli/bin/nest.js', 'build', '--builder', 'webpack');
@@ -26,5 +25,6 @@ describe('a CommonJS application with Nest 11', () => {
     expect(await runJest(app)).toEqual({ passedFiles: files.sort(), skippedTests: [] });
   });
 
+  testRedisClientTypes(app);
   testOtherNodeVersions(app);
 });

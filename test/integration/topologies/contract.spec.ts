@@ -9,6 +9,7 @@ import { NODE_REDIS } from '../../support/node-redis.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer } from '../../support/redis-server.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 
 interface Stoppable {
   stop(): Promise<void>;
@@ -80,7 +81,7 @@ describe('A Cluster of six servers as one node', () => {
   beforeAll(async () => void (cluster = await RedisCluster.start({ replicas: true })), 60_000);
   afterAll(() => cluster?.stop());
 
-  describe.each<[string, (cluster: RedisCluster) => RedisNodeEntry]>([
+  const clients: [string, (cluster: RedisCluster) => RedisNodeEntry][] = [
     ['ioredis 6', ({ addresses }) => kept(new Cluster(addresses))],
     ['ioredis 5', ({ addresses }) => kept(new Cluster5(addresses))],
     ['iovalkey', ({ addresses }) => kept(new ValkeyCluster(addresses))],
@@ -88,15 +89,20 @@ describe('A Cluster of six servers as one node', () => {
       name,
       ({ addresses }) => create(addresses),
     ]),
-  ])('by %s', (_name, connect) => {
-    let client: RedisNodeEntry | undefined;
-    beforeAll(() => void (client = connect(cluster)));
-    afterAll(closeClients);
+  ];
 
-    it('fulfils the store contract', () => {
-      return checkContract(() => connectRedis({ nodes: [client!], ttlMs: 30_000, nodeTimeout: '5s' }));
-    }, 60_000);
-  });
+  describe.each(clients.filter(([name]) => IS_THOROUGH || ['ioredis 6', 'node-redis 6'].includes(name)))(
+    'by %s',
+    (_name, connect) => {
+      let client: RedisNodeEntry | undefined;
+      beforeAll(() => void (client = connect(cluster)));
+      afterAll(closeClients);
+
+      it('fulfils the store contract', () => {
+        return checkContract(() => connectRedis({ nodes: [client!], ttlMs: 30_000, nodeTimeout: '5s' }));
+      }, 60_000);
+    },
+  );
 });
 
 describe('RESP', () => {

@@ -4,9 +4,10 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, LockSignal, WithLock } from 'nestjs-fenced-lock';
 import { once } from 'node:events';
 import { eventually } from '../../support/eventually.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { storesOf, today } from './deployments.js';
 
-const stores = storesOf('f471796');
+const stores = allIfThorough(storesOf('f471796'));
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
 it.concurrent.each(stores)('`catchUp` completes a run that a deployment has interrupted, on $name', async (store) => {

@@ -65,7 +65,7 @@ const FIRST_STORES: readonly StoreKind[] = [
   },
 ];
 
-export const LATER_STORES: readonly StoreKind[] = [
+const LATER_STORES: readonly StoreKind[] = [
   {
     name: 'etcd',
     features: ['marks', 'tickets', 'history'],

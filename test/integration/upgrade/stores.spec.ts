@@ -6,10 +6,12 @@ import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 import { RELEASE_NAMES } from '../../support/releases.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
-import { LATER_STORES, loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
+import { loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
 
 const WAIT = { wait: '50s' };
 const PATIENT = { timeoutMs: 50_000 };
+/** Only the last release always runs on the other stores too. */
+const MAIN_STORES = ['one Redis', 'PostgreSQL'];
 const DIRECTIONS = [
   ['old', 'new'],
   ['new', 'old'],
@@ -22,9 +24,8 @@ interface JobRuns {
 }
 
 describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
-  // The servers of the later stores take long to start.
   const hasAllStores = IS_THOROUGH || release === RELEASE_NAMES.at(-1);
-  const stores = storesOf(release).filter((store) => hasAllStores || !LATER_STORES.includes(store));
+  const stores = storesOf(release).filter((store) => hasAllStores || MAIN_STORES.includes(store.name));
 
   describe.each(stores)('on $name', (store) => {
     const apps = new Set<INestApplicationContext>();

@@ -7,6 +7,7 @@ import { LockManager } from '../../../lib/locks/lock-manager.js';
 import { eventually } from '../../support/eventually.js';
 import { RewritingProxy, type Rewrite } from '../../support/rewriting-proxy.js';
 import { releaseAndShutDown } from '../../support/shut-down.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { EVERY_STORE, TTL_MS, type StoreSetup } from './every-store.js';
 
 const ttl = TTL_MS / 1000;
@@ -21,7 +22,9 @@ const MANY_CALLS = 30;
 const MAX_SHARED_PER_SECOND = 60;
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
-describe.each(Object.entries(EVERY_STORE))('The store for %s', (_, setup) => {
+const STORES = Object.entries(EVERY_STORE).filter(([name]) => IS_THOROUGH || ['Redis', 'PostgreSQL'].includes(name));
+
+describe.each(STORES)('The store for %s', (_, setup) => {
   let servers: Awaited<ReturnType<StoreSetup['start']>> = [];
   let proxies: RewritingProxy[] = [];
   let locks: LockManager;

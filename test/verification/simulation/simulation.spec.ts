@@ -10,9 +10,9 @@ import * as tokens from './tokens/scenarios.js';
 const call = inPlainNode<typeof import('./run-scenario.js')>(new URL('./run-scenario.ts', import.meta.url));
 
 /** `npm run simulate` runs many more seeds. */
-const MOST_QUICK_RUNS = 25;
+const MOST_QUICK_RUNS = 10;
 /** A mutation that needs more seeds is only tried in a thorough run. */
-const MOST_QUICK_MUTATION_RUNS = 400;
+const MOST_QUICK_MUTATION_RUNS = 100;
 
 interface Campaign {
   readonly scenarios: Record<'SCENARIOS' | 'MUTATIONS', readonly { readonly name: string; readonly runs: number }[]>;
