@@ -106,7 +106,10 @@ function isFree({ locked, owner, readers }: LockInfo): boolean {
   return !locked && owner === undefined && readers === undefined;
 }
 
-/** `kept by minHold`: the lock was released, but its `minHold` is not over. `not held`: only a minority of the nodes has it. */
+/**
+ * A lock is shown as "kept by minHold" if it was released before the end of its `minHold`. It is shown as "not held"
+ * if only a minority of the nodes has it.
+ */
 function formatHolder({ pod, pid, owner, released, inTransfer, locked, readers }: LockInfo): string {
   const unnamed = readers === undefined ? toPrintable(owner ?? UNKNOWN) : describeReaders(readers);
   const name = pod === undefined ? unnamed : `${pod} (${pid})`;
