@@ -1,6 +1,6 @@
 import { Inject, Module } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { toGraphQLError } from './application-filters.js';
+import { toGraphQLError } from './errors/application-filters.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { moveToEnd } from './internals/container.js';
 import { mapResolverErrors } from './internals/graphql-resolvers.js';

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { LockShutdownError } from '../../../lib/common/errors.js';
-import { toSafeError } from '../../../lib/nest/error-response.js';
+import { toSafeError } from '../../../lib/nest/errors/error-response.js';
 
 function sellTicket(key: string) {
   return new LockShutdownError(key);

@@ -1,12 +1,12 @@
 import { AsyncResource } from 'node:async_hooks';
-import { DeadlineTimer } from '../common/deadline-timer.js';
-import type { JobLabel } from './job-identity.js';
+import { DeadlineTimer } from '../../common/deadline-timer.js';
+import type { JobLabel } from '../job-identity.js';
 import type { JobInspector } from './job-inspector.js';
-import { JOB_KINDS } from './job-kind.js';
+import { JOB_KINDS } from '../job-kind.js';
 import type { JobOverview, ListedJob } from './job-overview.js';
 import { JobStarter } from './job-starter.js';
-import type { JobContext } from './job.js';
-import type { OwnJob, OwnJobs } from './own-jobs.js';
+import type { JobContext } from '../job.js';
+import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import {
   CHECK_ROUND_MS,
   IDLE_CHECK_MS,
@@ -15,18 +15,18 @@ import {
   WATCH_MS,
   type Holding,
   type Plan,
-} from './planning/job-planner.js';
-import { withAbandonedRun } from './record/abandoned-run.js';
-import { recordIdOf, type JobRecord } from './record/job-record.js';
-import { settled } from './record/job-transitions.js';
-import { isLostExecution, type TimeEntry } from './record/time-entry.js';
-import { JobWarnings } from './reporting/job-warnings.js';
-import type { RunObserver } from './running/run-observer.js';
-import { toAnnouncement } from './storage/compatibility.js';
-import type { JobEvents } from './storage/job-events.js';
-import type { JobHistory } from './storage/job-history.js';
-import type { JobRecords, KnownJob } from './storage/job-records.js';
-import { inSlices } from './storage/slices.js';
+} from '../planning/job-planner.js';
+import { withAbandonedRun } from '../record/abandoned-run.js';
+import { recordIdOf, type JobRecord } from '../record/job-record.js';
+import { settled } from '../record/job-transitions.js';
+import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
+import { JobWarnings } from '../reporting/job-warnings.js';
+import type { RunObserver } from '../running/run-observer.js';
+import { toAnnouncement } from '../storage/compatibility.js';
+import type { JobEvents } from '../storage/job-events.js';
+import type { JobHistory } from '../storage/job-history.js';
+import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import { inSlices } from '../storage/slices.js';
 
 /** Several changes that follow each other, as at the start of an application, share one check. */
 const SOON_MS = 1000;

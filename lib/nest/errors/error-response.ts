@@ -9,7 +9,7 @@ import {
   originalOf,
   StaleTokenError,
   type LockError,
-} from '../common/errors.js';
+} from '../../common/errors.js';
 
 /** The response to a client. It never contains keys, holders, tokens or nodes. */
 export interface ErrorResponse {

@@ -1,21 +1,21 @@
 import { isDate } from 'node:util/types';
-import { LockOptionsError } from '../common/errors.js';
+import { LockOptionsError } from '../../common/errors.js';
 import type { JobInspector } from './job-inspector.js';
-import { JOB_KINDS } from './job-kind.js';
-import type { JobContext } from './job.js';
-import type { OwnJobs } from './own-jobs.js';
-import { canRetry, latestEntry, toIncompleteRun } from './planning/incomplete-run.js';
-import { withResolvedRun } from './record/abandoned-run.js';
-import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from './record/job-record.js';
-import { decided, forgotten, paused, resumed, withEntry, type Transition } from './record/job-transitions.js';
-import { findDisplacedRequest, findRequest, requested, requestEnded } from './record/requested-runs.js';
-import { tokenOf } from './record/time-entry.js';
-import { toAttention, type Attention, type WatchedJob } from './reporting/job-attention.js';
-import { describeFullRequests, describeIgnoredPause, RETRY_REMEDY } from './reporting/job-messages.js';
-import { toStatus, toUniqueNames, type JobState, type JobStatus } from './reporting/job-status.js';
-import { isPauseIgnored, toNoteEvent } from './storage/compatibility.js';
-import type { JobHistory } from './storage/job-history.js';
-import type { JobRecords, KnownJob } from './storage/job-records.js';
+import { JOB_KINDS } from '../job-kind.js';
+import type { JobContext } from '../job.js';
+import type { OwnJobs } from '../own-jobs.js';
+import { canRetry, latestEntry, toIncompleteRun } from '../planning/incomplete-run.js';
+import { withResolvedRun } from '../record/abandoned-run.js';
+import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
+import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
+import { findDisplacedRequest, findRequest, requested, requestEnded } from '../record/requested-runs.js';
+import { tokenOf } from '../record/time-entry.js';
+import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
+import { describeFullRequests, describeIgnoredPause, RETRY_REMEDY } from '../reporting/job-messages.js';
+import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
+import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
+import type { JobHistory } from '../storage/job-history.js';
+import type { JobRecords, KnownJob } from '../storage/job-records.js';
 
 const MAX_AGE_MS = 55_000;
 /** The text must fit into an entry of a log, even if JSON takes six characters for each of its own. */

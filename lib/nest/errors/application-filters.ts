@@ -1,9 +1,9 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
-import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../common/errors.js';
+import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../../common/errors.js';
 import { toGraphQLResponse, toResponse, toSafeError } from './error-response.js';
-import { prependFilter, type FilterEntry } from './internals/exception-filters.js';
+import { prependFilter, type FilterEntry } from '../internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
-import { currentDelivery } from './messages/delivery.js';
+import { currentDelivery } from '../messages/delivery.js';
 
 /** An error to which a filter of the application responds. */
 class DelegatedError {

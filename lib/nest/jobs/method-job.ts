@@ -1,9 +1,9 @@
-import { toKeys } from '../common/lock-key.js';
-import { toVariant, type JobDescription } from '../jobs/job-identity.js';
-import type { Job, Tick, TickScope } from '../jobs/job.js';
-import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
-import { describeMethod, type LockedMethod } from './locked-method.js';
-import { roleOf } from './method-role.js';
+import { toKeys } from '../../common/lock-key.js';
+import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
+import type { Job, Tick, TickScope } from '../../jobs/job.js';
+import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
+import { describeMethod, type LockedMethod } from '../locked-method.js';
+import { roleOf } from '../method-role.js';
 
 /** For each instance and method: what its key function has returned, or null if that has changed. */
 const functionKeys = new WeakMap<object, Map<LockedMethod, string | null>>();

@@ -1,20 +1,20 @@
-import { readOwner } from '../stores/support/owner.js';
-import { holderOf, markName } from './job-identity.js';
-import { JOB_KINDS } from './job-kind.js';
-import { hasMark, type JobContext } from './job.js';
-import type { OwnJobs } from './own-jobs.js';
-import { owedEntries } from './planning/incomplete-run.js';
-import { findHoldings, type Holding } from './planning/job-planner.js';
-import { isSettled, type JobRecord } from './record/job-record.js';
-import { lost, marked, observed, presumed } from './record/job-transitions.js';
-import { findRequests, requestEnded } from './record/requested-runs.js';
-import { hasFailure, isLostExecution, lockKeyOf, tokenOf, type TimeEntry } from './record/time-entry.js';
-import type { JobState } from './reporting/job-status.js';
-import { toNoteEvent } from './storage/compatibility.js';
-import { runsOf, type JobEvents, type JobNote, type RunEvent } from './storage/job-events.js';
-import type { JobHistory } from './storage/job-history.js';
-import type { JobRecords, KnownJob } from './storage/job-records.js';
-import { inSlices } from './storage/slices.js';
+import { readOwner } from '../../stores/support/owner.js';
+import { holderOf, markName } from '../job-identity.js';
+import { JOB_KINDS } from '../job-kind.js';
+import { hasMark, type JobContext } from '../job.js';
+import type { OwnJobs } from '../own-jobs.js';
+import { owedEntries } from '../planning/incomplete-run.js';
+import { findHoldings, type Holding } from '../planning/job-planner.js';
+import { isSettled, type JobRecord } from '../record/job-record.js';
+import { lost, marked, observed, presumed } from '../record/job-transitions.js';
+import { findRequests, requestEnded } from '../record/requested-runs.js';
+import { hasFailure, isLostExecution, lockKeyOf, tokenOf, type TimeEntry } from '../record/time-entry.js';
+import type { JobState } from '../reporting/job-status.js';
+import { toNoteEvent } from '../storage/compatibility.js';
+import { runsOf, type JobEvents, type JobNote, type RunEvent } from '../storage/job-events.js';
+import type { JobHistory } from '../storage/job-history.js';
+import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import { inSlices } from '../storage/slices.js';
 
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
 export class JobInspector {

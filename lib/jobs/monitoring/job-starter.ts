@@ -1,11 +1,11 @@
-import { JOB_KINDS } from './job-kind.js';
-import type { JobContext } from './job.js';
-import type { OwnJob, OwnJobs } from './own-jobs.js';
-import { findObstacle } from './planning/incomplete-run.js';
-import { IDLE_CHECK_MS, type Plan } from './planning/job-planner.js';
-import { recordIdOf, type Obstacle } from './record/job-record.js';
-import { blocked } from './record/job-transitions.js';
-import type { JobRecords, KnownJob } from './storage/job-records.js';
+import { JOB_KINDS } from '../job-kind.js';
+import type { JobContext } from '../job.js';
+import type { OwnJob, OwnJobs } from '../own-jobs.js';
+import { findObstacle } from '../planning/incomplete-run.js';
+import { IDLE_CHECK_MS, type Plan } from '../planning/job-planner.js';
+import { recordIdOf, type Obstacle } from '../record/job-record.js';
+import { blocked } from '../record/job-transitions.js';
+import type { JobRecords, KnownJob } from '../storage/job-records.js';
 
 /** Another instance starts a run within 5 s, if the one whose attempt hangs can't. */
 const HANGING_PATIENCE_MS = 10_000;

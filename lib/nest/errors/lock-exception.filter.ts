@@ -9,9 +9,9 @@ import {
   LockUnavailableError,
   ORIGINAL_ERROR,
   originalOf,
-} from '../common/errors.js';
+} from '../../common/errors.js';
 import { toHttpException, toResponse, type ErrorResponse } from './error-response.js';
-import { failStreamCall, grpcCallOf } from './internals/transports/grpc.js';
+import { failStreamCall, grpcCallOf } from '../internals/transports/grpc.js';
 
 /** The value of the `Retry-After` header. It is a guess, because a lock may be released at any time. */
 const RETRY_AFTER_SECONDS = 1;

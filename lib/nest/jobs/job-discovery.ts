@@ -1,11 +1,11 @@
-import type { RegisteredJob } from '../jobs/job.js';
-import type { ScheduledJobs } from '../jobs/scheduled-jobs.js';
+import type { RegisteredJob } from '../../jobs/job.js';
+import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { describeJob, toJob } from './method-job.js';
-import { instancesOf, type NestModule } from './internals/container.js';
-import type { ScheduledMethod } from './internals/scheduler.js';
-import { lockedMethodsOf } from './lock-explorer.js';
-import type { LockedMethod } from './locked-method.js';
-import { roleOf } from './method-role.js';
+import { instancesOf, type NestModule } from '../internals/container.js';
+import type { ScheduledMethod } from '../internals/scheduler.js';
+import { lockedMethodsOf } from '../lock-explorer.js';
+import type { LockedMethod } from '../locked-method.js';
+import { roleOf } from '../method-role.js';
 
 /** Returns the scheduled methods with a lock of this manager. */
 export function findJobs(

@@ -1,10 +1,10 @@
-import { toVariant } from './job-identity.js';
+import { toVariant } from '../job-identity.js';
 import type { MonitorContext } from './job-monitor.js';
-import type { OwnJob } from './own-jobs.js';
-import { planJob } from './planning/job-planner.js';
-import { isSameSchedule, recordIdOf, type JobRecord } from './record/job-record.js';
-import { merge } from './record/record-merge.js';
-import type { Loops } from './running/loops.js';
+import type { OwnJob } from '../own-jobs.js';
+import { planJob } from '../planning/job-planner.js';
+import { isSameSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { merge } from '../record/record-merge.js';
+import type { Loops } from '../running/loops.js';
 
 type JobParts = MonitorContext & { readonly loops: Loops };
 
