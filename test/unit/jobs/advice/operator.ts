@@ -16,9 +16,6 @@ export const EACH_MINUTE = '* * * * *';
 export const RARE = '*/20 * * * *';
 export const PERIOD_MS = 1_200_000;
 
-/** The messages that a test has acted on. */
-export const readMessages = new Set<string>();
-
 /** What the method of each job does. */
 export const work = {
   isBroken: false,
@@ -66,9 +63,7 @@ export async function crashDuringRun({ crash }: Instance, runAtMs = 0): Promise<
 
 function read(messages: readonly string[], subject: string): string {
   expect(messages).toContainEqual(expect.stringContaining(subject));
-  const message = messages.findLast((each) => each.includes(subject))!;
-  readMessages.add(message);
-  return message;
+  return messages.findLast((each) => each.includes(subject))!;
 }
 
 /** Returns the last message of the instances about this subject. */
