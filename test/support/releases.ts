@@ -12,10 +12,13 @@ export const RELEASES = {
   f471796: 'f471796eca71d33c51e5715c4104d86c6eea1185',
   f16ca6f: 'f16ca6f1967cd9d405f3e707f92a16f3a4da7d61',
   '31cea94': '31cea9413c4742f80da37e54d39c92ec4ccd0404',
+  '679b2ea': '679b2eab93550221e371a13959aae8456d04c0ff',
 } as const;
 
 export type Release = keyof typeof RELEASES;
 export const RELEASE_NAMES = Object.keys(RELEASES) as Release[];
+/** Everything must work beside this release. Locks, tokens and marks must work beside each one. */
+export const LAST_RELEASE = RELEASE_NAMES.at(-1)!;
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 /** Below node_modules, a release finds today's dependencies. */

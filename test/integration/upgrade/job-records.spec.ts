@@ -2,15 +2,17 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
-import { loadRelease } from '../../support/releases.js';
+import { LAST_RELEASE, loadRelease, type Release } from '../../support/releases.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
-type Name = 'f16ca6f' | '31cea94' | 'today';
+type Name = Release | 'today';
 
 const world = setUpApplications();
 const EACH_MINUTE = '* * * * *';
 const MINUTE_MS = 60_000;
 const JOB = 'Billing.bill';
+const RELEASES = [LAST_RELEASE, ...allIfThorough<Release>(['31cea94', 'f16ca6f'])];
 let store: ArchivingStore;
 let runs: number[];
 
@@ -33,7 +35,7 @@ async function start(name: Name, schedule: string, work: () => unknown = () => u
   return world.start(Billing, { module: DistributedLockModule, store });
 }
 
-describe.each(['f16ca6f', '31cea94'] as const)('On a store with an archive, %s', (release) => {
+describe.each(RELEASES)('On a store with an archive, %s', (release) => {
   it('leaves runs that open whole before, while and after they are moved', async () => {
     const old = await start(release, '0-11 3 1 * *', () => runs.length % 4 === 3 && fail());
     await pass(12 * MINUTE_MS);
@@ -56,7 +58,7 @@ describe.each(['f16ca6f', '31cea94'] as const)('On a store with an archive, %s',
     await pass(18 * MINUTE_MS);
     await next.stop();
     expect(await sharedEntries()).toHaveLength(1);
-    for (const reader of ['today', '31cea94'] as const)
+    for (const reader of ['today', LAST_RELEASE, '31cea94'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
   });
 
@@ -84,10 +86,12 @@ describe.each(['f16ca6f', '31cea94'] as const)('On a store with an archive, %s',
   });
 });
 
-describe.each([
-  ['31cea94', 'today'],
-  ['today', '31cea94'],
-] as const)('On a store with an archive, from %s to %s', (from, to) => {
+const DIRECTIONS = allIfThorough<Release>([LAST_RELEASE, '31cea94']).flatMap((release): [Name, Name][] => [
+  [release, 'today'],
+  ['today', release],
+]);
+
+describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to) => {
   it.each(['done', 'failed', 'lost', 'missed'])('a run that is %s keeps its state', async (result) => {
     const first = await start(from, MONTHLY, result === 'failed' ? fail : undefined);
     await pass(result === 'missed' ? 2000 : 12_000);
@@ -129,15 +133,18 @@ describe.each([
   });
 });
 
-it('shows 31cea94 the run of a loop that first runs during the deployment', async () => {
-  const old = await start('31cea94', '0 4 1 * *');
-  await pass(2000);
-  await old.stop();
-  const Tenants = jobClass('Tenants.bill', [today.WithLock('tenant:{0}', { oncePerTick: true })], () => undefined);
-  const Loop = jobClass('Loop.run', [Cron(EACH_MINUTE, UTC)], (): unknown => app.get(Tenants).bill('a'));
-  const Billing = jobClass(JOB, [Cron('0 4 1 * *', UTC), today.WithLock('billing')], () => undefined);
-  const { app } = await world.start([Tenants, Loop, Billing], { store });
-  await pass(20_000);
-  const jobs = await (await operatorOf('31cea94')).jobs();
-  expect(jobs.find(({ name }) => name === 'Tenants.bill')).toMatchObject({ runs: [{ result: 'done' }] });
-});
+it.each([LAST_RELEASE, '31cea94'] as const)(
+  'shows %s the run of a loop that first runs during the deployment',
+  async (release) => {
+    const old = await start(release, '0 4 1 * *');
+    await pass(2000);
+    await old.stop();
+    const Tenants = jobClass('Tenants.bill', [today.WithLock('tenant:{0}', { oncePerTick: true })], () => undefined);
+    const Loop = jobClass('Loop.run', [Cron(EACH_MINUTE, UTC)], (): unknown => app.get(Tenants).bill('a'));
+    const Billing = jobClass(JOB, [Cron('0 4 1 * *', UTC), today.WithLock('billing')], () => undefined);
+    const { app } = await world.start([Tenants, Loop, Billing], { store });
+    await pass(20_000);
+    const jobs = await (await operatorOf(release)).jobs();
+    expect(jobs.find(({ name }) => name === 'Tenants.bill')).toMatchObject({ runs: [{ result: 'done' }] });
+  },
+);

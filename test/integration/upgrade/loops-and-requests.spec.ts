@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { loadRelease } from '../../support/releases.js';
+import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
 const world = setUpApplications();
@@ -25,9 +25,9 @@ async function startLoop({ WithLock, DistributedLockModule: module }: Package, t
   return instance;
 }
 
-describe('The release 31cea94', () => {
-  it('completes a loop that has thrown in this one', async () => {
-    const release = await loadRelease('31cea94');
+describe('An earlier release', () => {
+  it.each([LAST_RELEASE, '31cea94'] as const)('completes a loop that has thrown in this one: %s', async (name) => {
+    const release = await loadRelease(name);
     const first = await startLoop(today, true);
     await pass(11_000);
     await first.stop();
@@ -40,7 +40,7 @@ describe('The release 31cea94', () => {
     ]);
   });
 
-  it('leaves a request for an earlier time to an instance of this one', async () => {
+  it('leaves a request for an earlier time to an instance of this one, if it is 31cea94', async () => {
     const release = await loadRelease('31cea94');
     const startJob = ({ WithLock, ScheduledTime, DistributedLockModule: module }: Package) => {
       const decorators = [Cron(MONTHLY, UTC), WithLock('billing')];

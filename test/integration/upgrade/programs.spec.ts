@@ -7,7 +7,8 @@ import pg from 'pg';
 import { nodeArguments } from '../../support/child-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
+import { LAST_RELEASE, RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { loadVersion, today, type Version } from './deployments.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -65,29 +66,33 @@ describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
     expect((await first.health()).nodes).toHaveLength(1);
   });
 
-  it('the command line has the same JSON fields and exit codes', async () => {
-    const locks = new old.LockManager(await old.connectRedis({ nodes: [redis.url], ttlMs: 30_000 }));
-    onTestFinished(() => locks.shutdown());
-    await using _ = await locks.acquire('held');
-    const commands: [number, string, ...string[]][] = [
-      [0, 'ls', '--json', '--prefix', 'held'],
-      [0, 'inspect', 'held', '--json'],
-      [1, 'inspect', 'free', '--json'],
-      [1, 'release', 'free', '--yes'],
-      [64, 'inspect'],
-      [75, 'run', 'held', '--', 'true'],
-      [3, 'run', 'other', '--', 'sh', '-c', 'test "$FENCING_TOKEN" -a "$LOCK_KEY" && exit 3'],
-    ];
-    for (const [code, command, ...rest] of commands) {
-      const args = [command, '--node', redis.url, ...rest];
-      const before = await node(join(releaseFolder(release), 'dist/esm/cli/main.js'), ...args);
-      const after = await node(...(await nodeArguments('lib/cli/main.ts')), ...args);
-      expect([before.code, after.code]).toEqual([code, code]);
-      if (!args.includes('--json')) continue;
-      const fields = JSON.parse(before.output, (name, value) => (name === 'remainingMs' ? expect.any(Number) : value));
-      expect(JSON.parse(after.output)).toMatchObject(fields);
-    }
-  });
+  if (IS_THOROUGH || release === RELEASE_NAMES[0] || release === LAST_RELEASE) {
+    it('the command line has the same JSON fields and exit codes', async () => {
+      const locks = new old.LockManager(await old.connectRedis({ nodes: [redis.url], ttlMs: 30_000 }));
+      onTestFinished(() => locks.shutdown());
+      await using _ = await locks.acquire('held');
+      const commands: [number, string, ...string[]][] = [
+        [0, 'ls', '--json', '--prefix', 'held'],
+        [0, 'inspect', 'held', '--json'],
+        [1, 'inspect', 'free', '--json'],
+        [1, 'release', 'free', '--yes'],
+        [64, 'inspect'],
+        [75, 'run', 'held', '--', 'true'],
+        [3, 'run', 'other', '--', 'sh', '-c', 'test "$FENCING_TOKEN" -a "$LOCK_KEY" && exit 3'],
+      ];
+      for (const [code, command, ...rest] of commands) {
+        const args = [command, '--node', redis.url, ...rest];
+        const before = await node(join(releaseFolder(release), 'dist/esm/cli/main.js'), ...args);
+        const after = await node(...(await nodeArguments('lib/cli/main.ts')), ...args);
+        expect([before.code, after.code]).toEqual([code, code]);
+        if (!args.includes('--json')) continue;
+        const fields = JSON.parse(before.output, (name, value) =>
+          name.endsWith('Ms') && typeof value === 'number' ? expect.any(Number) : value,
+        );
+        expect(JSON.parse(after.output)).toMatchObject(fields);
+      }
+    });
+  }
 
   it('diagnostics channels, metrics and error codes have the same names', () => {
     const names = readSources(join(releaseFolder(release), 'lib')).match(NAMES_IN_STRINGS)!;

@@ -4,13 +4,13 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
-import { RELEASE_NAMES } from '../../support/releases.js';
+import { LAST_RELEASE, RELEASE_NAMES } from '../../support/releases.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
 
 const WAIT = { wait: '50s' };
 const PATIENT = { timeoutMs: 50_000 };
-/** Only the last release always runs on the other stores too. */
+/** Only the last release always runs on the other stores too, and with the slow tests of the job history. */
 const MAIN_STORES = ['one Redis', 'PostgreSQL'];
 const DIRECTIONS = [
   ['old', 'new'],
@@ -24,10 +24,11 @@ interface JobRuns {
 }
 
 describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
-  const hasAllStores = IS_THOROUGH || release === RELEASE_NAMES.at(-1);
-  const stores = storesOf(release).filter((store) => hasAllStores || MAIN_STORES.includes(store.name));
+  const testsEverything = IS_THOROUGH || release === LAST_RELEASE;
+  const stores = storesOf(release).filter((store) => testsEverything || MAIN_STORES.includes(store.name));
 
   describe.each(stores)('on $name', (store) => {
+    const testsHistory = testsEverything && store.features.includes('history');
     const apps = new Set<INestApplicationContext>();
     let deployment: Deployment;
     let versions: Record<'old' | 'new', Version>;
@@ -83,7 +84,7 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       const { locks: old } = await start(versions.old);
       heldDuringUpgrade = await old.acquire('held', WAIT);
       if (store.features.includes('marks')) await old.withLock('import', { once: 'before' }, () => undefined);
-      if (store.features.includes('history')) runsBefore = await runJob(versions.old, 'Before');
+      if (testsHistory) runsBefore = await runJob(versions.old, 'Before');
       if (store.features.includes('tickets')) ticket = await (await old.acquire('export')).transfer({ within: '5m' });
       locks = { old, new: (await start(today)).locks };
     }, 120_000);
@@ -161,7 +162,7 @@ describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => 
       });
     }
 
-    if (store.features.includes('history')) {
+    if (testsHistory) {
       it('reads the job history of the other version', async () => {
         await expectSuccess(locks.new, runsBefore);
         // In an archive, only the runs of a job that the release has had are copied for it.
