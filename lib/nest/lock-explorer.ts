@@ -3,6 +3,7 @@ import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import { logger } from './calls/method-call.js';
+import { observeRequests } from './calls/requested-call.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
@@ -15,10 +16,14 @@ import { checkMessageHandler } from './internals/startup-check.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
 import { roleOf } from './method-role.js';
 
-/** Makes Nest pass the response to route handlers with `@WithLock`. Must be called before Nest creates the routes. */
+/**
+ * Makes Nest pass the response to route handlers with `@WithLock`, and tell scheduled methods when it calls them for a
+ * client. Must be called before Nest creates the routes.
+ */
 export function addResponseArguments(modules: Iterable<NestModule>): void {
-  for (const { controllers } of modules) {
-    for (const { metatype } of controllers.values() as Iterable<InstanceWrapper>) {
+  for (const module of modules) {
+    for (const method of allMethodsOf([module])) if (roleOf(method).isScheduled) observeRequests(method);
+    for (const { metatype } of module.controllers.values() as Iterable<InstanceWrapper>) {
       const controller = metatype as Type;
       const prototypes = prototypeChain(controller.prototype as object);
       for (const name of new Set(prototypes.flatMap((prototype) => [...lockedMethods(prototype).keys()]))) {
@@ -123,21 +128,29 @@ function checkClass(classPrototype: object | null | undefined): void {
 
 /** Warns of keys that several scheduled methods share, or several classes that inherit one method. */
 export function warnOfSharedKeys(modules: Iterable<NestModule>, manager: string | undefined): void {
-  const methodsByKey = new Map<string, Set<string>>();
+  const methodsByKey = new Map<string, Map<string, LockedMethod>>();
   for (const { prototype } of classesOf(modules)) {
-    for (const { name, key: keys } of scheduledMethods(prototype as object, manager)) {
-      const method = describeMethod(prototype as object, name);
-      const constantKeys = typeof keys === 'function' ? [] : [keys].flat().filter((key) => !key.includes('{'));
-      for (const key of constantKeys) methodsByKey.set(key, (methodsByKey.get(key) ?? new Set()).add(method));
+    for (const method of scheduledMethods(prototype as object, manager)) {
+      const name = describeMethod(prototype as object, method.name);
+      const keys = typeof method.key === 'function' ? [] : [method.key].flat().filter((key) => !key.includes('{'));
+      for (const key of keys) methodsByKey.set(key, (methodsByKey.get(key) ?? new Map()).set(name, method));
     }
   }
   for (const [key, methods] of methodsByKey) {
-    if (methods.size === 1) continue;
+    if (methods.size === 1 || [...methods.values()].every(canShareKey)) continue;
     logger.warn(
-      `The scheduled methods ${[...methods].join(' and ')} share the lock key ${JSON.stringify(key)}. While one of them runs, the others ` +
-        "are skipped. An `@Interval` method also keeps the key until its next run. Give each method its own key. Classes that inherit a method can use 'sync:{this.constructor.name}'.",
+      `The scheduled methods ${[...methods.keys()].join(' and ')} share the lock key ${JSON.stringify(key)}. While one of them runs, the others are skipped. ` +
+        "If they may run at the same time, give each method its own key. Classes that inherit a method can use 'sync:{this.constructor.name}'. " +
+        "If they must not, give each a `wait` that outlasts the others, or `onBusy: 'skip'`. An `@Interval` method keeps the key until its next run, so change it to `@Cron`.",
     );
   }
+}
+
+/** Whether the options of a scheduled method say what happens if its key is taken, and it leaves the key to others. */
+function canShareKey(method: LockedMethod): boolean {
+  const { wait, minHold } = method.options;
+  const keepsKey = roleOf(method).kind === 'interval' && minHold === undefined;
+  return !keepsKey && (wait !== undefined || method.onBusy !== undefined);
 }
 
 /** Returns the providers of classes with `@LeaderElection` and this manager. */

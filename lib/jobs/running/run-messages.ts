@@ -14,20 +14,20 @@ export function describeBrokenRetryRule(name: string, error: unknown): string {
 }
 
 export function describeHandover(name: string, time: number): string {
-  return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. Within \`catchUp\`, another instance starts it again.`;
+  return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. Within the limits of \`catchUp\`, another instance starts it again.`;
 }
 
 export function describeOverlap(name: string, situation: string): string {
   return (
     `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
-    `${HANGING_ADVICE} For an hour, further skipped runs of this job are logged at debug level.`
+    `${HANGING_ADVICE} If any call of the method may be skipped like this, set \`onBusy: 'skip'\`. For an hour, further skipped runs of this job are logged at debug level.`
   );
 }
 
 export function describeSharedState(name: string, key: string, otherKey: string): string {
   return (
-    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Its key changes over time, so both count as one job: a time that only one of them misses is not reported, and a run is repeated only while its key is the same. ` +
-    'If they do different work, give each its own `name` in @Cron. The shared job is then reported as missed, with the command that removes it. If they do the same work, take the date out of the key.'
+    `${name} runs for one scheduled time with the keys ${quote(otherKey)} and ${quote(key)}. Because its key changes over time, both runs belong to one job. So a time that is missed for only one key is not reported, and a run is not repeated after its key has changed. ` +
+    'If the keys stand for different work, such as regions, give @Cron a different `name` for each. The old job is then reported as missed, and that report says how to remove it. If they stand for the same work, remove the changing part, such as a date, from the key.'
   );
 }
 
@@ -41,14 +41,14 @@ export function describeDoubleRegistration(names: readonly string[]): string {
 export function describeEveryInstance(method: string): string {
   return (
     `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +
-    'To run it on only one, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.'
+    'To make each call on only one instance, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.'
   );
 }
 
 export function describeRepeatedCall(method: string): string {
   return (
-    `\`oncePerTick\` has no effect on ${method} in a job that has a lock: \`catchUp\` or a retry makes completed calls again. ` +
-    'Pass the @ScheduledTime() of the job to the method, and name its work with `once` instead, with a `rememberFor` that lasts until the next scheduled time.'
+    `\`oncePerTick\` has no effect on ${method} in a job that has a lock. If \`catchUp\` or a retry repeats the job, its completed calls run again. ` +
+    'To skip them, pass the @ScheduledTime() of the job to the method, and name its work with `once` and that time, instead of `oncePerTick`. Set a `rememberFor` that lasts until the next scheduled time.'
   );
 }
 
@@ -65,7 +65,7 @@ export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time:
     return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
   return (
     fact +
-    'To outlast other work with this key, give its @WithLock a `wait` longer than that work. A call that has crashed starts again only with `catchUp`.'
+    'If the method shares this key with other work, give its @WithLock a `wait` that is longer than that work. If an instance has crashed during the call, only `catchUp` starts it again.'
   );
 }
 
@@ -84,5 +84,13 @@ export function describeMissingPromise(name: string): string {
 }
 
 export function describeSkipByHand(name: string, situation: string): string {
-  return `Skipped a call of ${name} that the scheduler has not made, and nothing repeats it. ${situation} To get an error for a refused lock instead, give its @WithLock \`onBusy: 'throw'\`.`;
+  return `Skipped a call of ${name} that the scheduler has not made, and nothing repeats it. ${situation}`;
+}
+
+/** `onBusy: 'throw'` is no remedy: it would also fail the calls at startup, and the runs that another instance has taken. */
+export function describeBusyCallByHand(name: string, situation: string): string {
+  return (
+    `${describeSkipByHand(name, situation)} If any call of the method may be skipped like this, as at startup, set \`onBusy: 'skip'\`. ` +
+    'If the caller must get an error, let it call a second method that has the same lock key and no schedule.'
+  );
 }

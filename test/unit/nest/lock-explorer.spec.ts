@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, Module, Scope, SetMetadata, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
-import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { NestFactory } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { of, Observable } from 'rxjs';
@@ -319,6 +319,25 @@ describe('The warning about shared keys of scheduled methods', () => {
         /^The scheduled methods Maintenance\.vacuum and Maintenance\.archive share the lock key "database"/,
       ),
     ]);
+  });
+
+  it('is not logged if each method says what happens while the key is taken, and none keeps the key', async () => {
+    class Rates {
+      @Cron('0 3 * * *')
+      @WithLock('rates', { wait: '1m' })
+      async load(): Promise<void> {}
+
+      @Timeout(60_000)
+      @WithLock('rates', { onBusy: 'skip' })
+      async loadAtStartup(): Promise<void> {}
+    }
+    class Poller {
+      @Interval(60_000)
+      @WithLock('rates', { onBusy: 'skip' })
+      async poll(): Promise<void> {}
+    }
+    await expect(warningsOf(Rates)).resolves.toEqual([]);
+    await expect(warningsOf(Rates, Poller)).resolves.toEqual([expect.stringContaining('share the lock key')]);
   });
 
   it('is not logged for a single class, or for a class that overrides the method', async () => {

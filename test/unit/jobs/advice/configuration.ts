@@ -68,7 +68,7 @@ export function configuration(): void {
         });
       const first = await start(withKeys(KEY, KEY));
       await pass(2000);
-      readLog('Give each method its own key');
+      readLog('give each method its own key');
       await stopAll(first);
       const second = await start(withKeys(KEY, 'other'));
       await pass(200_000);

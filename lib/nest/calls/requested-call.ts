@@ -1,0 +1,36 @@
+import { UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { isBullHandler } from '../internals/handler-metadata.js';
+import { isQueueProcessor } from '../internals/queue-workers.js';
+import { decoratedMethod, type LockedMethod } from '../locked-method.js';
+
+/*
+ * A scheduled method can also be a route, a resolver, a message handler or a queue processor. A client must get its
+ * refusal. The application's own calls must not, because an error in a lifecycle hook would stop the start.
+ */
+
+const requestedMethod = new AsyncLocalStorage<LockedMethod | undefined>();
+const observed = new WeakSet<LockedMethod>();
+
+/** Nest applies interceptors only to the calls that it makes for clients. Must be called before it binds the handlers. */
+export function observeRequests(method: LockedMethod): void {
+  if (observed.has(method)) return;
+  observed.add(method);
+  const { prototype, name } = method;
+  const interceptor: NestInterceptor = { intercept: (_, next) => requestedMethod.run(method, () => next.handle()) };
+  UseInterceptors(interceptor)(prototype, name, { value: decoratedMethod(prototype, name) });
+}
+
+/** Whether the call of a scheduled method is for a request, a message or the job of a queue. */
+export function isRequested(method: LockedMethod, instance: object, [first]: readonly unknown[]): boolean {
+  if (requestedMethod.getStore() === method) return true;
+  // Queues have no interceptors, but pass their job.
+  if (typeof first !== 'object' || first === null) return false;
+  const { prototype, name } = method;
+  return isBullHandler(decoratedMethod(prototype, name)) || (name === 'process' && isQueueProcessor(instance));
+}
+
+/** Further calls that `work` makes are the application's own. */
+export function runOutsideOfRequest<T>(work: () => T): T {
+  return requestedMethod.run(undefined, work);
+}
