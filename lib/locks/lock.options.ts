@@ -98,51 +98,8 @@ export type ResumeOptions = Pick<LockOptions, 'ttl' | 'autoRenew' | 'maxHold' | 
 /** The options that `forRoot({ defaults })` accepts. */
 export type LockDefaults = Omit<WithLockOptions, 'signal' | 'reentrant' | 'slots' | 'mode' | 'label' | 'once'>;
 
-/** Checked options, with durations in ms. */
-export interface LockSettings {
-  readonly ttlMs: number;
-  readonly autoRenew: boolean;
-  readonly waitMs: number;
-  readonly maxWaiting: number;
-  readonly minHoldMs: number;
-  readonly maxHoldMs: number;
-  readonly reentrant: boolean;
-  readonly slots: number | undefined;
-  readonly mode: 'exclusive' | 'shared';
-  /** The lock makes its holder the leader of an election. */
-  readonly isElection?: true;
-  readonly onLost: 'throw' | 'ignore';
-  readonly once: string | undefined;
-  /** Further names of the work. Each gets a mark, and any of them counts after the grant. */
-  readonly aliases?: readonly string[];
-  /** The mark of `once` need not tell sets of keys apart, which saves requests. */
-  readonly usesFirstKeyOnly?: boolean;
-  /** An earlier attempt of the same call has caused the event `busy` already. */
-  readonly wasRefused?: boolean;
-  readonly rememberForMs: number;
-  readonly signal: AbortSignal | undefined;
-  readonly label: string | undefined;
-}
-
 /** In a shorter ttl, one round trip and the clock drift would use up the whole lease. */
 export const SHORTEST_TTL_MS = 10;
-
-const DEFAULT_SETTINGS: LockSettings = {
-  ttlMs: 30_000,
-  autoRenew: true,
-  waitMs: 0,
-  maxWaiting: 1000,
-  minHoldMs: 0,
-  maxHoldMs: Number.POSITIVE_INFINITY,
-  reentrant: false,
-  slots: undefined,
-  mode: 'exclusive',
-  once: undefined,
-  rememberForMs: 86_400_000,
-  signal: undefined,
-  onLost: 'throw',
-  label: undefined,
-};
 export const LONGEST_LABEL = 128;
 const MOST_SLOTS = 100;
 
@@ -156,38 +113,122 @@ type OptionPlace = 'defaults' | 'election' | 'resume' | 'command line';
  */
 type OptionEffect = 'lease' | 'holding' | 'call';
 
-/** Elections, transfers, slots and the command line read this table, so they need no change for a new option. */
-const OPTION_TRAITS: Record<keyof WithLockOptions, { effect: OptionEffect; places: readonly OptionPlace[] }> = {
-  ttl: { effect: 'lease', places: ['defaults', 'election', 'resume', 'command line'] },
-  autoRenew: { effect: 'lease', places: ['defaults', 'resume'] },
-  wait: { effect: 'call', places: ['defaults', 'command line'] },
-  maxWaiting: { effect: 'call', places: ['defaults'] },
-  minHold: { effect: 'holding', places: ['defaults', 'command line'] },
-  maxHold: { effect: 'lease', places: ['defaults', 'resume', 'command line'] },
-  reentrant: { effect: 'call', places: [] },
-  slots: { effect: 'lease', places: [] },
-  mode: { effect: 'lease', places: [] },
-  once: { effect: 'holding', places: [] },
-  rememberFor: { effect: 'call', places: ['defaults'] },
-  signal: { effect: 'call', places: [] },
-  onLost: { effect: 'call', places: ['defaults'] },
-  label: { effect: 'holding', places: ['election', 'resume'] },
-};
-
-export const LOCK_OPTIONS = Object.keys(OPTION_TRAITS) as (keyof WithLockOptions)[];
-
-export function optionsFor(place: OptionPlace): (keyof WithLockOptions)[] {
-  return LOCK_OPTIONS.filter((name) => OPTION_TRAITS[name].places.includes(place));
+interface OptionRule<Value> {
+  /** The name of the checked value in `LockSettings`. */
+  readonly setting: string;
+  readonly default: unknown;
+  /** Returns the checked value. With undefined or null as its result, the default applies. */
+  readonly check: (value: Value) => unknown;
+  readonly effect: OptionEffect;
+  readonly places: readonly OptionPlace[];
 }
 
-/** The setting for a duration has the name of its option, with the unit. */
+/** Settings, elections, transfers, slots and the command line read this table, so they need no change for a new option. */
+const OPTION_RULES = {
+  ttl: {
+    setting: 'ttlMs',
+    default: 30_000,
+    check: (value) => toMs('ttl', value, SHORTEST_TTL_MS),
+    effect: 'lease',
+    places: ['defaults', 'election', 'resume', 'command line'],
+  },
+  autoRenew: {
+    setting: 'autoRenew',
+    default: true,
+    check: (value) => checkChoice('autoRenew', value, [true, false]),
+    effect: 'lease',
+    places: ['defaults', 'resume'],
+  },
+  wait: {
+    setting: 'waitMs',
+    default: 0,
+    check: (value) => toMs('wait', value),
+    effect: 'call',
+    places: ['defaults', 'command line'],
+  },
+  maxWaiting: { setting: 'maxWaiting', default: 1000, check: checkMaxWaiting, effect: 'call', places: ['defaults'] },
+  minHold: {
+    setting: 'minHoldMs',
+    default: 0,
+    check: (value) => toMs('minHold', value),
+    effect: 'holding',
+    places: ['defaults', 'command line'],
+  },
+  maxHold: {
+    setting: 'maxHoldMs',
+    default: Number.POSITIVE_INFINITY,
+    check: (value) => toMs('maxHold', value, SHORTEST_TTL_MS),
+    effect: 'lease',
+    places: ['defaults', 'resume', 'command line'],
+  },
+  reentrant: {
+    setting: 'reentrant',
+    default: false,
+    check: (value) => checkChoice('reentrant', value, [true, false]),
+    effect: 'call',
+    places: [],
+  },
+  slots: { setting: 'slots', default: undefined, check: checkSlots, effect: 'lease', places: [] },
+  mode: {
+    setting: 'mode',
+    default: 'exclusive',
+    check: (value) => checkChoice<'exclusive' | 'shared'>('mode', value, ['exclusive', 'shared']),
+    effect: 'lease',
+    places: [],
+  },
+  once: { setting: 'once', default: undefined, check: checkWorkName, effect: 'holding', places: [] },
+  rememberFor: {
+    setting: 'rememberForMs',
+    default: 86_400_000,
+    check: (value) => toMs('rememberFor', value, 1),
+    effect: 'call',
+    places: ['defaults'],
+  },
+  signal: { setting: 'signal', default: undefined, check: checkSignal, effect: 'call', places: [] },
+  onLost: {
+    setting: 'onLost',
+    default: 'throw',
+    check: (value) => checkChoice<'throw' | 'ignore'>('onLost', value ?? undefined, ['throw', 'ignore']),
+    effect: 'call',
+    places: ['defaults'],
+  },
+  label: { setting: 'label', default: undefined, check: checkLabel, effect: 'holding', places: ['election', 'resume'] },
+} as const satisfies { [Name in keyof WithLockOptions]-?: OptionRule<NonNullable<WithLockOptions[Name]>> };
+
+type Rules = typeof OPTION_RULES;
+type OptionSettings = {
+  readonly [Name in keyof Rules as Rules[Name]['setting']]: ReturnType<Rules[Name]['check']> | Rules[Name]['default'];
+};
+
+/** Checked options, with durations in ms. */
+export interface LockSettings extends OptionSettings {
+  /** The lock makes its holder the leader of an election. */
+  readonly isElection?: true;
+  /** Further names of the work. Each gets a mark, and any of them counts after the grant. */
+  readonly aliases?: readonly string[];
+  /** The mark of `once` need not tell sets of keys apart, which saves requests. */
+  readonly usesFirstKeyOnly?: boolean;
+  /** An earlier attempt of the same call has caused the event `busy` already. */
+  readonly wasRefused?: boolean;
+}
+
+export const LOCK_OPTIONS = Object.keys(OPTION_RULES) as (keyof WithLockOptions)[];
+
+const DEFAULT_SETTINGS = Object.fromEntries(
+  Object.values(OPTION_RULES).map((rule) => [rule.setting, rule.default]),
+) as OptionSettings;
+
+export function optionsFor(place: OptionPlace): (keyof WithLockOptions)[] {
+  return LOCK_OPTIONS.filter((name) => OPTION_RULES[name].places.some((each) => each === place));
+}
+
 function settingOf(option: keyof WithLockOptions): keyof LockSettings {
-  return (option in DEFAULT_SETTINGS ? option : `${option}Ms`) as keyof LockSettings;
+  return OPTION_RULES[option].setting;
 }
 
 /** Returns a function that compares the settings with this effect. */
 export function comparerOf(effect: OptionEffect): (one: LockSettings, other: LockSettings) => boolean {
-  const names = LOCK_OPTIONS.filter((name) => OPTION_TRAITS[name].effect === effect).map(settingOf);
+  const names = LOCK_OPTIONS.filter((name) => OPTION_RULES[name].effect === effect).map(settingOf);
   return (one, other) => names.every((name) => one[name] === other[name]);
 }
 
@@ -224,55 +265,51 @@ export function toLockSettings(
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) throw new LockOptionsError('lock option', name, `known are ${known.join(', ')}.`);
   }
-  const { ttl, wait, maxWaiting, minHold, maxHold, slots, mode, once, rememberFor, signal, label } = options;
-  const settings: LockSettings = {
-    ttlMs: ttl === undefined ? defaults.ttlMs : toMs('ttl', ttl, SHORTEST_TTL_MS),
-    autoRenew: checkChoice('autoRenew', options.autoRenew, [true, false]) ?? defaults.autoRenew,
-    waitMs: wait === undefined ? defaults.waitMs : toMs('wait', wait),
-    maxWaiting: maxWaiting ?? defaults.maxWaiting,
-    // The default is for exclusive locks. Readers that keep the key would only delay them.
-    minHoldMs: minHold !== undefined ? toMs('minHold', minHold) : mode === 'shared' ? 0 : defaults.minHoldMs,
-    maxHoldMs: maxHold === undefined ? defaults.maxHoldMs : toMs('maxHold', maxHold, SHORTEST_TTL_MS),
-    reentrant: checkChoice('reentrant', options.reentrant, [true, false]) ?? defaults.reentrant,
-    slots,
-    mode: mode ?? 'exclusive',
-    onLost: checkChoice('onLost', options.onLost ?? defaults.onLost, ['throw', 'ignore']),
-    once: once === undefined ? undefined : checkWorkName(once),
-    rememberForMs: rememberFor === undefined ? defaults.rememberForMs : toMs('rememberFor', rememberFor, 1),
-    signal,
-    label,
-  };
-  if (!Number.isSafeInteger(settings.maxWaiting) || settings.maxWaiting < 1) {
-    throw new LockOptionsError('maxWaiting', maxWaiting, 'give a whole number of at least 1.');
+  const settings = { ...defaults };
+  // The default is for exclusive locks. Readers that keep the key would only delay them.
+  if (options.mode === 'shared') settings.minHoldMs = 0;
+  for (const name of LOCK_OPTIONS) {
+    const value = options[name];
+    if (value === undefined) continue;
+    const { setting, check } = OPTION_RULES[name];
+    settings[setting] = (check(value as never) ?? defaults[setting]) as never;
   }
-  if (signal !== undefined && !(signal instanceof AbortSignal)) {
-    throw new LockOptionsError('signal', signal, 'give an AbortSignal.');
-  }
-  if (label !== undefined && (typeof label !== 'string' || label === '' || label.length > LONGEST_LABEL)) {
-    throw new LockOptionsError('label', label, `give a non-empty string of up to ${LONGEST_LABEL} characters.`);
-  }
-  if (settings.once !== undefined && settings.reentrant) {
-    throw new LockOptionsError('once', once, 'it does not work with `reentrant: true`; give one of the two.');
-  }
-  if (mode !== undefined) checkMode(options);
-  if (slots === undefined) return settings;
-  if (!Number.isSafeInteger(slots) || slots < 1 || slots > MOST_SLOTS) {
-    throw new LockOptionsError('slots', slots, `give a whole number from 1 to ${MOST_SLOTS}.`);
-  }
-  if (once !== undefined) {
-    throw new LockOptionsError(
-      'slots',
-      slots,
-      'with `once`, parallel holders could do the same work; remove one of them.',
-    );
-  }
+  checkCombination(options);
   return settings;
 }
 
-/** @throws LockOptionsError for an unknown `mode`, and for options that make no sense for parallel readers */
-function checkMode({ mode, minHold, slots, once }: LockOptions): void {
-  checkChoice('mode', mode, ['exclusive', 'shared']);
-  const conflict = Object.entries({ minHold, slots, once }).find(([, value]) => value !== undefined);
-  if (mode === 'exclusive' || !conflict) return;
-  throw new LockOptionsError('mode', mode, `it does not work with \`${conflict[0]}\`; remove one of them.`);
+function checkMaxWaiting(value: number): number {
+  if (value === null || (Number.isSafeInteger(value) && value >= 1)) return value;
+  throw new LockOptionsError('maxWaiting', value, 'give a whole number of at least 1.');
+}
+
+function checkSlots(value: number): number {
+  if (Number.isSafeInteger(value) && value >= 1 && value <= MOST_SLOTS) return value;
+  throw new LockOptionsError('slots', value, `give a whole number from 1 to ${MOST_SLOTS}.`);
+}
+
+function checkSignal(value: AbortSignal): AbortSignal {
+  if (value instanceof AbortSignal) return value;
+  throw new LockOptionsError('signal', value, 'give an AbortSignal.');
+}
+
+function checkLabel(value: string): string {
+  if (typeof value === 'string' && value !== '' && value.length <= LONGEST_LABEL) return value;
+  throw new LockOptionsError('label', value, `give a non-empty string of up to ${LONGEST_LABEL} characters.`);
+}
+
+/** @throws LockOptionsError for options that don't work together */
+function checkCombination({ mode, minHold, reentrant, slots, once }: LockOptions): void {
+  if (once !== undefined && reentrant) {
+    throw new LockOptionsError('once', once, 'it does not work with `reentrant: true`; give one of the two.');
+  }
+  const conflict =
+    mode === 'shared' && Object.entries({ minHold, slots, once }).find(([, value]) => value !== undefined);
+  if (conflict) {
+    throw new LockOptionsError('mode', mode, `it does not work with \`${conflict[0]}\`; remove one of them.`);
+  }
+  if (once !== undefined && slots !== undefined) {
+    const remedy = 'with `once`, parallel holders could do the same work; remove one of them.';
+    throw new LockOptionsError('slots', slots, remedy);
+  }
 }
