@@ -2,6 +2,10 @@ import { availableParallelism } from 'node:os';
 import { swcOptions } from './test/support/swc-options.mjs';
 import { allIfThorough, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
+// Workers and servers inherit these variables, so no test depends on the time zone or the locale of the machine.
+for (const name of Object.keys(process.env)) if (/^(LANG|LC_)/.test(name)) delete process.env[name];
+process.env.TZ = 'UTC';
+
 /** @type {import('jest').Config} */
 const common = {
   roots: ['<rootDir>/lib', '<rootDir>/test'],
@@ -37,9 +41,24 @@ function project(displayName, patterns, settings) {
   return { ...common, displayName, testMatch, ...settings };
 }
 
+/**
+ * @param {keyof typeof import('./scripts/test-programs.mjs').TEST_PROGRAMS} name the npm script that runs the projects
+ * @param {import('jest').Config[]} projects
+ * @returns {import('jest').Config[]} the projects, whose tests may use only the programs of this script
+ */
+function group(name, projects) {
+  return projects.map((each) => ({ ...each, testEnvironmentOptions: { ...each.testEnvironmentOptions, group: name } }));
+}
+
+/** @param {string} pattern */
+const except = (pattern) => `!${pattern}`;
+
+/** They let days pass on the manual clock. */
+const SLOW_UNIT = 'unit/jobs/{contract,job-advice,job-archive,long-runs}';
+const MAIN_STORES = ['stores/store-contract', 'stores/postgres/contract', 'stores/fencing/*'];
+const MAIN_DOCS = 'integration/docs/{readme,guarded-writes,links}';
 const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
 const NEST = 'integration/nest/*';
-const DOCS = 'integration/docs/*';
 const PACKED = 'integration/packed-package/*';
 const LEAST_USER = [
   'integration/nest/module',
@@ -63,27 +82,30 @@ export default {
   globalSetup: './test/support/jest/run-folder.mjs',
   testSequencer: './test/support/jest/sequencer.cjs',
   projects: [
-    // `npm test` runs these. They need only Redis and PostgreSQL.
-    project('unit', ['unit/**/*']),
-    project('stores', ['stores/**/*', `!${CONSENSUS}`], withPostgres),
-    project('nest', [NEST]),
-    project('docs', [DOCS]),
-
-    // `npm run test:long` runs the others.
-    project('consensus', [CONSENSUS], long),
-    project('integration', ['{integration,support}/**/*', `!${NEST}`, `!${DOCS}`, `!${PACKED}`], {
-      ...long,
-      ...withPostgres,
-    }),
-    project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
-    project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
-    // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
-    ...allIfThorough(['binding', 'transparent', 'marking']).map((INSTRUMENT) =>
-      project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {
-        testEnvironmentOptions: { env: { INSTRUMENT } },
-        setupFiles: ['./test/support/instrumented-nest.ts'],
+    ...group('test', [
+      project('unit', ['unit/**/*', except(SLOW_UNIT)]),
+      project('stores', MAIN_STORES, withPostgres),
+      project('nest', [NEST]),
+      project('docs', [MAIN_DOCS]),
+    ]),
+    ...group('test:long', [
+      project('slow-unit', [SLOW_UNIT], long),
+      project('further-stores', ['stores/**/*', ...[CONSENSUS, ...MAIN_STORES].map(except)], withPostgres),
+      project('consensus', [CONSENSUS], long),
+      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED].map(except)], {
+        ...long,
+        ...withPostgres,
       }),
-    ),
-    project('least-user', allIfThorough(LEAST_USER), { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } }),
+      project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
+      project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
+      // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
+      ...allIfThorough(['binding', 'transparent', 'marking']).map((INSTRUMENT) =>
+        project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {
+          testEnvironmentOptions: { env: { INSTRUMENT } },
+          setupFiles: ['./test/support/instrumented-nest.ts'],
+        }),
+      ),
+      project('least-user', allIfThorough(LEAST_USER), { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } }),
+    ]),
   ],
 };

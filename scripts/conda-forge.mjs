@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { installInCache } from './server-cache.mjs';
+import { checkProgramIsListed } from './test-programs.mjs';
 
 /** A timeout for test hooks that may have to download a server. */
 export const INSTALL_LIMIT_MS = 300_000;
@@ -12,6 +13,7 @@ export const INSTALL_LIMIT_MS = 300_000;
  * @returns {Promise<string>} the folder of its programs
  */
 export function installFromCondaForge(spec, name = spec.replace(/[^\w.-]/g, '-')) {
+  checkProgramIsListed('micromamba');
   return installInCache(name, async (prefix) => {
     const args = ['create', '--quiet', '--yes', '--prefix', prefix, '--override-channels', '-c', 'conda-forge', spec];
     try {

@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { findInCache } from './server-cache.mjs';
+import { checkProgramIsListed } from './test-programs.mjs';
 
 const homebrew = ['/opt/homebrew', '/usr/local', '/home/linuxbrew/.linuxbrew'];
 
@@ -11,6 +12,7 @@ const debianZooKeeper = ['zookeeper.jar', 'slf4j-simple.jar', 'netty-codec.jar',
 
 /** @returns {string | undefined} the path of a redis-server binary */
 export function findRedisServer() {
+  checkProgramIsListed('redis');
   const path = process.env.REDIS_SERVER_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'REDIS_SERVER_BIN', 'an executable file');
   const cached = findInCache('redis');
@@ -19,6 +21,7 @@ export function findRedisServer() {
 
 /** @returns {string | undefined} the path of a pgbouncer binary */
 export function findPgBouncer() {
+  checkProgramIsListed('pgbouncer');
   const path = process.env.PGBOUNCER_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'PGBOUNCER_BIN', 'an executable file');
   return findProgram('pgbouncer');
@@ -26,6 +29,7 @@ export function findPgBouncer() {
 
 /** @returns {string | undefined} the path of a mariadbd binary */
 export function findMariaDb() {
+  checkProgramIsListed('mariadb');
   const path = process.env.MARIADB_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'MARIADB_BIN', 'an executable file');
   return findProgram('mariadbd');
@@ -33,6 +37,7 @@ export function findMariaDb() {
 
 /** @returns {string | undefined} the path of an etcd binary */
 export function findEtcd() {
+  checkProgramIsListed('etcd');
   const path = process.env.ETCD_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'ETCD_BIN', 'an executable file');
   return findProgram('etcd');
@@ -40,6 +45,7 @@ export function findEtcd() {
 
 /** @returns {string | undefined} the path of a nats-server binary */
 export function findNatsServer() {
+  checkProgramIsListed('nats');
   const path = process.env.NATS_SERVER_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'NATS_SERVER_BIN', 'an executable file');
   return findProgram('nats-server');
@@ -47,6 +53,7 @@ export function findNatsServer() {
 
 /** @returns {string | undefined} the path of the script that starts RabbitMQ */
 export function findRabbitMq() {
+  checkProgramIsListed('rabbitmq');
   const path = process.env.RABBITMQ_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'RABBITMQ_BIN', 'an executable file');
   // The script that Debian puts on the path switches to another user.
@@ -55,6 +62,7 @@ export function findRabbitMq() {
 
 /** @returns {{ java: string, classPath: string } | undefined} how to start ZooKeeper */
 export function findZooKeeper() {
+  checkProgramIsListed('zookeeper');
   const java = findProgram('java');
   const path = process.env.ZOOKEEPER_LIB;
   const folder = path
@@ -67,6 +75,7 @@ export function findZooKeeper() {
 
 /** @returns {string | undefined} the path of a Chromium or Chrome */
 export function findChromium() {
+  checkProgramIsListed('chromium');
   const path = process.env.CHROMIUM_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'CHROMIUM_BIN', 'an executable file');
   const onMac = ['Chromium', 'Google Chrome'].map((name) => `/Applications/${name}.app/Contents/MacOS/${name}`);
@@ -75,6 +84,7 @@ export function findChromium() {
 
 /** @returns {string | undefined} the path of openssl 3 or later, for the certificates of the tests */
 export function findOpenssl() {
+  checkProgramIsListed('openssl');
   const path = process.env.OPENSSL_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'OPENSSL_BIN', 'an executable file');
   return findProgram('openssl');
@@ -82,6 +92,7 @@ export function findOpenssl() {
 
 /** @returns {string | undefined} the path of promtool, which tests the alert rules */
 export function findPromtool() {
+  checkProgramIsListed('promtool');
   const path = process.env.PROMTOOL_BIN;
   if (path) return requireUsable(path, isExecutable(path), 'PROMTOOL_BIN', 'an executable file');
   const cached = findInCache('promtool');
@@ -90,6 +101,7 @@ export function findPromtool() {
 
 /** @returns {string | undefined} the path of libfaketime, which changes the clock of a server */
 export function findFaketime() {
+  checkProgramIsListed('libfaketime');
   const path = process.env.FAKETIME_LIB;
   if (path) return requireUsable(path, existsSync(path), 'FAKETIME_LIB', 'a file');
   const folders = ['/usr/lib', ...entries('/usr/lib').map((name) => join('/usr/lib', name))];
@@ -98,6 +110,7 @@ export function findFaketime() {
 
 /** @returns {string | undefined} the folder that holds initdb and postgres */
 export function findPostgresBin() {
+  checkProgramIsListed('postgres');
   const path = process.env.POSTGRES_BIN;
   if (path) return requireUsable(path, hasPostgres(path), 'POSTGRES_BIN', 'a folder with initdb and postgres');
   const folders = [

@@ -107,8 +107,6 @@ const servers = {
   },
 };
 
-export const SERVER_NAMES = Object.keys(servers);
-
 /**
  * Installs the servers that are missing: as system packages with `onSystem` if the user is root, and otherwise in the
  * cache of servers.
@@ -140,7 +138,7 @@ export async function ensureServers(names, { onSystem }) {
 /** @param {string} name */
 function serverOf(name) {
   const server = servers[name];
-  if (!server) throw new Error(`Unknown program "${name}". Give --all, or any of: ${SERVER_NAMES.join(' ')}`);
+  if (!server) throw new Error(`Unknown program "${name}". Give --all, or any of: ${Object.keys(servers).join(' ')}`);
   return { name, ...server };
 }
 

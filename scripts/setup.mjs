@@ -1,13 +1,16 @@
 /**
- * Installs Redis and PostgreSQL if they are missing. Arguments name further programs, such as `etcd zookeeper`.
- * `--all` installs everything that the tests need, except for the servers that they take from conda-forge.
+ * Installs the missing programs of `npm test`. Arguments name further programs, such as `etcd zookeeper`.
+ * `--all` installs those of `npm run test:long`.
  */
-import { ensureServers, SERVER_NAMES } from './install-servers.mjs';
+import { ensureServers } from './install-servers.mjs';
+import { TEST_PROGRAMS } from './test-programs.mjs';
 
-const further = process.argv.slice(2).flatMap((name) => (name === '--all' ? SERVER_NAMES : name));
+/** Debian has no package of micromamba. A test that misses it says so. */
+const all = TEST_PROGRAMS['test:long'].filter((name) => name !== 'micromamba');
+const further = process.argv.slice(2).flatMap((name) => (name === '--all' ? all : name));
 
 try {
-  await ensureServers(['redis', 'postgres', ...further], { onSystem: true });
+  await ensureServers([...TEST_PROGRAMS.test, ...further], { onSystem: true });
 } catch (error) {
   console.error(error.message);
   process.exitCode = 1;

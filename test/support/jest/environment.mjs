@@ -33,7 +33,8 @@ AsyncLocalStorage.prototype.run = function (...args) {
 
 /**
  * Jest's environment for Node, without the differences from a real process that would hide faults.
- * Its options are `env`, with variables for each test file, and `timeoutMs`, the limit of each test and hook.
+ * Its options are `env`, with variables for each test file, `timeoutMs`, the limit of each test and hook, and `group`,
+ * which decides the programs that tests may use.
  */
 export default class Environment extends TestEnvironment {
   #variables = { ...process.env };
@@ -41,12 +42,12 @@ export default class Environment extends TestEnvironment {
 
   constructor(config, context) {
     super(config, context);
-    const { env, timeoutMs } = config.projectConfig.testEnvironmentOptions;
+    const { env, group, timeoutMs } = config.projectConfig.testEnvironmentOptions;
     this.#timeoutMs = timeoutMs;
     this.global['requireInWorker'] = (name) => requireInWorker(name);
     // Jest's copy of `process` gets no warnings or unhandled rejections, and its variables don't reach Node.
     for (const name of EVENT_METHODS) this.global.process[name] = process[name].bind(process);
-    this.global.process.env = Object.assign(process.env, env);
+    this.global.process.env = Object.assign(process.env, env, { TEST_GROUP: group });
     for (const name of ['Error', 'TypeError', 'AggregateError']) acceptInstances(this.global[name], globalThis[name]);
     // In a sandbox, each read of a global calls into Node. Constants with the same names are read directly.
     runInContext(`const { ${BUILT_INS.join()} } = globalThis;`, /** @type {object} */ (this.context));
