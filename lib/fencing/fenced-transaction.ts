@@ -4,6 +4,7 @@ import { toClaim, type Fence, type FenceOptions, type FencingLock } from './fenc
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
+import { rememberLocks } from './transactions/nesting.js';
 import { runGuarded } from './transactions/run-guarded.js';
 
 /** Options of `fencedTransaction`. All but `schema` and `join` go to the database library, for this transaction. */
@@ -67,7 +68,7 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
  *
  * Send all queries through `tx`, and await them in `callback`. Other queries have no protection, and `tx` refuses
  * queries after `callback` has ended. If a job needs several transactions, call this function for each of them. A call
- * inside of `callback` joins the transaction, unless it has `join: false` or another lock with `once`.
+ * inside of `callback` joins the transaction, unless it has `join: false` or a lock with `once` that `callback` has taken.
  * @param lock the lock, or `{ resource, token }` if the data has another name than the key
  * @throws StaleTokenError if a later holder has claimed the resource. `callback` has not run.
  * @throws FencedTransactionError if the transaction has ended or failed, and `callback` has continued.
@@ -114,5 +115,11 @@ export async function fencedTransaction(
   if (typeof callback !== 'function') {
     throw new LockOptionsError('work', callback, 'give a function that takes the transaction.');
   }
-  return runGuarded(db, { claim, callback, join: checkChoice('join', join, [true, false]) ?? true, libraryOptions });
+  return runGuarded(db, {
+    claim,
+    callback,
+    join: checkChoice('join', join, [true, false]) ?? true,
+    libraryOptions,
+    isInWorkOf: rememberLocks(),
+  });
 }

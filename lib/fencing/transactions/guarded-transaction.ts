@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { FencedTransactionError, LockOptionsError } from '../../common/errors.js';
+import type { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Claim } from '../fence.js';
 import type { Database, Failure, Guard, LibraryOptions } from './database.js';
 
@@ -9,6 +10,8 @@ export interface Request {
   readonly callback: (tx: any) => unknown;
   readonly join: boolean;
   readonly libraryOptions: LibraryOptions;
+  /** Whether the work of this lock has made the call. */
+  isInWorkOf(lock: HeldLock): boolean;
 }
 
 /** A call of `fencedTransaction`, as its work sees it. */
@@ -38,7 +41,7 @@ export class GuardedTransaction {
   constructor(
     readonly database: Database,
     private readonly guard: Guard,
-    private readonly request: Request,
+    readonly request: Request,
     readonly ended: Promise<void>,
   ) {}
 
@@ -57,6 +60,10 @@ export class GuardedTransaction {
 
   hasClaimedPartOf(claim: Claim): boolean {
     return this.#claims.some((own) => overlaps(own, claim));
+  }
+
+  hasIsolationLevelOf({ libraryOptions: { isolationLevel } }: Request): boolean {
+    return isolationLevel === undefined || isolationLevel === this.request.libraryOptions['isolationLevel'];
   }
 
   /**
@@ -90,7 +97,8 @@ export class GuardedTransaction {
     return result;
   }
 
-  #checkJoin({ claim, libraryOptions: { isolationLevel } }: Request): void {
+  #checkJoin(request: Request): void {
+    const { claim, libraryOptions } = request;
     const hasOtherToken = (outer: Call): boolean =>
       outer.transaction === this && outer.claim.token !== claim.token && overlaps(outer.claim, claim);
     if (openCalls().some(hasOtherToken)) {
@@ -98,9 +106,9 @@ export class GuardedTransaction {
         'an outer `fencedTransaction` has claimed the same resource with another token. Give the same lock.';
       throw new LockOptionsError('token', claim.token, remedy);
     }
-    if (isolationLevel !== undefined && isolationLevel !== this.request.libraryOptions['isolationLevel']) {
+    if (!this.hasIsolationLevelOf(request)) {
       const remedy = 'this call joins an outer `fencedTransaction`, so give the same level to that call.';
-      throw new LockOptionsError('isolationLevel', isolationLevel, remedy);
+      throw new LockOptionsError('isolationLevel', libraryOptions['isolationLevel'], remedy);
     }
   }
 

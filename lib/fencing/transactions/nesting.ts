@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { LockOptionsError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
@@ -12,18 +13,35 @@ import type { Call, GuardedTransaction, Request } from './guarded-transaction.js
 const OUTER_WAIT_MS = 5000;
 
 const WAITING_ADVICE =
-  'A nested call with `join: false`, with another lock with `once`, or with the lock of another request gets its own transaction. ' +
+  'A nested call with `join: false`, with a lock with `once` that the outer work has taken, or with the lock of another request gets its own transaction. ' +
   "Call it after the outer call, or don't await it there.";
 
-/** Whether a call inside the work of `outerCalls` must commit on its own, instead of joining them. */
-export function needsOwnTransaction({ claim, join }: Request, outerCalls: readonly Call[]): boolean {
-  if (!join) return true;
-  const lock = heldLockOf(claim);
+/** Returns a function that tells later whether the running code is a part of the work of a lock. */
+export function rememberLocks(): (lock: HeldLock) => boolean {
+  return AsyncResource.bind(isInWorkOf);
+}
+
+function isInWorkOf(lock: HeldLock): boolean {
+  return findScope((scope) => scope.lock === lock) !== undefined;
+}
+
+/**
+ * Whether a call inside the work of `outerCalls` must commit on its own, instead of joining them.
+ * @param joinable their transaction, if it has the same database object
+ */
+export function needsOwnTransaction(
+  request: Request,
+  outerCalls: readonly Call[],
+  joinable: GuardedTransaction | undefined,
+): boolean {
+  if (!request.join) return true;
+  const lock = heldLockOf(request.claim);
   if (!lock || outerCalls.some((outer) => isClaimOf(outer.claim, lock))) return false;
   // A queue in the process can run the task of one request in the async context of another one.
-  const isFromOtherRequest = lock.hasScope && !findScope((scope) => scope.lock === lock);
-  // The mark of `once` says that the work is saved.
-  return isFromOtherRequest || lock.hasOnce;
+  if (lock.hasScope && !isInWorkOf(lock)) return true;
+  // The mark of `once` says that the work is saved. Only a lock around the outer call sets it after the commit.
+  const canJoin = joinable?.request.isInWorkOf(lock) && joinable.hasIsolationLevelOf(request);
+  return lock.hasOnce && !canJoin;
 }
 
 /** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */

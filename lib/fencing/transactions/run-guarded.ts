@@ -36,7 +36,7 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
     ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
   )?.transaction;
   const callsOfJoinable = outerCalls.filter(({ transaction }) => transaction === (joinable ?? transaction));
-  if (needsOwnTransaction(request, callsOfJoinable)) {
+  if (needsOwnTransaction(request, callsOfJoinable, joinable)) {
     return runBeside(outerCalls, (joinable && database.fork?.()) ?? database, request);
   }
   if (joinable) return joinable.join(request);
