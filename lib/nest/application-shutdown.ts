@@ -83,8 +83,8 @@ export class ApplicationShutdown {
     const { hasTasks } = this;
     // The next process needs the port already.
     if (hasTasks && this.isInWatchMode) this.server?.close();
-    const ended = [...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs));
-    const allEnded = Promise.all([...ended, this.closeQueueWorkers(hasTasks), this.stopMessages(hasTasks)]);
+    const ended = Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs)));
+    const allEnded = Promise.all([ended, this.closeQueueWorkers(hasTasks), this.stopMessages(ended)]);
     await (this.longestDelayMs === undefined ? allEnded : waitAtMost(systemRuntime, this.longestDelayMs, allEnded));
   }
 
@@ -124,8 +124,8 @@ export class ApplicationShutdown {
     await this.waitForPresentTasks();
   }
 
-  private async stopMessages(isDelayed: boolean): Promise<void> {
-    const stopped = await Promise.all(this.messageServers.map((server) => server.beginShutdown(isDelayed)));
+  private async stopMessages(workEnded: Promise<unknown>): Promise<void> {
+    const stopped = await Promise.all(this.messageServers.map((server) => server.beginShutdown(workEnded)));
     if (stopped.includes(true)) await this.waitForPresentTasks();
   }
 

@@ -40,7 +40,7 @@ export function toGraphQLError(error: unknown): unknown {
   if (!(error instanceof LockError)) return error;
   const isUnfiltered = originalOf(error) === error;
   if (isUnfiltered) unregisteredFilter.catch(new DelegatedError(error), GRAPHQL_HOST);
-  return toGraphQLResponse(toResponse(originalOf(error)));
+  return toGraphQLResponse(originalOf(error));
 }
 
 /** Returns a filter that chooses the filter for each lock error. */
@@ -58,7 +58,11 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     // a lost lock, takes the way of the handler's own errors, where error monitoring sees it.
     const prefersApplication = type === 'http' || toResponse(error).status === 500;
     const first = findFilter(prefersApplication ? others : filters, error);
-    if (first && namesLockError(first, error)) return first.func(error, host);
+    if (first && namesLockError(first, error)) {
+      const result = first.func(error, host);
+      if (type === 'rpc' && first !== fallback) currentDelivery()?.filtered(result);
+      return result;
+    }
     const safeError = toSafeError(error);
     const filter = prefersApplication ? findFilter(others, safeError) : first;
     if (!filter) return fallback.func(error, host);

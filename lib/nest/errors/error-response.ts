@@ -61,16 +61,14 @@ export function toResponse(exception: LockError): ErrorResponse {
   };
 }
 
-/**
- * Returns the error for a GraphQL client. One with a code is no `HttpException`, because Nest's Apollo driver would
- * replace that code. It has the other extensions that the driver adds.
- */
-export function toGraphQLResponse(response: ErrorResponse): Error {
+/** Returns the error for a GraphQL client. One with a code also has the extensions that Nest's Apollo driver would add. */
+export function toGraphQLResponse(error: LockError): HttpException {
+  const response = toResponse(error);
   const exception = toHttpException(response);
-  const { status, message, graphqlCode: code } = response;
+  const { status, graphqlCode: code } = response;
   if (code === undefined) return exception;
   const extensions = { code, status, originalError: exception.getResponse() };
-  return Object.assign(new Error(message), { status, extensions });
+  return Object.defineProperty(Object.assign(exception, { extensions }), ORIGINAL_ERROR, { value: error });
 }
 
 export function toHttpException({ status, error, message }: ErrorResponse): HttpException {

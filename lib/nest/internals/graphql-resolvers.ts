@@ -1,5 +1,6 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { isPromise } from 'node:util/types';
+import { LockError } from '../../common/errors.js';
 import { instancesOf, type NestModule } from './container.js';
 
 type Resolver = (...args: unknown[]) => unknown;
@@ -7,6 +8,13 @@ type Resolver = (...args: unknown[]) => unknown;
 /** The provider of `@nestjs/graphql` that turns methods into resolvers. */
 interface ResolversExplorer {
   createContextCallback: (...args: unknown[]) => Resolver;
+}
+
+type ErrorFormatter = (formatted: unknown, error: { readonly originalError?: unknown } | undefined) => unknown;
+
+/** The driver of `@nestjs/apollo`. */
+interface ApolloDriver {
+  createTransformHttpErrorFn: () => ErrorFormatter;
 }
 
 /**
@@ -19,7 +27,9 @@ export function mapResolverErrors(modules: ModulesContainer, map: (error: unknow
   const onError = (error: unknown): never => {
     throw map(error);
   };
-  for (const explorer of instancesOf(graphqlModules(modules)).filter(isExplorer)) {
+  const instances = instancesOf(graphqlModules(modules));
+  instances.filter(isApolloDriver).forEach(keepCodesOfLockErrors);
+  for (const explorer of instances.filter(isExplorer)) {
     const create = explorer.createContextCallback.bind(explorer);
     explorer.createContextCallback = (...definition) => {
       const resolve = create(...definition);
@@ -31,6 +41,18 @@ export function mapResolverErrors(modules: ModulesContainer, map: (error: unknow
   }
 }
 
+/** The driver would give an `HttpException` with the status 409 or 503 the code `INTERNAL_SERVER_ERROR`. */
+function keepCodesOfLockErrors(driver: ApolloDriver): void {
+  const create = driver.createTransformHttpErrorFn.bind(driver);
+  driver.createTransformHttpErrorFn = () => {
+    const transform = create();
+    return (formatted, error) => {
+      const hasCode = error?.originalError instanceof LockError && 'extensions' in error.originalError;
+      return hasCode ? formatted : transform(formatted, error);
+    };
+  };
+}
+
 export function canMapResolverErrors(modules: ModulesContainer): boolean {
   const found = graphqlModules(modules);
   return found.length === 0 || instancesOf(found).some(isExplorer);
@@ -40,6 +62,10 @@ function graphqlModules(modules: ModulesContainer): NestModule[] {
   return [...modules.values()].filter(
     ({ metatype }) => metatype.name === 'GraphQLModule' && 'forRootAsync' in metatype,
   );
+}
+
+function isApolloDriver(instance: object): instance is ApolloDriver {
+  return typeof (instance as Partial<ApolloDriver>).createTransformHttpErrorFn === 'function';
 }
 
 function isExplorer(instance: object): instance is ResolversExplorer {

@@ -1,12 +1,18 @@
 import { NestApplicationContext, type ModulesContainer } from '@nestjs/core';
 import { warnOfVersion } from './unsupported-version.js';
 
-export type MessageHandler = ((...args: unknown[]) => unknown) & { readonly isEventHandler?: boolean };
+export type MessageHandler = ((...args: unknown[]) => unknown) & {
+  readonly isEventHandler?: boolean;
+  /** The next handler of the same event. */
+  readonly next?: MessageHandler;
+};
 
 /** The parts of `Server` of `@nestjs/microservices` that are used here. The package is optional, so it isn't imported. */
 export interface NestServer {
   readonly options?: { readonly gracefulShutdown?: boolean };
   getHandlers(): Map<unknown, MessageHandler>;
+  /** Gets the messages that the server doesn't answer, whichever decorator their handler has. */
+  handleEvent?: (pattern: unknown, packet: unknown, context: unknown, ...further: unknown[]) => unknown;
   listen: (...args: unknown[]) => unknown;
   close: (...args: unknown[]) => unknown;
 }

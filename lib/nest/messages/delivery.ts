@@ -9,6 +9,7 @@ import {
   LockOptionsError,
   LockUnavailableError,
 } from '../../common/errors.js';
+import { waitAtMost } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { setImmediate, systemRuntime } from '../../common/runtime.js';
 import type { DroppedEvents } from '../calls/dropped-events.js';
@@ -17,6 +18,9 @@ import type { Acknowledgment, Envelope } from '../internals/transports/transport
 
 /** The pause grows only on queues that count deliveries, because those give a message up after some number of them. */
 const REQUEUE_BACKOFF = new Backoff(500, 30_000);
+
+/** A filter may settle a message after a pause. But one that only logs would stop its consumer for good. */
+const FILTER_TIMEOUT_MS = 120_000;
 
 const logger = new Logger('WithLock');
 
@@ -34,6 +38,9 @@ export interface DeliveryContext {
   /** Whether the server is about to close, so that it could neither answer nor acknowledge new work. */
   readonly isClosing: boolean;
   hasUsedLock: boolean;
+  /** Those that have asked for a lock, and have not ended. */
+  readonly deliveriesWithLock: Set<Delivery>;
+  warnOnce(message: string): void;
   /** Keeps the server open until the delivery has ended. */
   keepOpenFor(ended: Promise<void>): void;
   /** Resolves after the time, or when no more messages arrive. */
@@ -45,7 +52,9 @@ export class Delivery {
   readonly #link: { delivery: Delivery | undefined } = { delivery: this };
   /** The error for each handler that a lock has kept from running. Several handlers can share an event. */
   readonly #refusals = new Map<string, unknown>();
-  #isSkipped = false;
+  readonly #skippedHandlers = new Set<string>();
+  /** What the application's own filter for lock errors has returned, if it was called. */
+  #filter: { readonly result: unknown } | undefined;
   #hasRun = false;
   /** Set from the first lock on, if the server must stay open for this delivery. */
   #onEnded: (() => void) | undefined;
@@ -53,7 +62,7 @@ export class Delivery {
   /** @param args the arguments with which the server calls the handler */
   constructor(
     private readonly context: DeliveryContext,
-    private readonly pattern: unknown,
+    private readonly route: { readonly pattern: unknown; readonly handlerCount: number },
     readonly args: readonly unknown[],
     private readonly envelope: Envelope,
     private readonly wantsAnswer: boolean,
@@ -68,9 +77,19 @@ export class Delivery {
     return this.wantsAnswer || this.envelope.acknowledgment !== undefined;
   }
 
+  get #name(): string {
+    return `the handler of ${JSON.stringify(String(this.route.pattern))}`;
+  }
+
+  /** Whether a handler has begun before the refusal, or has run beside a refused one. */
+  get #hasBegun(): boolean {
+    return this.#refusals.has(this.#name) || this.#refusals.size + this.#skippedHandlers.size < this.route.handlerCount;
+  }
+
   /** Call this when the handler, or code that it calls, asks for a lock. */
   usesLock(): void {
     this.context.hasUsedLock = true;
+    this.context.deliveriesWithLock.add(this);
     if (this.#onEnded || !this.#needsServer || this.context.isClosing) return;
     this.context.keepOpenFor(new Promise((resolve) => (this.#onEnded = resolve)));
   }
@@ -78,17 +97,22 @@ export class Delivery {
   /** @param handler Default: the refusal comes from other code, and has escaped from the handler. */
   refused(error: unknown, handler?: string): void {
     if (handler === undefined && [...this.#refusals.values()].includes(error)) return;
-    this.#refusals.set(handler ?? `the handler of ${JSON.stringify(String(this.pattern))}`, error);
+    this.#refusals.set(handler ?? this.#name, error);
   }
 
   skipped(handler: string): void {
     this.#refusals.delete(handler);
-    this.#isSkipped = true;
+    this.#skippedHandlers.add(handler);
   }
 
   /** An interceptor can call a handler again after a refusal. */
   granted(handler: string): void {
     this.#refusals.delete(handler);
+  }
+
+  /** Call this with the result of a filter that names lock errors in its `@Catch()`. */
+  filtered(result: unknown): void {
+    this.#filter = { result };
   }
 
   /** Runs the handler of Nest, which includes guards, interceptors and filters. It resolves with a value or an Observable. */
@@ -130,18 +154,32 @@ export class Delivery {
     if (this.#hasRun) return;
     this.#hasRun = true;
     const { acknowledgment, isRetriedAfterError } = this.envelope;
+    // A filter has taken the error unless it has passed one on. If it returns nothing, Nest passes one on.
+    const isTaken = this.#filter !== undefined && (!hasFailed || this.#filter.result === undefined);
+    if (acknowledgment && isTaken && !this.wantsAnswer) await this.#waitForFilter(acknowledgment);
     if (acknowledgment) await this.#settle(acknowledgment, hasFailed);
     const isGone = acknowledgment ? acknowledgment.settlement === 'accepted' : !(isRetriedAfterError && hasFailed);
-    if (isGone && !this.wantsAnswer) this.#reportDropped();
+    if (isGone && !isTaken && !this.wantsAnswer) this.#reportDropped();
     this.#link.delivery = undefined;
+    this.context.deliveriesWithLock.delete(this);
     this.#onEnded?.();
+  }
+
+  async #waitForFilter(acknowledgment: Acknowledgment): Promise<void> {
+    if (this.#refusals.size === 0) return;
+    await waitAtMost(systemRuntime, FILTER_TIMEOUT_MS, acknowledgment.settled);
+    if (acknowledgment.settlement) return;
+    this.context.warnOnce(
+      `An exception filter has taken a lock error of ${this.#name}, but has not settled the message within 2 minutes, ` +
+        'so the package settles it. Acknowledge or reject the message in the filter, or return `throwError(() => error)`.',
+    );
   }
 
   /** Settles a message in place of a handler that has not run, unless a filter or an interceptor has done so. */
   async #settle(acknowledgment: Acknowledgment, hasFailed: boolean): Promise<void> {
     if (acknowledgment.settlement) return;
     const errors = [...this.#refusals.values()];
-    if (errors.length === 0 && !this.#isSkipped) {
+    if (errors.length === 0 && this.#skippedHandlers.size === 0) {
       // A handler may acknowledge after it has returned.
       if (this.#onEnded && !hasFailed) await acknowledgment.settled;
     } else if (errors.length === 0) {
@@ -155,8 +193,23 @@ export class Delivery {
       acknowledgment.reject();
     } else {
       await this.context.pause(REQUEUE_BACKOFF.pauseMs(acknowledgment.earlierDeliveries, systemRuntime.random));
-      acknowledgment.requeue();
+      if (!acknowledgment.settlement) this.#requeue(acknowledgment);
     }
+  }
+
+  #requeue(acknowledgment: Acknowledgment): void {
+    if (this.#hasBegun) {
+      this.context.warnOnce(
+        `An event goes back to its queue after a refused lock, although ${this.#name} had already begun. ` +
+          'Its earlier steps will run again. Make them safe to repeat, or move the lock in front of them.',
+      );
+    }
+    acknowledgment.requeue(() =>
+      this.context.warnOnce(
+        `The application has acknowledged an event for ${this.#name} that had already gone back to its queue after a refused lock. ` +
+          'If it has also sent a copy, the work runs twice. Retry only in a filter with `@Catch(LockBusyError, LockUnavailableError)` that returns `EMPTY`.',
+      ),
+    );
   }
 
   /** Nest or the filter logs all other errors. */

@@ -1,3 +1,4 @@
+import { Logger } from '@nestjs/common';
 import { waitAtMost } from '../../common/promises.js';
 import { setImmediate, systemRuntime } from '../../common/runtime.js';
 import { DroppedEvents } from '../calls/dropped-events.js';
@@ -9,12 +10,15 @@ import { Delivery, type DeliveryContext } from './delivery.js';
 /** How long a shutdown waits for one answer of a broker, which may be down. */
 const BROKER_TIMEOUT_MS = 1000;
 
+const logger = new Logger('WithLock');
+
 /**
  * The server of one microservice. Nest closes it under running calls, so that a client hears that completed work was
  * cancelled, and a broker repeats it. This keeps it open for the deliveries that use a lock.
  */
 export class MessageServer implements DeliveryContext {
   readonly droppedEvents = new DroppedEvents();
+  readonly deliveriesWithLock = new Set<Delivery>();
   isClosing = false;
   hasUsedLock = false;
   readonly #transport: Transport;
@@ -22,6 +26,9 @@ export class MessageServer implements DeliveryContext {
   readonly #open = new Map<Promise<void>, Promise<void> | undefined>();
   readonly #pauses = new Set<() => void>();
   readonly #watchedHandlers = new WeakSet<MessageHandler>();
+  /** The contexts of the messages that Nest treats as events. */
+  readonly #events = new WeakSet<object>();
+  readonly #warnings = new Set<string>();
   #stopped: Promise<void> | undefined;
 
   constructor(
@@ -38,6 +45,17 @@ export class MessageServer implements DeliveryContext {
       await this.#finish();
       return close(...args);
     };
+    const handleEvent = server.handleEvent?.bind(server);
+    if (!handleEvent) return;
+    server.handleEvent = (pattern, packet, context, ...further) => {
+      if (typeof context === 'object' && context) this.#events.add(context);
+      return handleEvent(pattern, packet, context, ...further);
+    };
+  }
+
+  warnOnce(message: string): void {
+    if (!this.#warnings.has(message)) logger.warn(message);
+    this.#warnings.add(message);
   }
 
   keepOpenFor(ended: Promise<void>): void {
@@ -62,15 +80,27 @@ export class MessageServer implements DeliveryContext {
   /**
    * Leaves new messages to other instances, and waits for the open deliveries. Clients that connect directly may still
    * need this instance until their load balancer has noticed, so they are sent away only if their calls delay it.
-   * @param isDelayed whether the shutdown waits for any work
+   * @param workEnded resolves when the work that ran at the beginning of the shutdown has ended
    * @returns whether messages were stopped
    */
-  async beginShutdown(isDelayed: boolean): Promise<boolean> {
-    const stops = this.#transport.hasBroker ? isDelayed || this.hasUsedLock : this.#open.size > 0;
+  async beginShutdown(workEnded: Promise<unknown>): Promise<boolean> {
+    const { hasBroker } = this.#transport;
+    if (hasBroker && this.#servesOtherWork) await workEnded;
+    const stops = hasBroker ? this.hasUsedLock : this.#open.size > 0;
     if (!stops) return false;
     await this.#stop();
     await this.#waitForDeliveries();
     return true;
+  }
+
+  /**
+   * Whether the server goes on while the shutdown waits for other work, such as a job that sends a request to its own
+   * service. One that is busy with locked messages doesn't, because the next ones could outlast the shutdown.
+   */
+  get #servesOtherWork(): boolean {
+    if (!this.hasUsedLock) return true;
+    const takesRequests = [...this.server.getHandlers().values()].some((handler) => !handler.isEventHandler);
+    return takesRequests && this.deliveriesWithLock.size === 0;
   }
 
   #prepare(): void {
@@ -89,8 +119,9 @@ export class MessageServer implements DeliveryContext {
 
   #deliver(pattern: unknown, handler: MessageHandler, self: unknown, args: unknown[]): Promise<unknown> {
     const envelope = this.#transport.envelopeOf?.(args) ?? {};
-    const wantsAnswer = !handler.isEventHandler && envelope.mayWantAnswer !== false;
-    return new Delivery(this, pattern, args, envelope, wantsAnswer).run(() => handler.apply(self, args));
+    const wantsAnswer = !this.#events.has(args[1] as object) && (envelope.hasReplyAddress ?? !handler.isEventHandler);
+    const route = { pattern, handlerCount: countHandlers(handler) };
+    return new Delivery(this, route, args, envelope, wantsAnswer).run(() => handler.apply(self, args));
   }
 
   async #finish(): Promise<void> {
@@ -117,6 +148,10 @@ export class MessageServer implements DeliveryContext {
     }
     return Promise.all([...this.#open.values()] as Promise<void>[]);
   }
+}
+
+function countHandlers({ next }: MessageHandler): number {
+  return next ? 1 + countHandlers(next) : 1;
 }
 
 async function waitForBroker(answer: Promise<unknown> | undefined): Promise<void> {

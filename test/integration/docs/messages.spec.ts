@@ -5,7 +5,7 @@ import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/messages.md');
 
-describe('The handler on the page about messages', () => {
+describe('The page about messages', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
@@ -18,6 +18,16 @@ describe('The handler on the page about messages', () => {
     for (const id of ['A', 'A']) await orders.bill({ id, customerId: 7 }, context);
     expect([log.mock.calls, ack.mock.calls]).toEqual([[['Billing order A']], [['message']]]);
     log.mockRestore();
-    expect(snippets.claims).toEqual([1]);
+  });
+
+  it('requeues a refused message only after a pause', async () => {
+    type Handler = (channel: object, message: string) => Promise<void>;
+    const { requeueLater } = await snippets.claim('function requeueLater').load<{ requeueLater: Handler }>();
+    const nack = jest.fn();
+    const handled = requeueLater({ nack }, 'message');
+    expect(nack).not.toHaveBeenCalled();
+    await handled;
+    expect(nack.mock.calls).toEqual([['message', false, true]]);
+    expect(snippets.claims).toEqual([1, 1]);
   });
 });

@@ -1,11 +1,13 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Catch, Controller, UseFilters, type ArgumentsHost } from '@nestjs/common';
-import { Ctx, EventPattern, Payload, Transport, type RmqContext } from '@nestjs/microservices';
+import { Ctx, EventPattern, MessagePattern, Payload, Transport, type RmqContext } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { connect } from 'amqplib';
 import { DistributedLockModule, LockBusyError, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { randomUUID } from 'node:crypto';
-import { EMPTY } from 'rxjs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { EMPTY, throwError } from 'rxjs';
+import { systemRuntime } from '../../../lib/common/runtime.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -19,6 +21,22 @@ class ToDeadLetters {
     const context = host.switchToRpc().getContext<RmqContext>();
     context.getChannelRef().nack(context.getMessage(), false, false);
     return EMPTY;
+  }
+}
+
+/** Keeps each message that it gets, so that a test can acknowledge it later. */
+@Catch(LockBusyError)
+class Keeper {
+  readonly kept: RmqContext[] = [];
+  result: unknown;
+
+  catch(_: unknown, host: ArgumentsHost): unknown {
+    this.kept.push(host.switchToRpc().getContext());
+    return this.result;
+  }
+
+  acknowledgeFirst(): void {
+    this.kept[0]!.getChannelRef().ack(this.kept[0]!.getMessage());
   }
 }
 
@@ -49,6 +67,28 @@ class Orders {
   @UseFilters(ToDeadLetters)
   @WithLock('order:{0.id}')
   async filtered(@Payload() order: Order, @Ctx() context: any): Promise<void> {
+    this.handle(order, context);
+  }
+
+  @EventPattern('kept')
+  @UseFilters(Keeper)
+  @WithLock('order:{0.id}')
+  async kept(@Payload() order: Order, @Ctx() context: any): Promise<void> {
+    this.handle(order, context);
+  }
+
+  @MessagePattern('request')
+  @WithLock('order:{0.id}')
+  async request(@Payload() order: Order, @Ctx() context: any): Promise<void> {
+    this.handle(order, context);
+  }
+
+  @EventPattern('shared')
+  async notify(_order: unknown): Promise<void> {}
+
+  @EventPattern('shared')
+  @WithLock('order:{0.id}')
+  async shared(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     this.handle(order, context);
   }
 
@@ -89,7 +129,9 @@ export function describeAcknowledgments(url: () => string): void {
     const refusals: unknown[] = [];
     app.get(LockManager).on('busy', (event) => refusals.push(event));
     return {
-      ...{ app, warnings, refusals, handled: app.get(Orders).handled },
+      ...{ app, warnings, refusals, handled: app.get(Orders).handled, filter: app.get(Keeper) },
+      publish: (packet: object) =>
+        channel.sendToQueue(queue, Buffer.from(JSON.stringify(packet)), { replyTo: 'nobody' }),
       taken: await new LockManager(store).acquire('order:taken'),
       emit: (pattern: string, ...ids: (string | undefined)[]) =>
         ids.map((id) => channel.sendToQueue(queue, Buffer.from(JSON.stringify({ pattern, data: { id } })))),
@@ -102,7 +144,13 @@ export function describeAcknowledgments(url: () => string): void {
   }
 
   describe('A consumer of RabbitMQ with manual acknowledgments', () => {
-    it.each(['plain', 'service'])('gets a refused event again after a pause (%s)', async (pattern) => {
+    const HAS_BEGUN = expect.stringMatching(/goes back to its queue .* had already begun/);
+
+    it.each([
+      ['plain', []],
+      ['service', [HAS_BEGUN]],
+      ['shared', [HAS_BEGUN]],
+    ])('gets a refused event again after a pause (%s)', async (pattern, expectedWarnings) => {
       const { emit, taken, refusals, handled, warnings, expectLeft } = await start();
       const startedAt = performance.now();
       emit(pattern, 'taken', 'free');
@@ -111,7 +159,7 @@ export function describeAcknowledgments(url: () => string): void {
       await taken.release();
       await eventually(() => expect(handled).toEqual(['taken', 'free']));
       await expectLeft(0, 0);
-      expect(warnings).toEqual([]);
+      expect(warnings).toEqual(expectedWarnings);
     });
 
     it('acknowledges events that are skipped or done', async () => {
@@ -135,6 +183,63 @@ export function describeAcknowledgments(url: () => string): void {
       emit('filtered', 'taken', 'next');
       await eventually(() => expect(handled).toEqual(['next']));
       await expectLeft(0, 1);
+    });
+
+    it.each([EMPTY, undefined])('leaves an event to a filter that settles it later (%#)', async (result) => {
+      const { emit, filter, handled, warnings, expectLeft } = await start();
+      filter.result = result;
+      emit('kept', 'taken', 'next');
+      await eventually(() => expect(filter.kept).toHaveLength(1));
+      // Longer than the pause before a requeue.
+      await sleep(700);
+      filter.acknowledgeFirst();
+      await eventually(() => expect(handled).toEqual(['next']));
+      await expectLeft(0, 0);
+      expect([filter.kept.length, warnings.filter((line) => /filter|queue|Dropped/.test(line))]).toEqual([1, []]);
+    });
+
+    it('gets an event again, with a warning, if the filter never settles it', async () => {
+      const { emit, filter, taken, handled, warnings, expectLeft } = await start();
+      const timers = jest.spyOn(systemRuntime.timers, 'start');
+      onTestFinished(() => timers.mockRestore());
+      const endOfWait = () => timers.mock.calls.find(([, delayMs]) => delayMs === 120_000)?.[0];
+      filter.result = EMPTY;
+      emit('kept', 'taken');
+      await eventually(() => expect(endOfWait()).toBeDefined());
+      await taken.release();
+      endOfWait()!();
+      await eventually(() => expect(handled).toEqual(['taken']));
+      await expectLeft(0, 0);
+      expect(warnings).toEqual([expect.stringContaining('has not settled the message')]);
+    });
+
+    it('gets an event again if the filter passes an error on, and warns of a late acknowledgment', async () => {
+      const { emit, filter, taken, handled, warnings, expectLeft } = await start();
+      filter.result = throwError(() => 'busy');
+      emit('kept', 'taken');
+      await eventually(() => expect(filter.kept.length).toBeGreaterThan(1));
+      filter.acknowledgeFirst();
+      await taken.release();
+      await eventually(() => expect(handled).toEqual(['taken']));
+      await expectLeft(0, 0);
+      expect(warnings).toEqual([expect.stringContaining('had already gone back to its queue')]);
+    });
+
+    it('does not repeat a refused request to an `@EventPattern` method, whose sender has got the error', async () => {
+      const { publish, emit, refusals, handled, expectLeft } = await start();
+      publish({ id: 'request', pattern: 'plain', data: { id: 'taken' } });
+      emit('plain', 'next');
+      await eventually(() => expect(handled).toEqual(['next']));
+      await expectLeft(0, 0);
+      expect(refusals).toHaveLength(1);
+    });
+
+    it('gets a refused event for a `@MessagePattern` method again, also if it has a reply address', async () => {
+      const { publish, taken, refusals, handled } = await start();
+      publish({ pattern: 'request', data: { id: 'taken' } });
+      await eventually(() => expect(refusals).not.toEqual([]));
+      await taken.release();
+      await eventually(() => expect(handled).toEqual(['taken']));
     });
 
     it('waits in a shutdown for a late acknowledgment, and leaves the next events in the broker', async () => {

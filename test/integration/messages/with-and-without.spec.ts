@@ -16,6 +16,7 @@ import { TcpProxy } from '../../support/tcp-proxy.js';
 import { connectPayments, PROTO_PATH, toCallback } from './grpc-client.js';
 import { describeAcknowledgments } from './rabbitmq.cases.js';
 import type { ShopSettings } from './shop.js';
+import { describeShutdowns } from './shutdown.cases.js';
 
 const WAYS = ['grpc', 'graphql', 'rabbitmq-request', 'rabbitmq-event', 'nats-request', 'nats-event'] as const;
 type Way = (typeof WAYS)[number];
@@ -193,3 +194,4 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
 });
 
 describeAcknowledgments(() => rabbitMq.url);
+describeShutdowns(() => ({ rabbitMqUrl: rabbitMq.url, natsUrl: nats.url }));

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Controller, type INestApplication } from '@nestjs/common';
+import { Catch, Controller, UseFilters, type INestApplication } from '@nestjs/common';
 import {
   ClientProxyFactory,
   EventPattern,
@@ -11,8 +11,15 @@ import {
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { firstValueFrom, from, lastValueFrom, toArray, Observable } from 'rxjs';
-import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { EMPTY, firstValueFrom, from, lastValueFrom, toArray, Observable } from 'rxjs';
+import {
+  DistributedLockModule,
+  FencingToken,
+  LockBusyError,
+  LockManager,
+  MemoryStore,
+  WithLock,
+} from 'nestjs-fenced-lock';
 import { deferred, type Deferred } from './deferred.js';
 import { freePort } from './free-port.js';
 
@@ -52,6 +59,13 @@ class Accounts {
   }
 }
 
+@Catch(LockBusyError)
+class RetryElsewhere {
+  catch(): unknown {
+    return EMPTY;
+  }
+}
+
 @Controller()
 class Orders {
   static started = deferred();
@@ -71,6 +85,15 @@ class Orders {
   async ship(_order: unknown): Promise<void> {
     await this.locks.withLock('order', () => undefined);
   }
+
+  @MessagePattern('cancel')
+  @WithLock('order')
+  async cancel(_order: unknown): Promise<void> {}
+
+  @EventPattern('returned')
+  @UseFilters(RetryElsewhere)
+  @WithLock('order')
+  async refund(_order: unknown): Promise<void> {}
 
   /** The answer comes some time after the release. */
   @MessagePattern('charge')
@@ -197,6 +220,24 @@ describe('A microservice', () => {
       'warn: Dropped an event for Orders.bill',
       'warn: Dropped an event for the handler of "shipped"',
     ]);
+  });
+
+  it('warns of a refused message only if no sender waits for it and no filter takes it', async () => {
+    const { app, client } = await start();
+    const warning = deferred<string>();
+    const warn = (line: unknown): unknown => String(line).startsWith('Dropped') && warning.resolve(String(line));
+    app.useLogger({ log: () => {}, error: () => {}, warn });
+    const lock = await app.get(LockManager).acquire('order');
+    client.emit('returned', {});
+    for (const pattern of ['cancel', 'shipped']) {
+      await expect(firstValueFrom(client.send(pattern, {}))).rejects.toMatchObject({ status: 'error' });
+    }
+    const early = await Promise.race([warning.promise, Promise.resolve('none')]);
+    client.emit('cancel', {});
+    expect([early, await warning.promise]).toEqual(['none', expect.stringContaining('for Orders.cancel.')]);
+    await lock.release();
+    await client.close();
+    await app.close();
   });
 
   it('answers a message that has used a lock before it closes', async () => {

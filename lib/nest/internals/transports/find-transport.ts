@@ -2,6 +2,7 @@ import type { NestServer } from '../microservices.js';
 import { grpcTransport, isGrpcServer } from './grpc.js';
 import { isNatsServer, natsTransport } from './nats.js';
 import { isRabbitMqServer, rabbitMqTransport } from './rabbitmq.js';
+import { isTcpServer, tcpTransport } from './tcp.js';
 import type { Transport } from './transport.js';
 
 /** Nest passes the error of an event handler to KafkaJS, which then delivers the event again. */
@@ -12,5 +13,6 @@ export function findTransport(server: NestServer): Transport {
   if (isRabbitMqServer(server)) return rabbitMqTransport(server);
   if (isNatsServer(server)) return natsTransport(server);
   if (isGrpcServer(server)) return grpcTransport(server);
+  if (isTcpServer(server)) return tcpTransport(server);
   return 'brokers' in server && 'groupId' in server ? KAFKA : {};
 }

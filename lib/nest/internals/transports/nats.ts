@@ -13,6 +13,8 @@ interface NatsClient {
 interface NatsServer {
   createNatsClient: unknown;
   bindEvents: (client: NatsClient) => unknown;
+  /** Called for each message with an id. Nest 10 passes no context. */
+  getPublisher: (message: { readonly reply?: string }, id: unknown, context?: object) => unknown;
 }
 
 export function isNatsServer(server: object): server is NatsServer {
@@ -39,8 +41,15 @@ export function natsTransport(server: NatsServer): Transport {
       client.subscribe = subscribe;
     }
   };
+  const hasReplySubject = new WeakMap<object, boolean>();
+  const { getPublisher } = server;
+  server.getPublisher = (message, id, context) => {
+    if (context) hasReplySubject.set(context, Boolean(message.reply));
+    return getPublisher.call(server, message, id, context);
+  };
   return {
     hasBroker: true,
+    envelopeOf: ([, context]) => ({ hasReplyAddress: hasReplySubject.get(context as object) }),
     leaveToOthers: () => Promise.allSettled(inQueueGroups.splice(0).map(async (each) => each.drain())),
     flush: async () => connected?.flush(),
   };

@@ -53,7 +53,7 @@ export function rabbitMqTransport(server: RabbitMqServer): Transport {
     envelopeOf([, context]): Envelope {
       const message = (context as RmqContext).getMessage();
       const consumer = server.noAck ? undefined : consumers.get((context as RmqContext).getChannelRef());
-      return { mayWantAnswer: Boolean(message.properties.replyTo), acknowledgment: consumer?.track(message) };
+      return { hasReplyAddress: Boolean(message.properties.replyTo), acknowledgment: consumer?.track(message) };
     },
     async leaveToOthers(): Promise<void> {
       isStopped = true;
@@ -73,7 +73,8 @@ class Consumer {
   #tag: Promise<string | undefined> | undefined;
   /** By delivery tag. */
   readonly #unsettled = new Map<number, (settlement: Settlement) => void>();
-  readonly #settledByLock = new WeakSet<Message>();
+  /** With the function to call if the application acknowledges the message too. */
+  readonly #settledByLock = new WeakMap<Message, (() => void) | undefined>();
 
   constructor(private readonly channel: Channel) {
     const { consume, ack, nack, reject, ackAll, nackAll } = channel;
@@ -124,11 +125,11 @@ class Consumer {
         resolve();
       });
     });
-    const settleOnce = (send: () => void): void => {
+    const settleOnce = (send: () => void, onAccepted?: () => void): void => {
       if (settlement) return;
       try {
         send();
-        this.#settledByLock.add(message);
+        this.#settledByLock.set(message, onAccepted);
       } catch {
         // The channel is closing, and the broker then takes its messages back.
       }
@@ -140,13 +141,16 @@ class Consumer {
       settled,
       earlierDeliveries: Number(message.properties.headers?.['x-delivery-count']) || 0,
       accept: () => settleOnce(() => channel.ack(message)),
-      requeue: () => settleOnce(() => channel.nack(message, false, true)),
+      requeue: (onAccepted) => settleOnce(() => channel.nack(message, false, true), onAccepted),
       reject: () => settleOnce(() => channel.nack(message, false, false)),
     };
   }
 
   #settle(message: Message, allUpTo: boolean | undefined, settlement: Settlement, send: () => void): void {
-    if (this.#settledByLock.has(message)) return;
+    if (this.#settledByLock.has(message)) {
+      if (settlement === 'accepted') this.#settledByLock.get(message)?.();
+      return;
+    }
     send();
     if (allUpTo) this.#recordUpTo(message.fields.deliveryTag, settlement);
     else this.#unsettled.get(message.fields.deliveryTag)?.(settlement);

@@ -8,15 +8,16 @@ export interface Acknowledgment {
   /** How often the broker has delivered the message before. 0 if it doesn't count that. */
   readonly earlierDeliveries: number;
   accept(): void;
-  requeue(): void;
+  /** @param onAccepted called if the application acknowledges the message afterwards, which then has no effect */
+  requeue(onAccepted: () => void): void;
   /** Makes the broker discard the message, or move it to its queue for dead letters. */
   reject(): void;
 }
 
 /** What a transport knows about one message. */
 export interface Envelope {
-  /** False if the sender waits for no answer, even if the handler has one. */
-  readonly mayWantAnswer?: boolean;
+  /** Whether the message says where an answer should go. Undefined if the transport doesn't tell that. */
+  readonly hasReplyAddress?: boolean | undefined;
   readonly acknowledgment?: Acknowledgment | undefined;
   /** Whether the broker delivers an event again if its handler throws. */
   readonly isRetriedAfterError?: boolean;
