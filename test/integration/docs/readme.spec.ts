@@ -1,6 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import nest11 from '../packed-package/applications/nest11-cjs/package.json' with { type: 'json' };
 import { root } from './root.js';
 import { firstExample } from './scenarios/first-example.js';
@@ -10,7 +15,7 @@ const snippets = new Snippets('README.md');
 
 it('The README names the version of the scheduler that is tested with Nest 11 under Jest', () => {
   const [major] = nest11.dependencies['@nestjs/schedule'].split('.');
-  expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`\`@nestjs/schedule@${major}\``);
+  expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`ioredis @nestjs/schedule@${major}\n`);
 });
 
 describe('the snippets of the README', () => {
@@ -18,6 +23,31 @@ describe('the snippets of the README', () => {
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
+
+  it('lock an endpoint, and code that has the injected manager', async () => {
+    const { TicketsController } = await snippets.claim('class TicketsController').load<{ TicketsController: Type }>();
+    const { StockService } = await snippets.claim('class StockService').load<{ StockService: Type }>();
+    const store = new MemoryStore();
+    const module = await Test.createTestingModule({
+      imports: [LockingTestingModule.forRoot({ store })],
+      controllers: [TicketsController],
+      providers: [StockService],
+    }).compile();
+    const app = module.createNestApplication({ logger: false });
+    onTestFinished(() => app.close());
+    await app.listen(0, '127.0.0.1');
+    const url = await app.getUrl();
+    const purchase = async () => (await fetch(`${url}/tickets/7/purchase`, { method: 'POST' })).status;
+    const otherPod = new LockManager(store);
+
+    expect(await otherPod.withLock('ticket:7', purchase)).toBe(409);
+    expect(await purchase()).toBe(201);
+
+    const held = await otherPod.acquire('stock:a');
+    const reserving = app.get(StockService).reserve('a');
+    await held.release();
+    expect(await reserving).toBeGreaterThan(held.fencingToken);
+  });
 
   it('are each used by exactly one scenario', () => {
     expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
