@@ -249,6 +249,15 @@ export function toDefaultSettings(defaults: LockDefaults): LockSettings {
   return toLockSettings(defaults, undefined, optionsFor('defaults'));
 }
 
+/** The settings for options that never change, by the defaults of each manager. */
+const fixedOptions = new WeakMap<WithLockOptions, WeakMap<LockSettings, LockSettings>>();
+
+/** Marks options that never change, such as those of a decorator. Each manager then checks them only once. */
+export function asFixedOptions<Options extends WithLockOptions>(options: Options): Options {
+  fixedOptions.set(options, new WeakMap());
+  return options;
+}
+
 /**
  * Checks options, and adds defaults.
  * @throws LockOptionsError with the option, its value and what is accepted.
@@ -259,6 +268,8 @@ export function toLockSettings(
   known: readonly string[] = LOCK_OPTIONS,
 ): LockSettings {
   if (options === undefined) return defaults;
+  const checked = fixedOptions.get(options)?.get(defaults);
+  if (checked) return checked;
   if (typeof options !== 'object' || options === null) {
     throw new LockOptionsError('lock options', options, 'give an object such as { ttl: 30 }.');
   }
@@ -275,6 +286,7 @@ export function toLockSettings(
     settings[setting] = (check(value as never) ?? defaults[setting]) as never;
   }
   checkCombination(options);
+  fixedOptions.get(options)?.set(defaults, settings);
   return settings;
 }
 

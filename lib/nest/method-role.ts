@@ -1,4 +1,5 @@
 import { JOB_KINDS, type JobKind } from '../jobs/job-kind.js';
+import { lockParameters, type LockParameter } from './decorators/lock-parameter.decorators.js';
 import {
   cronOptionsOf,
   intervalOf,
@@ -25,13 +26,17 @@ export interface MethodRole {
   readonly isBackground: boolean;
   /** A decorator above `@WithLock` has replaced the method. */
   readonly isWrapped: boolean;
+  /** Its parameters with `@FencingToken()` and the like, if it has any. */
+  readonly lockParameters: readonly LockParameter[] | undefined;
 }
 
 const roles = new WeakMap<LockedMethod, MethodRole>();
 
 /** Decides at the first use, because the decorators above `@WithLock` run after it. */
 export function roleOf(method: LockedMethod): MethodRole {
-  const role = roles.get(method) ?? findRole(method);
+  const known = roles.get(method);
+  if (known) return known;
+  const role = findRole(method);
   roles.set(method, role);
   return role;
 }
@@ -49,6 +54,7 @@ function findRole(method: LockedMethod): MethodRole {
     isScheduled: isScheduled(handler),
     isBackground: isBackgroundHandler(handler),
     isWrapped: handler !== method.wrapper,
+    lockParameters: lockParameters(method.prototype).get(method.name),
   };
 }
 

@@ -1,4 +1,4 @@
-import { lockParameters } from '../decorators/lock-parameter.decorators.js';
+import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
 import type { Caller, MethodCall } from './method-call.js';
 
@@ -17,7 +17,7 @@ export const bullCaller: Caller = {
 function callWithCallback(call: MethodCall): Promise<void> {
   const { args } = call;
   const done = args[1] as Done;
-  const parameters = lockParameters(call.method.prototype).get(call.method.name) ?? [];
+  const parameters = roleOf(call.method).lockParameters ?? [];
   let report!: Done;
   const reported = new Promise<Parameters<Done>>((resolve) => (report = (...outcome) => resolve(outcome)));
   args[1] = parameters.some(({ index }) => index === 1) ? undefined : report;

@@ -2,7 +2,7 @@ import { isAsyncFunction } from 'node:util/types';
 import { Observable } from 'rxjs';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
 import { refuseSeveralKeys } from '../../common/lock-key.js';
-import { LONGEST_LABEL } from '../../locks/lock.options.js';
+import { asFixedOptions, LONGEST_LABEL } from '../../locks/lock.options.js';
 import { callerOf } from '../calls/find-caller.js';
 import { MethodCall } from '../calls/method-call.js';
 import { requestField } from '../internals/handler-metadata.js';
@@ -98,7 +98,7 @@ export function WithLock<A extends any[], I extends object = object>(
       workNameOf: readWorkName && valueOfCall(readWorkName),
       key,
       managerProperty: managerProperty(settings.manager),
-      options: { label: labelOf(key, describeMethod(prototype, name)), ...lockOptions },
+      options: asFixedOptions({ label: labelOf(key, describeMethod(prototype, name)), ...lockOptions }),
       ...settings,
       responseArgument: new ResponseArgument(),
     };

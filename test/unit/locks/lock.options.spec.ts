@@ -1,6 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../lib/common/errors.js';
-import { toDefaultSettings, toLockSettings, type WithLockOptions } from '../../../lib/locks/lock.options.js';
+import {
+  asFixedOptions,
+  toDefaultSettings,
+  toLockSettings,
+  type WithLockOptions,
+} from '../../../lib/locks/lock.options.js';
 
 describe('toLockSettings', () => {
   it('has a default for every option', () => {
@@ -119,5 +124,16 @@ describe('toLockSettings', () => {
   it('names the option, the value and the remedy in the error', () => {
     expect(() => toLockSettings({ tll: 30 } as WithLockOptions)).toThrow(/"tll".*ttl, autoRenew/);
     expect(() => toLockSettings({ ttl: '30' })).toThrow(/ttl "30": text needs a unit/);
+  });
+});
+
+describe('Options that never change', () => {
+  it('are checked once for the defaults of each manager', () => {
+    const options = asFixedOptions({ wait: '2s' });
+    const [short, long] = [toLockSettings({ ttl: 5 }), toLockSettings({ ttl: 60 })];
+    const settings = toLockSettings(options, short);
+    expect(settings).toMatchObject({ waitMs: 2000, ttlMs: 5000 });
+    expect(toLockSettings(options, long)).toMatchObject({ waitMs: 2000, ttlMs: 60_000 });
+    expect(toLockSettings(options, short)).toBe(settings);
   });
 });
