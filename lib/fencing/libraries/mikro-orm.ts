@@ -9,6 +9,8 @@ import { routeKysely } from './kysely.js';
 import { refuseOptions, type Library } from './library.js';
 import { EntityReload } from './mikro-orm/entity-reload.js';
 import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
+import { QueryRefresh } from './mikro-orm/query-refresh.js';
+import { UncertainCollections } from './mikro-orm/uncertain-collections.js';
 
 export const mikroOrm: Library = {
   recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
@@ -25,7 +27,7 @@ export const mikroOrm: Library = {
 interface Freshness {
   /** No earlier holder of these can commit any more, and the entities were reloaded under them or read after them. */
   readonly claims: readonly Claim[];
-  readonly uncertainCollections: ReadonlySet<object>;
+  readonly uncertainCollections: UncertainCollections['rows'];
 }
 
 const freshness = new WeakMap<object, Freshness>();
@@ -79,7 +81,9 @@ async function transaction(em: any, run: (guard: Guard) => Promise<void>, option
 /** MikroORM reads entities from its identity map, and writes them after the callback. Both must happen under the claim. */
 class MikroOrmGuard extends SqlGuard {
   readonly #claims: Claim[] = [];
+  readonly #uncertain: UncertainCollections;
   readonly #reload: EntityReload;
+  readonly #queries: QueryRefresh;
   #snapshot: EntitySnapshot | undefined;
 
   /** @param em the entity manager of the transaction, which shares the entities of `parent` */
@@ -99,25 +103,32 @@ class MikroOrmGuard extends SqlGuard {
         return em;
       },
     });
-    this.#reload = new EntityReload(parent, em, new Set(earlier?.uncertainCollections));
+    this.#uncertain = new UncertainCollections(new Map(earlier?.uncertainCollections));
+    this.#reload = new EntityReload(parent, em, this.#uncertain);
+    this.#queries = new QueryRefresh(this.#reload);
   }
 
   get freshness(): Freshness {
-    return { claims: this.#claims, uncertainCollections: this.#reload.uncertain };
+    return { claims: this.#claims, uncertainCollections: this.#uncertain.rows };
   }
 
   override async claim(claim: Claim): Promise<void> {
     await super.claim(claim);
-    if (!isCovered(claim, [...(this.earlier?.claims ?? []), ...this.#claims])) await this.#reload.run();
+    this.#uncertain.end();
+    // No other holder has written since a claim with the same token, but this one may have, such as with `nativeUpdate`.
+    if (isCovered(claim, [...(this.earlier?.claims ?? []), ...this.#claims])) this.#reload.postpone();
+    else await this.#reload.run();
     this.#claims.push(claim);
     this.#snapshot ??= new EntitySnapshot(this.parent, this.em);
     // Otherwise, `collection.load()` would use the parent, and its automatic flush would save the work without the claim.
     for (const entity of this.em.getUnitOfWork(false).getIdentityMap()) entity.__helper.__em = this.em;
-    this.#reload.requireLoads();
+    this.#uncertain.begin();
+    this.#queries.begin();
   }
 
   async flush(): Promise<void> {
-    this.#reload.end();
+    this.#queries.end();
+    this.#uncertain.end();
     await this.em.flush();
     // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
     const restore = intercept(this.em, { flush: async () => restore() });
@@ -125,7 +136,8 @@ class MikroOrmGuard extends SqlGuard {
 
   /** Keeps a later flush from saving the work of a failed call. */
   undoChanges(): void {
-    this.#reload.end();
+    this.#queries.end();
+    this.#uncertain.end();
     this.#snapshot?.restore();
     this.#reload.noteFailure();
   }

@@ -11,9 +11,34 @@ export function isToOne({ kind }: any): boolean {
   return kind === 'm:1' || kind === '1:1';
 }
 
+export function isLazyReference({ kind, ref }: any): boolean {
+  return Boolean(ref) && kind === 'scalar';
+}
+
+/** Returns the items of a loaded collection without its unsaved additions, or undefined if it has unsaved removals. */
+export function savedItems(collection: any): any[] | undefined {
+  if (!collection.isDirty()) return collection.getItems(false);
+  const saved: any[] | undefined = collection.getSnapshot();
+  return saved?.every((item) => collection.contains(item, false)) ? saved : undefined;
+}
+
+/** Replaces what `savedItems` returns, and keeps the unsaved additions. */
+export function setSavedItems(collection: any, items: readonly any[]): void {
+  const saved = new Set(savedItems(collection));
+  const added = collection.getItems(false).filter((item: any) => !saved.has(item));
+  collection.hydrate(items, true, collection.isPartial?.());
+  if (added.length > 0) collection.add(added);
+}
+
 /** Returns the entity in a `Reference`, or `value` itself. */
 export function unwrap(value: any): any {
-  return value?.__reference ? value.unwrap() : value;
+  return value?.__helper?.entity ?? value;
+}
+
+/** Also true for a `Reference` to one. */
+export function isEntity(value: any): boolean {
+  const meta = value?.__helper?.__meta;
+  return meta !== undefined && !meta.embeddable;
 }
 
 /** Identifies an entity and its copies. */

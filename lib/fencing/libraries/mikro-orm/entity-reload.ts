@@ -1,7 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LockOptionsError } from '../../../common/errors.js';
-import { intercept } from '../../transactions/interceptors.js';
-import { assign, changedColumns, idOf, isCollection, isToOne, propertiesOf, unwrap } from './entities.js';
+import {
+  assign,
+  changedColumns,
+  idOf,
+  isCollection,
+  isEntity,
+  isLazyReference,
+  isToOne,
+  propertiesOf,
+  savedItems,
+  setSavedItems,
+  unwrap,
+} from './entities.js';
+import type { UncertainCollections } from './uncertain-collections.js';
 
 /** How many entities one query reads again. Databases limit the number of parameters. */
 const BATCH = 500;
@@ -25,37 +37,37 @@ interface Group {
  * Clearing the identity map instead would drop all changes that the work makes to the entities.
  */
 export class EntityReload {
+  /** Entities and collections that must be read again if the work queries them. */
+  readonly outdated = new Set<any>();
+  /** The entity manager of the transaction, and those of its savepoints. */
+  readonly managers: any[];
   /** Entities whose row has changed or is gone. */
   readonly #changed = new Set<object>();
   /** Entities that a loaded relation has gained. */
   readonly #toLoad = new Set<any>();
-  readonly #restorers: (() => void)[] = [];
 
-  /**
-   * @param em the entity manager of the transaction, which shares the entities of `parent`
-   * @param uncertain the collections that lack rows of the database, according to the last reload
-   */
+  /** @param em the entity manager of the transaction, which shares the entities of `parent` */
   constructor(
     private readonly parent: any,
     private readonly em: any,
-    readonly uncertain: Set<object>,
-  ) {}
+    private readonly uncertain: UncertainCollections,
+  ) {
+    this.managers = [em];
+  }
 
+  /** Updates all entities and collections now. */
   async run(): Promise<void> {
-    this.end();
-    this.uncertain.clear();
-    const copies = new Map<any, any>();
+    this.uncertain.rows.clear();
+    this.#changed.clear();
     const members = new Map<object, any[]>();
     const entities = this.#loadedEntities(this.em);
     // Deleting an entity also takes it out of its collections.
-    for (const collection of entities.flatMap(loadedCollections)) members.set(collection, collection.getItems(false));
+    for (const collection of entities.flatMap(loadedCollections)) members.set(collection, savedItems(collection)!);
     const groups = toGroups(entities);
-    for (const group of groups) {
-      const found = new Map((await this.#find(this.#createReader(), group)).map((copy) => [idOf(copy), copy]));
-      for (const entity of group.entities) copies.set(entity, found.get(idOf(entity)));
-    }
+    const copies = await this.#readCopies(groups);
     for (const [entity, copy] of copies) if (copy) await this.#update(entity, copy);
     for (const [entity, copy] of copies) if (!copy) this.#forget(entity);
+    this.outdated.clear();
     for (const { meta, entities: owners } of groups) {
       const existing = owners.filter((owner) => copies.get(owner));
       for (const { name } of meta.props.filter(isCollection)) {
@@ -63,25 +75,35 @@ export class EntityReload {
         await this.#updateCollections(withCollection, name, copies, members);
       }
     }
-    for (const group of toGroups([...this.#toLoad].filter((entity) => !entity.__helper.__initialized))) {
-      await this.#find(this.em, { ...group, fields: [] });
+    // MikroORM adds each loaded item to the collection of its owner.
+    this.uncertain.begin();
+    await this.#loadGainedEntities();
+    this.uncertain.end();
+  }
+
+  /** Leaves the update of each entity and collection to the queries of the work. */
+  postpone(): void {
+    for (const entity of this.#loadedEntities(this.em)) {
+      for (const each of [entity, ...collectionsOf(entity)]) this.outdated.add(each);
     }
-    this.#changed.clear();
-    this.#toLoad.clear();
   }
 
-  /**
-   * The rows that a collection lacks are new, or a condition such as `populateWhere` has left them out. Only a query of
-   * the work can tell, so the collection counts as not loaded until then.
-   */
-  requireLoads(): void {
-    this.end();
-    for (const collection of this.uncertain) this.#requireLoad(collection);
-  }
-
-  /** Gives the application the collections back that the work has not loaded again. */
-  end(): void {
-    for (const restore of this.#restorers.splice(0)) restore();
+  /** Updates the outdated ones of these entities, without their collections. */
+  async refresh(values: readonly any[]): Promise<void> {
+    const entities = [...new Set(values)].filter((value) => this.outdated.has(value) && value.__helper.__managed);
+    if (entities.length === 0) return;
+    const deleted = new Set<object>();
+    for (const [entity, copy] of await this.#readCopies(toGroups(entities))) {
+      // A parallel query may have been faster.
+      if (!this.outdated.has(entity)) continue;
+      if (copy) await this.#update(entity, copy);
+      else deleted.add(entity);
+      this.outdated.delete(entity);
+    }
+    // Forgetting an entity empties the relations to it, which would look like changes of the work.
+    if (deleted.size > 0) await this.refresh([...this.outdated].filter((each) => refersTo(each, deleted)));
+    for (const entity of deleted) this.#forget(entity);
+    await this.#loadGainedEntities();
   }
 
   /** Remembers the changes that the failed call would have saved, although the application has made them before it. */
@@ -95,6 +117,22 @@ export class EntityReload {
     const entities: any[] = [...em.getUnitOfWork(false).getIdentityMap()];
     // A new entity with a key is in the identity map before it has a row.
     return entities.filter(({ __helper: helper }) => helper.__initialized && helper.__originalEntityData);
+  }
+
+  /** Returns a copy of each entity, or undefined if its row is gone. */
+  async #readCopies(groups: readonly Group[]): Promise<Map<any, any>> {
+    const copies = new Map<any, any>();
+    for (const group of groups) {
+      const found = new Map((await this.#find(this.#createReader(), group)).map((copy) => [idOf(copy), copy]));
+      for (const entity of group.entities) copies.set(entity, found.get(idOf(entity)));
+    }
+    return copies;
+  }
+
+  async #loadGainedEntities(): Promise<void> {
+    const groups = toGroups([...this.#toLoad].filter((entity) => !entity.__helper.__initialized));
+    this.#toLoad.clear();
+    for (const group of groups) await this.#find(this.em, { ...group, fields: [] });
   }
 
   #createReader(): any {
@@ -157,7 +195,7 @@ export class EntityReload {
 
   #forget(entity: any): void {
     this.#changed.add(entity);
-    for (const em of [this.em, this.parent]) em.getUnitOfWork(false).unsetIdentity(entity);
+    for (const em of [...this.managers, this.parent]) em.getUnitOfWork(false).unsetIdentity(entity);
   }
 
   /** MikroORM doesn't remember with which filters and conditions it has loaded a collection. */
@@ -184,41 +222,42 @@ export class EntityReload {
       const isHidden = (item: any): boolean => allIds!.has(idOf(item)) && !visibleIds!.has(idOf(item));
       const wasFiltered = filtered && !before.some((item) => isHidden(item) && !this.#changed.has(item));
       const rows = wasFiltered ? filtered[index]! : unfiltered[index]!;
-      this.#updateCollection(collection, before, rows, filtered !== undefined);
+      // A condition of the property itself also makes the copy partial.
+      const hasCondition = !filtered || (collection.isPartial?.() && !copies.get(owner)[name].isPartial());
+      this.#updateCollection(collection, before, rows, hasCondition, isHidden);
     }
   }
 
   /** @param rows copies of the items that the collection has now, unless the application has loaded it with a condition */
-  #updateCollection(collection: any, before: any[], rows: any[], areFiltersKnown: boolean): void {
+  #updateCollection(
+    collection: any,
+    before: any[],
+    rows: any[],
+    hasCondition: boolean,
+    isHidden: (row: any) => boolean,
+  ): void {
     const [idsBefore, idsNow] = [new Set(before.map(idOf)), new Set(rows.map(idOf))];
     const remaining = before.filter((item) => idsNow.has(idOf(item)));
-    const hasFurtherRows = rows.some((row) => !idsBefore.has(idOf(row)));
+    if (remaining.length < before.length) setSavedItems(collection, remaining);
+    const furtherRows = rows.filter((row) => !idsBefore.has(idOf(row)));
+    if (furtherRows.length === 0) return;
+    this.outdated.add(collection);
     const hasOtherWriter =
       remaining.length < before.length || [collection.owner, ...before].some((each) => this.#changed.has(each));
-    if (hasFurtherRows && hasOtherWriter && areFiltersKnown && !collection.isPartial?.()) {
-      const items = rows.map((row) => this.#toOwnEntity(row));
-      for (const item of items) if (!idsBefore.has(idOf(item))) this.#toLoad.add(item);
-      collection.hydrate(items, true);
+    if (hasCondition || (!hasOtherWriter && furtherRows.some(isHidden))) {
+      this.uncertain.rows.set(collection, undefined);
       return;
     }
-    if (remaining.length < before.length) collection.hydrate(remaining, true, collection.isPartial?.());
-    if (hasFurtherRows) this.uncertain.add(collection);
+    const all = rows.map((row) => this.#toOwnEntity(row));
+    const further = new Set(all.filter((item) => !idsBefore.has(idOf(item))));
+    for (const item of further) this.#toLoad.add(item);
+    if (hasOtherWriter) setSavedItems(collection, all);
+    else this.uncertain.rows.set(collection, { all, further });
   }
+}
 
-  #requireLoad(collection: any): void {
-    const restore = intercept(collection, {
-      isInitialized: () => false,
-      checkInitialized() {
-        throw unknownItems(collection);
-      },
-      hydrate: (call, args) => {
-        restore();
-        this.uncertain.delete(collection);
-        return call(args);
-      },
-    });
-    this.#restorers.push(restore);
-  }
+function refersTo(value: any, targets: ReadonlySet<object>): boolean {
+  return isEntity(value) && propertiesOf(value).some((each) => isToOne(each) && targets.has(unwrap(value[each.name])));
 }
 
 function keyValue(value: any): unknown {
@@ -235,18 +274,19 @@ function loadedProperties(entity: any): any[] {
   return propertiesOf(entity).filter((property) => !isCollection(property) && isStored(property) && isLoaded(property));
 }
 
-/** A collection with unsaved changes is left as it is. */
+function collectionsOf(entity: any): any[] {
+  return propertiesOf(entity).flatMap((property) => (isCollection(property) ? (entity[property.name] ?? []) : []));
+}
+
+/** A collection with unsaved removals is left as it is. */
 function loadedCollections(entity: any): any[] {
-  const collections = propertiesOf(entity).flatMap((property) =>
-    isCollection(property) ? [entity[property.name]] : [],
-  );
-  return collections.filter((collection) => collection?.isInitialized() && !collection.isDirty());
+  return collectionsOf(entity).filter((collection) => collection.isInitialized() && savedItems(collection));
 }
 
 /** Returns whether the value has changed. `holder` is an entity or an embeddable. */
 function updateValue(holder: any, copy: any, property: any, unsaved: Set<string>): boolean {
   const name = property.embedded?.[1] ?? property.name;
-  const isLazy = property.ref && property.kind === 'scalar';
+  const isLazy = isLazyReference(property);
   const [before, now] = [holder[name], copy[name]].map((value) => (isLazy ? value?.unwrap() : value));
   if (property.kind === 'embedded' && !property.object && before && now) {
     // Each of its properties has a column, and can be unloaded or unsaved on its own.
@@ -257,7 +297,7 @@ function updateValue(holder: any, copy: any, property: any, unsaved: Set<string>
   }
   if (isDeepStrictEqual(before ?? null, now ?? null)) return false;
   if (isLazy) holder[name].set(now);
-  else if (holder.__entity) assign(holder, name, now);
+  else if (isEntity(holder)) assign(holder, name, now);
   else holder[name] = now;
   return true;
 }
@@ -285,11 +325,4 @@ function overwritesLaterChange(type: string): LockOptionsError {
     'it has a change from before a call that has failed, and saving it would overwrite a later write. Nothing was saved. ' +
     'Call `em.refresh(entity)` after a failed call, and change entities only in the work.';
   return new LockOptionsError('entity', type, remedy);
-}
-
-function unknownItems({ owner, property }: any): LockOptionsError {
-  const remedy =
-    'it was loaded before the claim, and the database has further rows, which are new or were left out on purpose. ' +
-    'Load it again in the work, with `await collection.load()`, or with the query and the conditions that have loaded it.';
-  return new LockOptionsError('collection', `${owner.__helper.__meta.className}.${property.name}`, remedy);
 }

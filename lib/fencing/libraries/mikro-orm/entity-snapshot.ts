@@ -1,5 +1,5 @@
 import { isDate } from 'node:util/types';
-import { assign, isCollection, isToOne, propertiesOf } from './entities.js';
+import { assign, isCollection, isEntity, isToOne, propertiesOf } from './entities.js';
 
 /** The entities of an entity manager before the work. After a rollback, MikroORM would keep the changes, and save them later. */
 export class EntitySnapshot {
@@ -99,7 +99,7 @@ export class EntitySnapshot {
   /** The work can change a date, a JSON value or an embeddable in place. */
   #rememberContent(value: any): void {
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || this.#seen.has(value)) return;
-    if (value.__entity || value.__reference) return;
+    if (isEntity(value)) return;
     this.#seen.add(value);
     if (isDate(value)) {
       const time = value.getTime();

@@ -34,8 +34,11 @@ function sumItems(options: object): (tx: any, loaded: any, client: MikroOrmClien
   };
 }
 
-const withItems = (options: object) =>
-  withEarlierEntities((em, { Account }) => em.findOneOrFail(Account, 1, options), sumItems(options));
+/** The guard reads the rows that the work queries, and MikroORM takes them from its identity map. So none are counted. */
+function withItems(options: object): (context: Context<MikroOrmClient>) => Promise<unknown> {
+  const program = withEarlierEntities((em, { Account }) => em.findOneOrFail(Account, 1, options), sumItems(options));
+  return (context) => program(context).finally(() => context.restartCount());
+}
 
 export const mikroOrm: Subject<MikroOrmClient> = {
   servers: ['postgres', 'mysql'],
