@@ -147,10 +147,7 @@ export interface LockStore {
    */
   onRelease?(key: string, wake: () => void, owner?: string): () => void;
 
-  /**
-   * Optional, for stores with a queue. Returns the grant that an attempt in the queue has received, if any, without a
-   * request. The lock manager may leave the grant unused, and claim the key with `acquire` and `previousOwner` instead.
-   */
+  /** @deprecated The lock manager doesn't call it. It claims a reserved key with `acquire` and `previousOwner`. */
   takeHandOff?(key: string, owner: string): HandOff | undefined;
 
   /**
@@ -284,11 +281,11 @@ export interface QueueEntry {
   readonly atFront?: boolean;
   /** The caller's previous attempt, which this one replaces in the queue or, without `joinsQueue`, removes. */
   readonly previousOwner?: string | undefined;
-  /** Called when the attempt may have received the key. `takeHandOff` or another `acquire` then returns the grant. */
+  /** Called when the attempt may have received the key. Another `acquire` then returns the grant. */
   wake?(): void;
 }
 
-/** A grant for an attempt that was in the queue. */
+/** A grant for an attempt that was in the queue. @deprecated Only `takeHandOff` uses it. */
 export interface HandOff {
   readonly fencingToken: number;
   /** When the lease begins. It is before the grant, so the lease can't be overestimated. */

@@ -4,7 +4,7 @@ import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '
 import { allTrue, pause } from '../../common/promises.js';
 import { type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../stores/lock-store.js';
-import { Owners, readOwner, readRenewedTtl, renewedTtlOf } from '../../stores/support/owner.js';
+import { Owners, readOwner } from '../../stores/support/owner.js';
 import { HeldLock, type HeldLockContext } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { StalledHolders } from './stalled-holders.js';
@@ -166,39 +166,17 @@ export class Acquirer {
     return Promise.allSettled(this.#batch(() => grants.map(release)));
   }
 
-  /**
-   * Returns the lock if the store has handed the key over to this queued attempt. Sends no request. A hand-off is an
-   * exclusive lock, so the next attempt of a reader turns it into a shared one.
-   */
-  takeHandOff(keys: Keys, owner: string, settings: LockSettings): HeldLock | undefined {
-    // The attempt may be that of a call with other options. Then its owner would announce renewals that never come.
-    const announcedTtlMs = readRenewedTtl(owner);
-    if (announcedTtlMs !== undefined && announcedTtlMs !== renewedTtlOf(settings)) return undefined;
-    const handOff = settings.mode === 'shared' ? undefined : this.store.takeHandOff?.(keys[0], owner);
-    if (!handOff) return undefined;
-    this.#owners.unanswered.delete(owner);
-    const { fencingToken, sentAt } = handOff;
-    const grant = { keys, owner, fencingToken, sentAt, leaseMs: Math.min(handOff.leaseMs, settings.ttlMs) };
-    return new HeldLock(grant, settings, this.context, now(this.runtime.clock));
-  }
-
   /** Replaces a new lock that no caller has received by one with other settings and the same ttl. Sends no request. */
   reassign(lock: HeldLock, settings: LockSettings): HeldLock {
-    const at = now(this.runtime.clock);
-    const { keys, owner, token: fencingToken, remaining: leaseMs } = lock;
-    if (leaseMs <= 0) return lock;
+    const { keys, owner, token: fencingToken, heldSince: sentAt } = lock;
+    if (!lock.held) return lock;
     void lock.releaseWith(() => Promise.resolve(true));
-    return new HeldLock({ keys, owner, fencingToken, sentAt: at, leaseMs }, settings, this.context, at);
+    return new HeldLock({ keys, owner, fencingToken, sentAt }, settings, this.context, now(this.runtime.clock));
   }
 
   /** Whether this is the owner of an attempt that got no answer in time, so that nobody works under its lock. */
   isUnanswered(owner: string | undefined): boolean {
     return owner !== undefined && this.#owners.unanswered.has(owner);
-  }
-
-  /** Whether the store has handed the key over to this queued attempt. */
-  hasHandOff(key: string, owner: string): boolean {
-    return this.store.takeHandOff?.(key, owner) !== undefined;
   }
 
   #toLock(

@@ -66,16 +66,6 @@ export class KeyCollector {
     return (this.#attempt = attempt);
   }
 
-  /**
-   * Returns the lock if the store has handed over the only key. A hand-off of one key of several lasts only for a
-   * moment. The next attempt extends it, and requests the other keys.
-   */
-  takeHandOff(key: string, owner: string): HeldLock | undefined {
-    if (this.keys.length === 1) return this.acquirer.takeHandOff(this.keys, owner, this.settings);
-    this.#isFirstKeyBusy = !this.acquirer.hasHandOff(key, owner);
-    return undefined;
-  }
-
   /** Resolves when no attempt can bring a lock any more, and all reserved keys are released. */
   async cancel(): Promise<void> {
     this.#isCancelled = true;

@@ -315,8 +315,6 @@ class Waiter implements WaitingCall {
   #attempt(): void {
     const queue = this.#queue;
     const { collector, waiters } = this;
-    const lock = queue.queuedOwner === undefined ? undefined : collector.takeHandOff(queue.key, queue.queuedOwner);
-    if (lock) return this.#succeed(lock);
     const isLast = waiters.runtime.clock.monotonic() >= this.#expiresAt;
     // Calls with priority go first. In the queue of the store, they already are before this one.
     if (!this.atFront && !this.joinsQueue && !isLast && waiters.hasPriorityQueue(this.key)) {

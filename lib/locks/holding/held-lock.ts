@@ -19,11 +19,6 @@ export interface Grant {
   readonly fencingToken: number;
   /** Read before the request was sent. The lease counts from here. */
   readonly sentAt: Timestamp;
-  /**
-   * The initial lease, if it is shorter than the ttl. The first renewal extends it to the ttl, even without
-   * `autoRenew`.
-   */
-  readonly leaseMs?: number;
 }
 
 /** Is notified about what happens to held locks. */
@@ -119,7 +114,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.owner = grant.owner;
     this.owners = grant.owners;
     this.token = grant.fencingToken;
-    this.#lease = new Lease(settings, grant.sentAt, at, grant.leaseMs);
+    this.#lease = new Lease(settings, grant.sentAt);
     context.watchdog.watch(this, at);
     context.listener.onGranted(this);
     this.#stopWatchingLoss = context.client.onLoss?.(this, (reason = 'disconnected') => this.abort(reason));
@@ -186,6 +181,11 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
 
   get ttlMs(): number {
     return this.settings.ttlMs;
+  }
+
+  /** When the request that got the lock was sent. */
+  get heldSince(): Timestamp {
+    return this.#lease.heldSince;
   }
 
   /** How long the lock has been held, or was held until its release began or its loss was noticed, in ms. */
@@ -333,18 +333,18 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   dueAt(at: Timestamp): number {
     if (this.#ending?.failRelease) return this.#ending.releaseTimeoutAt;
     const expiresAt = this.#lease.expiresAt(at);
-    return this.#lease.needsRenewals ? Math.min(expiresAt, this.#lease.renewalDueAt(at)) : expiresAt;
+    return this.autoRenew ? Math.min(expiresAt, this.#lease.renewalDueAt(at)) : expiresAt;
   }
 
   toleranceMs(at: Timestamp): number {
-    if (!this.#lease.needsRenewals || this.#renewalSentAt || this.#ending?.failRelease) return 0;
+    if (!this.autoRenew || this.#renewalSentAt || this.#ending?.failRelease) return 0;
     // Only a renewal may be early. A lease never ends before its time.
     return this.#lease.renewalDueAt(at) < this.#lease.expiresAt(at) ? this.#lease.renewalToleranceMs : 0;
   }
 
   onDue(at: Timestamp): void {
     if (this.#ending?.failRelease) return this.#ending.failRelease(new Error('no answer in time'));
-    if (this.#endIfExpired(at) || !this.#lease.needsRenewals) return;
+    if (this.#endIfExpired(at) || !this.autoRenew) return;
     if (this.#lease.renewalDueAt(at) - at.monotonic > this.#lease.renewalToleranceMs) return;
     if (this.#renewalSentAt) this.#lease.scheduleRenewal(at);
     else this.#startRenewal(at);

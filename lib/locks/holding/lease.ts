@@ -14,28 +14,20 @@ const LONGEST_RETRY_MS = 1000;
 
 /** When a lock was granted, until when it is valid, and when to renew it. The clock decides, not a timer. */
 export class Lease {
-  /** When the request that got the lock was sent, or when the store handed it over. */
+  /** When the request that got the lock was sent. */
   readonly heldSince: Timestamp;
   /** When the last successful request was sent. The lease counts from here. */
   #startsAt: Timestamp;
-  #durationMs: number;
   #nextRenewalFrom: Timestamp;
   #nextRenewalAfterMs: number;
 
-  /**
-   * @param sentAt when the request that got the lock was sent
-   * @param initialMs the duration until the first renewal, if the store has handed the key over for a shorter time than
-   *   the ttl
-   */
+  /** @param sentAt when the request that got the lock was sent */
   constructor(
     private readonly settings: LockSettings,
     sentAt: Timestamp,
-    at: Timestamp,
-    initialMs?: number,
   ) {
-    this.heldSince = initialMs === undefined ? sentAt : at;
+    this.heldSince = sentAt;
     this.#startsAt = sentAt;
-    this.#durationMs = initialMs ?? settings.ttlMs;
     this.#nextRenewalFrom = sentAt;
     this.#nextRenewalAfterMs = this.intervalMs;
   }
@@ -43,12 +35,7 @@ export class Lease {
   /** Whether the lock is renewed, and a renewal is missing. */
   isLate(at: Timestamp): boolean {
     const lateAt = monotonicEnd(this.#startsAt, this.intervalMs * LATE_INTERVALS, at);
-    return this.needsRenewals && lateAt <= at.monotonic;
-  }
-
-  /** Whether to send renewals. A lock without `autoRenew` is renewed once if its initial lease is short. */
-  get needsRenewals(): boolean {
-    return this.settings.autoRenew || this.#durationMs < this.settings.ttlMs;
+    return this.settings.autoRenew && lateAt <= at.monotonic;
   }
 
   /** How much earlier than due a renewal may be sent. */
@@ -58,13 +45,13 @@ export class Lease {
 
   /** Why the lock is no longer valid, or undefined while it is. */
   endReason(at: Timestamp): LossReason | undefined {
-    if (monotonicEnd(this.#startsAt, validityMs(this.#durationMs), at) <= at.monotonic) return 'expired';
+    if (monotonicEnd(this.#startsAt, validityMs(this.settings.ttlMs), at) <= at.monotonic) return 'expired';
     return monotonicEnd(this.heldSince, this.settings.maxHoldMs, at) <= at.monotonic ? 'max-hold' : undefined;
   }
 
   /** When the lock ends unless it is renewed, on the monotonic clock. */
   expiresAt(at: Timestamp): number {
-    const leaseEnd = monotonicEnd(this.#startsAt, validityMs(this.#durationMs), at);
+    const leaseEnd = monotonicEnd(this.#startsAt, validityMs(this.settings.ttlMs), at);
     return Math.min(leaseEnd, monotonicEnd(this.heldSince, this.settings.maxHoldMs, at));
   }
 
@@ -88,7 +75,7 @@ export class Lease {
     this.#nextRenewalFrom = from;
     this.#nextRenewalAfterMs = Math.min(
       LONGEST_RETRY_MS,
-      Math.max(SHORTEST_RETRY_MS, this.#durationMs / RETRIES_PER_TTL),
+      Math.max(SHORTEST_RETRY_MS, this.settings.ttlMs / RETRIES_PER_TTL),
     );
   }
 
@@ -99,13 +86,12 @@ export class Lease {
   extend(sentAt: Timestamp): boolean {
     const wasRescheduled = this.#nextRenewalFrom !== sentAt;
     this.#startsAt = sentAt;
-    this.#durationMs = this.settings.ttlMs;
     this.scheduleRenewal(sentAt);
     return wasRescheduled;
   }
 
   // A method with `#` would add a hidden field to each lease.
   private get intervalMs(): number {
-    return this.#durationMs / RENEWALS_PER_TTL;
+    return this.settings.ttlMs / RENEWALS_PER_TTL;
   }
 }

@@ -32,7 +32,6 @@ const CURSOR = /^([pr])(.*)$/s;
 
 /** Keeps locks on Redis, and on PostgreSQL while Redis is unreachable. Locks move when they are renewed. */
 export class FailoverStore implements LockStore {
-  // Has no `takeHandOff`: Redis chooses its token alone, so it may be below one that PostgreSQL granted.
   readonly #locks: FailoverLocks;
   readonly #tokens: FailoverTokens;
   readonly #ofRedis: Capabilities;

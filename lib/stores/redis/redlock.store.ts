@@ -1,4 +1,3 @@
-import { now } from '../../common/deadline.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { anyResults } from '../../common/promises.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
@@ -65,6 +64,7 @@ export class RedlockStore implements PrimaryStore {
   #hasWarnedAboutTtl = false;
   /** Only for a single node. Several would each hand the key to another waiter, and none would get a majority. */
   readonly #handOffs: HandOffListener | undefined;
+  /** @deprecated Returns no grant. Claim a reserved key with `acquire` and `previousOwner`. */
   readonly takeHandOff?: (key: string, owner: string) => HandOff | undefined;
   readonly leaveQueue?: (key: string, owner: string) => void;
   readonly list?: (query: KeyQuery) => Promise<KeyPage>;
@@ -91,10 +91,7 @@ export class RedlockStore implements PrimaryStore {
     const [node] = nodes;
     if (nodes.length === 1 && node?.handOffs) {
       const handOffs = (this.#handOffs = node.handOffs);
-      // A hand-off is published before any replica has it. Without this method, the waiter claims it with a request.
-      if (!settings.waitsForReplicas) {
-        this.takeHandOff = (_key, owner) => handOffs.takeHandOff(owner, now(runtime.clock));
-      }
+      this.takeHandOff = () => undefined;
       this.leaveQueue = (key, owner) => {
         handOffs.abandon(owner);
         const request: NodeRequest = { verb: 'leave', key, owner, ttlMs: 0, minToken: 0 };
@@ -257,7 +254,7 @@ export class RedlockStore implements PrimaryStore {
       return isSubscribed ? WITH_RELEASE_NOTIFICATION : WITHOUT_NOTIFICATION;
     }
     const { previousOwner, atFront } = entry;
-    const secret = this.#handOffs.expect(key, owner, now(this.runtime.clock), ttlMs, entry, secretPrefix);
+    const secret = this.#handOffs.expect(key, owner, ttlMs, entry, secretPrefix);
     if (secret !== undefined) return { verb: 'queue', queuePlace: { previousOwner, atFront, secret } };
     // This attempt can't take over the place of the previous one.
     if (previousOwner !== undefined) this.leaveQueue!(key, previousOwner);

@@ -1,5 +1,4 @@
-import type { Timestamp } from '../../../common/deadline.js';
-import type { QueueEntry, HandOff, ReplicaHealth, StoreObserver } from '../../lock-store.js';
+import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
 
@@ -137,18 +136,9 @@ export interface HandOffListener {
   /** Subscribes to the hand-offs for this owner's process. Calls `wake` each time the subscription starts to work. */
   listen(owner: string, wake: () => void): () => void;
   /** Returns the secret for the next attempt. Undefined: it must not queue, because a hand-off would not arrive. */
-  expect(
-    key: string,
-    owner: string,
-    sentAt: Timestamp,
-    ttlMs: number,
-    place: QueueEntry,
-    secretPrefix?: string,
-  ): string | undefined;
+  expect(key: string, owner: string, ttlMs: number, place: QueueEntry, secretPrefix?: string): string | undefined;
   /** The node has answered this attempt, so the previous one is no longer in the queue. */
   attemptAnswered(owner: string): void;
-  /** Returns the hand-off of this attempt, if enough of its lease is left. The attempt then expects no other one. */
-  takeHandOff(owner: string, at: Timestamp): HandOff | undefined;
   /** Nobody waits for this attempt any more, but it may still be in the queue of the node. */
   abandon(owner: string): void;
   /** This attempt has the key, or is no longer in the queue. */

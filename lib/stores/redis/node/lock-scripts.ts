@@ -67,7 +67,7 @@ export class LockScripts {
     if (hasQuarantine) this.#marker = markerName(root);
     this.#byVerb = mapValues(bodies, (body, verb) =>
       script(`local now
-${body.includes('remainingQuarantine()') ? quarantine : ''}${body.includes('retentionMs') ? constants : ''}
+${body.includes('remainingQuarantine()') ? quarantine : ''}${/retentionMs|noReceivers/.test(body) ? constants : ''}
   local lock, fence, queue = KEYS[1], KEYS[2], KEYS[3]${otherNames(verb, '1')}
   local owner, lockMs, token, fenceMs, position, secret = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]${body}`),
     );

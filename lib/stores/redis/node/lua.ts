@@ -4,8 +4,7 @@ import { ADD_READER, COUNT_READERS, FIND_OTHER_WRITERS, FIND_READER } from './re
 import { READERS, REMOVE_READER, WRITE_WRITERS } from './reader-lua.js';
 
 /**
- * How long a waiting attempt gets the key when it is handed over, unless its ttl is shorter. Its process then renews
- * the lock. A lower value loses the lock if the event loop is blocked just after the hand-off, and it must stay well
+ * How long a key that is handed over stays reserved for a waiting attempt, unless its ttl is shorter. It must stay well
  * above the interval in which waiters retry. A higher value delays all other waiters if that process hangs.
  */
 export const HAND_OFF_MS = 2000;
@@ -16,7 +15,7 @@ export const HAND_OFF_MS = 2000;
 export const FENCE_RETENTION_MS = 120_000;
 /** The start of the secrets of readers, by which the scripts find them in a queue. */
 export const READER_SECRET = 'reader:';
-/** How long a queue outlives the last attempt that joined it. */
+/** How long a queue outlives the last attempt that joined it. The standby of an election asks every 30 s. */
 const QUEUE_MS = 60_000;
 
 /*
@@ -78,21 +77,17 @@ const FREE = `
  * Hands the key to the first attempt in the queue whose process still listens, or frees the key if none does.
  *
  * The queue of a key is text, stored under the name of the channel of the key. It contains the waiting attempts in
- * order, each as `<owner>/<ms>/<secret>`: `ms` is how long the attempt gets the key at first. An empty queue means that
+ * order, each as `<owner>/<ms>/<secret>`: `ms` is how long the key is reserved for it. An empty queue means that
  * callers listen to the channel who can't join the queue. Instances without a protocol version write no `/<secret>`.
  *
- * The receiver count of PUBLISH only shows who probably listens: replicas also deliver a message, and their subscribers
- * are not counted. So the script first publishes an announcement, which grants nothing, and counts its receivers. Only
- * the attempt that it keeps as the owner then gets the message `<owner> <token> <hash>`. Without a fence there is no
- * token, and the attempt has to ask for one. The announcement and the hash are derived from the secret of the attempt,
- * so only users who may read the queue can make them.
+ * The message is `<owner>  <hash>`, and the hash is derived from the secret of the attempt. Earlier releases read a token
+ * between the two spaces. Without one, they also claim the key with a request. The receiver count of PUBLISH lacks the
+ * subscribers of replicas. Such an attempt is skipped, and the message makes it join the queue again.
  *
  * Needs `entries`, the content of the queue, and sets `newHolder`.
  */
-const HAND_TO_FIRST = `${CLOCK}
-    local lastToken, root = tonumber(redis.call('GET', fence)), string.match(queue, '^(.*){.*}:free$')
-    -- The rule of each grant, with the server's clock as the proposal. A promoted replica may have an old fence.
-    local newToken = lastToken and string.format('%.0f', math.max(lastToken + 1, now))
+const HAND_TO_FIRST = `
+    local root = string.match(queue, '^(.*){.*}:free$')
     local newHolder, handOffMs, secret, rest, channel, message, receivers
     repeat
       newHolder, handOffMs, secret, rest = string.match(entries, '^(%S+)/(%d+)/(%S*) ?()')
@@ -100,15 +95,13 @@ const HAND_TO_FIRST = `${CLOCK}
       entries = string.sub(entries, rest)
       redis.call('SET', lock, newHolder, 'PX', handOffMs)
       channel = root .. 'turn:' .. string.match(newHolder, '^[^/]*')
-      message = newHolder .. ' ' .. (newToken or '') .. ' '
-      receivers = redis.pcall('PUBLISH', channel, redis.sha1hex((secret or '') .. ' ' .. message))
+      message = newHolder .. '  '
+      receivers = redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. (secret or '')))
     until receivers ~= noReceivers or entries == ''
     if receivers == noReceivers then
       newHolder = nil${FREE}
     else
       redis.call('SET', queue, entries, 'PX', ${QUEUE_MS})
-      if newToken then redis.call('SET', fence, newToken, 'PX', math.max(redis.call('PTTL', fence), retentionMs)) end
-      redis.pcall('PUBLISH', channel, message .. redis.sha1hex(message .. (secret or '')))
     end`;
 
 /**

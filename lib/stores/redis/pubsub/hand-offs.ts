@@ -1,6 +1,5 @@
 import { hash, randomUUID } from 'node:crypto';
-import { monotonicEnd, validityMs, type Timestamp } from '../../../common/deadline.js';
-import type { QueueEntry, HandOff } from '../../lock-store.js';
+import type { QueueEntry } from '../../lock-store.js';
 import { handOffChannel } from '../node/key-names.js';
 import type { HandOffListener } from '../node/lock-node.js';
 import { HAND_OFF_MS } from '../node/lua.js';
@@ -10,34 +9,23 @@ import type { Subscriptions } from './subscriptions.js';
 interface QueuedAttempt {
   readonly key: string;
   readonly secret: string;
-  readonly sentAt: Timestamp;
-  readonly leaseMs: number;
   readonly entry: QueueEntry;
-  fencingToken: number | undefined;
 }
 
-/** `<owner> <token> <hash>`. The token can be missing. */
-const MESSAGE = /^((\S+) (\d*) )([0-9a-f]{40})$/;
+/** `<owner> <token> <hash>`. Only scripts of earlier releases send a token, and it is ignored. */
+const MESSAGE = /^((\S+) \d* )([0-9a-f]{40})$/;
 /** `<owner>/<ms>/<secret> …`, from an instance without a protocol version, which takes all of that for the owner. */
 const UNVERSIONED_MESSAGE = /^(\S+)\/(\d+)\/([^\s/]+) /;
 /** Many more than a short outage abandons. If a forgotten attempt gets the key, the next ones wait 2 s longer. */
 const MAX_ABANDONED = 4096;
-/** A token in a message must not be further ahead of the clock, or the attempt has to ask the server for the lock. */
-const MAX_TOKEN_LEAD_MS = 86_400_000;
-/** The part of its lease that a hand-off must have left. Otherwise a request to the server brings the whole ttl. */
-const MIN_LEASE_LEFT = 2 / 3;
 
 /**
  * Receives the hand-offs of one node. The release of a key makes the first attempt in the queue the owner for up to 2 s
- * (`HAND_OFF_MS`), and publishes a message to its process. So the attempt has the lock without another request. The
- * process only knows that this was after the attempt was sent, so the lease counts from there.
+ * (`HAND_OFF_MS`), and publishes a message to its process. The message only wakes the caller. Its next attempt claims
+ * the key, and gets a token and the whole ttl.
  *
- * **A token counts only directly after its announcement.** Scripts of earlier releases announce nothing, and offer the
- * same token to one attempt after the other. After such an offer, the attempt asks the server who the owner is.
- *
- * **Messages can't be forged.** Every user who may publish on this Redis can send messages to this channel, or repeat
- * them. So each attempt puts a new secret into the queue, and a message contains the hash of the owner, the token and
- * this secret. It can only make this process release attempts that it has abandoned, never a lock that it holds.
+ * Every user who may publish on this Redis can send messages to this channel. So each attempt puts a new secret into the
+ * queue, and a message counts only with a hash of this secret.
  */
 export class HandOffs implements HandOffListener {
   onUnwanted: HandOffListener['onUnwanted'] = undefined;
@@ -49,8 +37,6 @@ export class HandOffs implements HandOffListener {
   /** The process of the last owner, including the slash, and its channel. */
   #process = '/';
   #channel = '';
-  /** The message before the present one, which may be its announcement. */
-  #lastMessage: string | undefined = undefined;
 
   constructor(
     private readonly subscriptions: Pick<Subscriptions, 'prefix' | 'subscribe' | 'hasSubscription' | 'isConfirmed'>,
@@ -67,37 +53,18 @@ export class HandOffs implements HandOffListener {
     return () => void this.#waitingToQueue.delete(wake);
   }
 
-  expect(
-    key: string,
-    owner: string,
-    sentAt: Timestamp,
-    ttlMs: number,
-    entry: QueueEntry,
-    secretPrefix = '',
-  ): string | undefined {
+  expect(key: string, owner: string, ttlMs: number, entry: QueueEntry, secretPrefix = ''): string | undefined {
     if (entry.previousOwner !== undefined) this.abandon(entry.previousOwner);
     if (!this.subscriptions.isConfirmed(this.#channelOf(owner))) return undefined;
-    const leaseMs = Math.min(ttlMs, HAND_OFF_MS);
     // Instances without a protocol version read the lease from the end of an entry.
-    const secret = `${secretPrefix}${randomUUID()}/${leaseMs}`;
-    this.#queued.set(owner, { key, secret, sentAt, leaseMs, entry, fencingToken: undefined });
+    const secret = `${secretPrefix}${randomUUID()}/${Math.min(ttlMs, HAND_OFF_MS)}`;
+    this.#queued.set(owner, { key, secret, entry });
     return secret;
   }
 
   attemptAnswered(owner: string): void {
     const previousOwner = this.#queued.get(owner)?.entry.previousOwner;
     if (previousOwner !== undefined) this.#abandoned.delete(previousOwner);
-  }
-
-  takeHandOff(owner: string, at: Timestamp): HandOff | undefined {
-    const attempt = this.#queued.get(owner);
-    this.abandon(owner);
-    if (attempt?.fencingToken === undefined) return undefined;
-    const { sentAt, leaseMs, fencingToken } = attempt;
-    const leftMs = monotonicEnd(sentAt, validityMs(leaseMs), at) - at.monotonic;
-    if (leftMs < leaseMs * MIN_LEASE_LEFT || fencingToken > (at.wall + MAX_TOKEN_LEAD_MS) * 1000) return undefined;
-    this.forget(owner);
-    return { fencingToken, sentAt, leaseMs };
   }
 
   abandon(owner: string): void {
@@ -122,33 +89,25 @@ export class HandOffs implements HandOffListener {
     return this.#channel;
   }
 
-  /** Such a message reveals the secret, so the attempt accepts no hand-off any more, and asks the server for the lock. */
   #wakeForUnversioned(message: string): boolean {
     const [, owner = '', leaseMs, secret] = UNVERSIONED_MESSAGE.exec(message) ?? [];
     const attempt = this.#queued.get(owner);
     if (attempt?.secret !== `${secret}/${leaseMs}`) return false;
-    this.abandon(owner);
     attempt.entry.wake?.();
     return true;
   }
 
   #onMessage(message: string | undefined): void {
-    const announcement = this.#lastMessage;
-    this.#lastMessage = message;
     if (message === undefined) {
       for (const wake of [...this.#waitingToQueue]) wake();
       for (const { entry } of [...this.#queued.values()]) entry.wake?.();
       return;
     }
     if (this.#wakeForUnversioned(message)) return;
-    const [, signedPart, owner = '', token, signature] = MESSAGE.exec(message) ?? [];
+    const [, signedPart, owner = '', signature] = MESSAGE.exec(message) ?? [];
     const attempt = this.#queued.get(owner) ?? this.#abandoned.get(owner);
     if (!attempt || hash('sha1', signedPart + attempt.secret) !== signature) return;
     if (this.#abandoned.has(owner)) return this.onUnwanted?.(attempt.key, owner);
-    const fencingToken = Number(token);
-    const isAnnounced = announcement === hash('sha1', `${attempt.secret} ${signedPart}`);
-    // Otherwise the next request of its caller gets the lock, if the key belongs to this attempt.
-    if (isAnnounced && Number.isSafeInteger(fencingToken) && fencingToken > 0) attempt.fencingToken = fencingToken;
     attempt.entry.wake?.();
   }
 }

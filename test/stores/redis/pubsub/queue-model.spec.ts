@@ -138,7 +138,6 @@ describe('The scripts with a queue on a real server', () => {
     }
     await subscriber.ping();
     expect(published).toEqual(expected);
-    expect(expected.filter((each) => /turn:.*: \S+ \d+ \S+$/.test(each)).length).toBeGreaterThan(10);
     for (const rare of [/turn:.*: \S+  \S+$/, /:free: /]) {
       expect(expected.filter((each) => rare.test(each)).length).toBeGreaterThan(5);
     }

@@ -33,8 +33,8 @@ describe('A primary with a replica', () => {
       await holder.release();
       await eventually(() => expect(messages).toHaveLength(3));
     });
-    const announcement = expect.stringMatching(/^[0-9a-f]{40}$/);
-    expect(messages.slice(0, 2)).toEqual([announcement, announcement]);
+    const withoutToken = expect.stringMatching(/^[ab]\/1 {2}[0-9a-f]{40}$/);
+    expect(messages.slice(0, 2)).toEqual([withoutToken, withoutToken]);
     expect(await on(primary, (redis) => redis.get(lockName('k')))).toBeNull();
   });
 

@@ -205,7 +205,6 @@ describe('RedlockStore on a single node with a queue', () => {
         listen: () => () => undefined,
         expect: () => undefined,
         attemptAnswered: () => undefined,
-        takeHandOff: () => undefined,
         abandon: () => undefined,
         forget: () => undefined,
       },
@@ -224,7 +223,7 @@ describe('RedlockStore on a single node with a queue', () => {
     ]);
   });
 
-  it('takes no hand-off for an attempt that failed, because the attempt is undone', async () => {
+  it('expects no hand-off for an attempt that failed, because the attempt is undone', async () => {
     const sent: NodeRequest[] = [];
     const expected = new Map<string, QueueEntry>();
     const node: LockNode = {
@@ -235,10 +234,8 @@ describe('RedlockStore on a single node with a queue', () => {
       },
       handOffs: {
         listen: () => () => undefined,
-        expect: (_key, owner, _sentAt, _ttlMs, queueEntry) => expected.set(owner, queueEntry) && 'secret',
+        expect: (_key, owner, _ttlMs, queueEntry) => expected.set(owner, queueEntry) && 'secret',
         attemptAnswered: () => undefined,
-        takeHandOff: (owner, sentAt) =>
-          expected.delete(owner) ? { fencingToken: 5, sentAt, leaseMs: 1000 } : undefined,
         abandon: (owner) => void expected.delete(owner),
         forget: (owner) => void expected.delete(owner),
       },
@@ -255,6 +252,6 @@ describe('RedlockStore on a single node with a queue', () => {
       ['queue', 'p/x'],
       ['undo', 'p/x'],
     ]);
-    expect(queueing.takeHandOff!('a', 'p/x')).toBeUndefined();
+    expect(expected.size).toBe(0);
   });
 });

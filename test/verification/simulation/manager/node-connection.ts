@@ -1,5 +1,3 @@
-import type { Timestamp } from '../../../../lib/common/deadline.js';
-import type { HandOff } from '../../../../lib/stores/lock-store.js';
 import { releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import {
   type BatchRenewalHandler,
@@ -17,7 +15,7 @@ import type { SimulatedProcess } from '../simulated-process.js';
 import type { ModelNode } from '../tokens/model-node.js';
 
 /** The production code for hand-offs. It also counts the attempts that expect one, so that the simulation finds attempts that were not cleaned up. */
-export class CountedHandOffs extends HandOffs {
+class CountedHandOffs extends HandOffs {
   readonly #expected = new Set<string>();
   #listeners = 0;
 
@@ -38,11 +36,6 @@ export class CountedHandOffs extends HandOffs {
     const secret = super.expect(...args);
     if (secret !== undefined) this.#expected.add(args[1]);
     return secret;
-  }
-
-  override takeHandOff(owner: string, at: Timestamp): HandOff | undefined {
-    this.#expected.delete(owner);
-    return super.takeHandOff(owner, at);
   }
 
   override abandon(owner: string): void {
@@ -97,9 +90,8 @@ export class NodeConnection implements LockNode {
     private readonly node: ModelNode,
     readonly link: NetworkLink,
     readonly process: SimulatedProcess,
-    HandOffsClass: typeof CountedHandOffs,
   ) {
-    this.handOffs = new HandOffsClass(this);
+    this.handOffs = new CountedHandOffs(this);
   }
 
   get listeners(): number {

@@ -1,12 +1,9 @@
-import { hash } from 'node:crypto';
-import { type Timestamp, validityMs } from '../../../../lib/common/deadline.js';
+import { validityMs } from '../../../../lib/common/deadline.js';
 import type { LockLostError } from '../../../../lib/common/errors.js';
 import type { Runtime } from '../../../../lib/common/runtime.js';
 import { Lock } from '../../../../lib/locks/lock.js';
 import type { TransferOptions } from '../../../../lib/locks/lock.options.js';
-import type { HandOff } from '../../../../lib/stores/lock-store.js';
 import type { LockNode, ReplyHandler } from '../../../../lib/stores/redis/node/lock-node.js';
-import type { HandOffs } from '../../../../lib/stores/redis/pubsub/hand-offs.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { ModelNode } from '../tokens/model-node.js';
 import {
@@ -14,14 +11,12 @@ import {
   EndlessMinHoldNode,
   FirstReleaseNode,
   UnwrittenTokenNode,
-  InheritedHandOffTimeNode,
   NewestReaderNode,
   RecreatingRenewalNode,
-  RepeatedOfferNode,
   UncheckedReleaseNode,
   UncheckedTransferNode,
 } from '../tokens/mutations.js';
-import { CountedHandOffs, type NodeConnection } from './node-connection.js';
+import type { NodeConnection } from './node-connection.js';
 
 /** A lock as its holder uses it. `onRenewed` is called after each renewal. */
 export interface UsedLock {
@@ -32,7 +27,6 @@ export interface UsedLock {
 /** The parts of an instance that a mutation replaces. */
 export interface Mutation {
   readonly Node?: typeof ModelNode;
-  readonly HandOffs?: typeof CountedHandOffs;
   readonly quarantine?: false;
   /** `false`: no node restarts without data. */
   readonly dataLoss?: false;
@@ -63,33 +57,6 @@ export interface Scenario extends Mutation {
   readonly runs: number;
 }
 
-/** The waiter of earlier releases: takes each token that it is offered, without an announcement. */
-class TrustingHandOffs extends CountedHandOffs {
-  readonly #secrets: Map<string, string>;
-
-  constructor(subscriptions: ConstructorParameters<typeof HandOffs>[0]) {
-    const secrets = new Map<string, string>();
-    super({
-      prefix: subscriptions.prefix,
-      hasSubscription: (channel) => subscriptions.hasSubscription(channel),
-      isConfirmed: (channel) => subscriptions.isConfirmed(channel),
-      subscribe: (channel, listener) =>
-        subscriptions.subscribe(channel, (message) => {
-          const [owner = '', token] = message?.split(' ') ?? [];
-          if (token) listener(hash('sha1', `${secrets.get(owner)} ${owner} ${token} `));
-          listener(message);
-        }),
-    });
-    this.#secrets = secrets;
-  }
-
-  override expect(...args: Parameters<HandOffs['expect']>): string | undefined {
-    const secret = super.expect(...args);
-    if (secret !== undefined) this.#secrets.set(args[1], secret);
-    return secret;
-  }
-}
-
 /** The correct code. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on one Redis', nodes: 1, runs: 400 },
@@ -108,20 +75,6 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager with subscribers on a replica', nodes: 1, runs: 100, replicas: true },
   { name: 'manager with slots and subscribers on a replica', nodes: 1, runs: 50, slots: true, replicas: true },
   { name: 'manager with readers and subscribers on a replica', nodes: 1, runs: 50, shared: true, replicas: true },
-  {
-    name: 'manager with hand-offs of an earlier release',
-    nodes: 1,
-    runs: 100,
-    replicas: true,
-    Node: RepeatedOfferNode,
-  },
-  {
-    name: 'manager with waiters of an earlier release',
-    nodes: 1,
-    runs: 100,
-    replicas: true,
-    HandOffs: TrustingHandOffs,
-  },
   // The first mutation extends this node. It shows that the mutation doesn't fail because of the counter.
   { name: 'manager, tokens from a counter, without data loss', nodes: 3, runs: 40, dataLoss: false, Node: CounterNode },
 ];
@@ -201,21 +154,6 @@ class LeaseFromReply extends Lock implements UsedLock {
   }
 }
 
-/** Calculates the lease of a handed-off key from when the attempt takes it, instead of from before its request. */
-class LeaseFromHandOff extends CountedHandOffs {
-  readonly #sentAt = new Map<string, Timestamp>();
-
-  override expect(...args: Parameters<HandOffs['expect']>): string | undefined {
-    this.#sentAt.set(args[1], args[2]);
-    return super.expect(...args);
-  }
-
-  override takeHandOff(owner: string, at: Timestamp): HandOff | undefined {
-    const handOff = super.takeHandOff(owner, this.#sentAt.get(owner) ?? at);
-    return handOff && { ...handOff, sentAt: at };
-  }
-}
-
 function withLateTimers({ clock, random, timers }: SimulatedProcess): Runtime {
   return { clock, random, timers: { start: (callback, delayMs) => timers.start(callback, delayMs * 1.5 + 20) } };
 }
@@ -276,15 +214,6 @@ export const MUTATIONS: readonly Scenario[] = [
   },
   { name: 'manager without quarantine', runs: 200, quarantine: false },
   { name: 'manager, release without owner check', runs: 100, Node: UncheckedReleaseNode },
-  { name: 'manager, lease calculated from the hand-off', nodes: 1, runs: 400, HandOffs: LeaseFromHandOff },
-  {
-    ...{ name: 'manager, hand-off for the time that a replaced attempt asked for', nodes: 1, runs: 1100 },
-    Node: InheritedHandOffTimeNode,
-  },
-  {
-    ...{ name: 'manager, token offered until the server counts a receiver', nodes: 1, runs: 100, replicas: true },
-    ...{ Node: RepeatedOfferNode, HandOffs: TrustingHandOffs },
-  },
   { name: 'manager with late timers', runs: 100, runtime: withLateTimers },
   { name: 'manager with lost timers', runs: 100, runtime: withLostTimers },
   { name: 'manager, minHold that never ends', runs: 100, Node: EndlessMinHoldNode },
@@ -307,8 +236,4 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'manager with transfers, without owner check', runs: 100, transfers: true, Node: UncheckedTransferNode },
   { name: 'manager with a leader, without quarantine', runs: 400, leader: true, quarantine: false },
   { name: 'manager with a leader, release without owner check', runs: 400, leader: true, Node: UncheckedReleaseNode },
-  {
-    ...{ name: 'manager with a leader, lease calculated from the hand-off', nodes: 1, runs: 1000, leader: true },
-    HandOffs: LeaseFromHandOff,
-  },
 ];

@@ -20,7 +20,7 @@ interface Entry<T> {
 export type Subscriber = (channel: string, message: string) => boolean;
 
 /** A waiting attempt. It gets the key for `ms` at first. */
-export interface QueueEntry {
+interface QueueEntry {
   readonly owner: string;
   readonly ms: number;
   readonly secret: string;
@@ -208,29 +208,6 @@ export class ModelNode {
     return Math.floor(token / 1000) + this.settings.retentionMs;
   }
 
-  /** Returns for how long a waiting attempt gets the key. `replacedMs` is the time of the attempt whose place it takes over. */
-  protected handOffMs(ms: number, _replacedMs: number | undefined): number {
-    return Math.min(ms, HAND_OFF_MS);
-  }
-
-  /** Returns whether the attempt stays the owner. Only then does it get the token. */
-  protected offer(entry: QueueEntry, token: string): boolean {
-    if (this.announceHandOff(entry, token) === 0) return false;
-    this.publishHandOff(entry, token);
-    return true;
-  }
-
-  /** Returns the number of subscribers that the server counts. */
-  protected announceHandOff({ owner, secret }: QueueEntry, token: string): number {
-    return this.#publish(handOffChannel('', owner), hash('sha1', `${secret} ${owner} ${token} `));
-  }
-
-  /** Returns the number of subscribers that the server counts. */
-  protected publishHandOff({ owner, secret }: QueueEntry, token: string): number {
-    const message = `${owner} ${token} `;
-    return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
-  }
-
   /** Returns when the key is free if no reader renews its lock: when the last one expires. */
   protected endOfReaders(ends: readonly number[]): number {
     return Math.max(...ends);
@@ -331,7 +308,7 @@ export class ModelNode {
 
   #wakeReaders(key: string): void {
     for (const entry of this.#readQueue(key)) {
-      if (entry.secret.startsWith(READER_SECRET)) this.publishHandOff(entry, '');
+      if (entry.secret.startsWith(READER_SECRET)) this.#wake(entry);
     }
   }
 
@@ -398,7 +375,7 @@ export class ModelNode {
 
   /** @param index the place of the previous attempt, or -1 */
   #joinQueue({ key, owner, ttlMs, queuePlace }: NodeRequest, entries: QueueEntry[], index: number): void {
-    const entry = { owner, ms: this.handOffMs(ttlMs, entries[index]?.ms), secret: queuePlace?.secret ?? '' };
+    const entry = { owner, ms: Math.min(ttlMs, HAND_OFF_MS), secret: queuePlace?.secret ?? '' };
     if (index >= 0) entries[index] = entry;
     else if (queuePlace?.atFront) entries.unshift(entry);
     else if (queuePlace) entries.push(entry);
@@ -424,17 +401,20 @@ export class ModelNode {
   /** Skips attempts whose process is no longer subscribed. */
   #handOffToFirst(key: string, releasedBy: string): void {
     const entries = this.#readQueue(key);
-    const last = this.read(this.fences, key);
-    const token = last === undefined ? undefined : this.nextToken(key, this.clock() * 1000);
     let isHandedOver = false;
     while (entries.length > 0 && !isHandedOver) {
       const first = entries.shift()!;
       this.write(this.locks, key, first.owner, first.ms);
-      isHandedOver = this.offer(first, String(token ?? ''));
+      isHandedOver = this.#wake(first) > 0;
     }
     if (!isHandedOver) return this.#notifyRelease(key, releasedBy);
     this.#writeQueue(key, entries);
-    if (token !== undefined) this.#extendFence(key, token, 0);
+  }
+
+  /** Returns the number of subscribers that the server counts. */
+  #wake({ owner, secret }: QueueEntry): number {
+    const message = `${owner}  `;
+    return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
   }
 
   #notifyRelease(key: string, owner: string): void {

@@ -1,5 +1,5 @@
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
-import { ModelNode, type QueueEntry } from './model-node.js';
+import { ModelNode } from './model-node.js';
 
 // Nodes that break one rule of the protocol. The simulations must detect each of them.
 
@@ -81,20 +81,6 @@ export class UncheckedTransferNode extends ModelNode {
 export class EndlessMinHoldNode extends ModelNode {
   protected override release(request: NodeRequest): NodeReply {
     return super.release(request.ttlMs > 0 ? { ...request, ttlMs: Number.POSITIVE_INFINITY } : request);
-  }
-}
-
-/** Hands a key off for the time that the replaced attempt asked for. */
-export class InheritedHandOffTimeNode extends ModelNode {
-  protected override handOffMs(ms: number, replacedMs: number | undefined): number {
-    return replacedMs ?? super.handOffMs(ms, replacedMs);
-  }
-}
-
-/** The script of earlier releases: offers the same token to each waiting attempt, until the server counts a receiver. */
-export class RepeatedOfferNode extends ModelNode {
-  protected override offer(entry: QueueEntry, token: string): boolean {
-    return this.publishHandOff(entry, token) > 0;
   }
 }
 

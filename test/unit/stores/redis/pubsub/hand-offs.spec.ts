@@ -1,15 +1,11 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
-import type { Timestamp } from '../../../../../lib/common/deadline.js';
-import { HAND_OFF_MS } from '../../../../../lib/stores/redis/node/lua.js';
 import { HandOffs } from '../../../../../lib/stores/redis/pubsub/hand-offs.js';
 import type { Subscriptions, MessageListener } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 
 const TTL_MS = 30_000;
 const CHANNEL = 'app:lock:turn:p';
-const sentAt: Timestamp = { monotonic: 1000, wall: 1_800_000_000_000 };
-const TOKEN = sentAt.wall * 1000;
-const later = (ms: number): Timestamp => ({ monotonic: sentAt.monotonic + ms, wall: sentAt.wall + ms });
+const TOKEN = 1_800_000_000_000_000;
 
 describe('HandOffs', () => {
   let opened: Map<string, MessageListener>;
@@ -21,21 +17,14 @@ describe('HandOffs', () => {
   const publish = (message?: string): void => opened.get(CHANNEL)!(message);
   const expects = (name: string, ttlMs = TTL_MS, after?: string): string | undefined => {
     const entry = { ...wakes(name), ...(after === undefined ? {} : { previousOwner: `p/${after}` }) };
-    const secret = handOffs.expect('key', `p/${name}`, sentAt, ttlMs, entry);
+    const secret = handOffs.expect('key', `p/${name}`, ttlMs, entry);
     secrets.set(name, secret);
     return secret;
   };
   /** Returns the message of the lock scripts. */
-  const message = (name: string, token: number | string = TOKEN, secret = secrets.get(name)): string => {
+  const message = (name: string, token: number | string = '', secret = secrets.get(name)): string => {
     const signedPart = `p/${name} ${token} `;
     return signedPart + hash('sha1', signedPart + secret);
-  };
-
-  const announcement = (name: string, token: number | string = TOKEN): string =>
-    hash('sha1', `${secrets.get(name)} p/${name} ${token} `);
-  const handOver = (name: string, token?: number | string): void => {
-    publish(announcement(name, token));
-    publish(message(name, token));
   };
 
   beforeEach(() => {
@@ -67,74 +56,13 @@ describe('HandOffs', () => {
     expect(expects('a')).toBeUndefined();
     live.add(CHANNEL);
     expect(expects('a')).toEqual(expect.any(String));
-    expect(handOffs.expect('key', 'q/a', sentAt, TTL_MS, wakes('a'))).toBeUndefined();
+    expect(handOffs.expect('key', 'q/a', TTL_MS, wakes('a'))).toBeUndefined();
   });
 
-  it('wakes only the attempt that gets the key, which can take the hand-off once', () => {
+  it.each(['', TOKEN])('wakes only the attempt that gets the key, after a message with the token "%s"', (token) => {
     for (const name of ['a', 'b']) expects(name);
-    handOver('b');
+    publish(message('b', token));
     expect(woken).toEqual(['b']);
-    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
-    expect(handOffs.takeHandOff('p/b', later(1))).toEqual({ fencingToken: TOKEN, sentAt, leaseMs: HAND_OFF_MS });
-    expect(handOffs.takeHandOff('p/b', later(1))).toBeUndefined();
-  });
-
-  it('returns no hand-off when more than a third of the lease may be over, counted from before the attempt was sent', () => {
-    // After a pause, or a long time in the queue, the process can't know how much of the lease is left.
-    for (const [ms, isTaken] of [
-      [HAND_OFF_MS / 3 - 100, true],
-      [HAND_OFF_MS / 3, false],
-      [HAND_OFF_MS * 10, false],
-    ] as const) {
-      expects('a');
-      handOver('a');
-      expect(handOffs.takeHandOff('p/a', later(ms)) !== undefined).toBe(isTaken);
-    }
-    expects('a');
-    handOver('a');
-    // While a machine is suspended, only the wall clock advances.
-    expect(handOffs.takeHandOff('p/a', { ...sentAt, wall: sentAt.wall + HAND_OFF_MS })).toBeUndefined();
-  });
-
-  it('returns a lease that is not longer than the ttl', () => {
-    const ttlMs = HAND_OFF_MS / 10;
-    for (const [ms, isTaken] of [
-      [ttlMs / 3 - 20, true],
-      [ttlMs / 3, false],
-    ] as const) {
-      expects('a', ttlMs);
-      handOver('a');
-      const handOff = { fencingToken: TOKEN, sentAt, leaseMs: ttlMs };
-      expect(handOffs.takeHandOff('p/a', later(ms))).toEqual(isTaken ? handOff : undefined);
-    }
-  });
-
-  it.each(['', '0', '9007199254740993', String(2 ** 53 - 1), String(TOKEN + 2 * 86_400_000_000)])(
-    'wakes the attempt but returns no hand-off with the token "%s"',
-    (token) => {
-      expects('a');
-      handOver('a', token);
-      expect(woken).toEqual(['a']);
-      expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
-    },
-  );
-
-  it.each<[string, () => string[]]>([
-    ['no announcement, as from an earlier release', () => []],
-    ['the announcement of another token', () => [announcement('a', TOKEN + 1)]],
-    ['the announcement of another attempt', () => [announcement('b')]],
-    ['an announcement that is not the last message', () => [announcement('a'), announcement('b')]],
-  ])('wakes the attempt but returns no hand-off after %s', (_name, before) => {
-    for (const name of ['a', 'b']) expects(name);
-    for (const each of [...before(), message('a')]) publish(each);
-    expect(woken).toEqual(['a']);
-    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
-  });
-
-  it('returns no hand-off after an announcement alone', () => {
-    expects('a');
-    publish(announcement('a'));
-    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
   });
 
   it('ignores messages without a valid hash', () => {
@@ -145,25 +73,21 @@ describe('HandOffs', () => {
       `p/a ${TOKEN} ${hash('sha1', `p/a ${TOKEN} `)}`,
       message('a', TOKEN, secrets.get('b')),
       // Messages that are derived from other messages.
-      message('a').replace(String(TOKEN), String(TOKEN + 1)),
+      message('a', TOKEN).replace(String(TOKEN), String(TOKEN + 1)),
       message('b').replace('p/b', 'p/a'),
     ];
     for (const each of forged) publish(each);
     expect(woken).toEqual([]);
-    expect(handOffs.takeHandOff('p/a', later(1))).toBeUndefined();
   });
 
   it('reports a hand-off as unwanted only if this process has abandoned the attempt', () => {
     const unwanted: string[] = [];
     handOffs.onUnwanted = (key, owner) => void unwanted.push(`${owner} of ${key}`);
-    for (const name of ['waiting', 'abandoned', 'held', 'granted', 'left']) expects(name);
+    for (const name of ['waiting', 'abandoned', 'granted', 'left']) expects(name);
     handOffs.abandon('p/abandoned');
-    handOver('held');
-    expect(handOffs.takeHandOff('p/held', later(1))).toBeDefined();
     for (const name of ['granted', 'left']) handOffs.forget(`p/${name}`);
-    woken = [];
-    for (const name of ['waiting', 'abandoned', 'held', 'granted', 'left', 'never']) publish(message(name));
-    for (const noise of ['', ' ', 'p/held', 'p/abandoned 7', `p/abandoned ${TOKEN} key`]) publish(noise);
+    for (const name of ['waiting', 'abandoned', 'granted', 'left', 'never']) publish(message(name));
+    for (const noise of ['', ' ', 'p/granted', 'p/abandoned 7', `p/abandoned ${TOKEN} key`]) publish(noise);
     expect(unwanted).toEqual(['p/abandoned of key']);
     expect(woken).toEqual(['waiting']);
   });
