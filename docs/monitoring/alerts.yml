@@ -86,6 +86,16 @@ groups:
           description: 5 % of the calls wait for longer than that. Shorten the work under the lock, or lock less with each key.
           runbook: nestjs-fenced-lock/docs/runbook.md#lockwaitslong
 
+      # While another instance works as the leader, the value returns to 0 within this time.
+      - alert: LockLeaderFailing
+        expr: max by (job, lock_manager, lock_label) (lock_election_failing) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The election "{{ $labels.lock_label }}" of {{ $labels.job }} has no working leader'
+          description: The leaders fail again and again. The log line with "tries again to become the leader" has the error.
+          runbook: nestjs-fenced-lock/docs/runbook.md#lockleaderfailing
+
       # `catchUp` says that the owner of a job wants each run completed, so only such a job is critical.
       # Earlier releases don't export `lock_catch_up`, and their jobs stay critical.
       - alert: LockJobOverdue

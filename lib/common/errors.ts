@@ -240,13 +240,16 @@ export class LockLostError extends LockError {
   /** Private, because loggers print the fields of an error, and this can be customer data. */
   readonly #result: unknown;
 
+  /** @param explanation replaces the usual explanation of the reason in the message */
   constructor(
     lock: Pick<LockLostError, 'key' | 'fencingToken'>,
     readonly reason: LossReason,
     result?: unknown,
     hasReturned = false,
+    explanation?: string,
   ) {
-    const loss = describeLoss(`Lock ${quote(lock.key)} (token ${lock.fencingToken})`, reason);
+    const subject = `Lock ${quote(lock.key)} (token ${lock.fencingToken})`;
+    const loss = explanation ? `${subject} is not held any more: ${explanation}` : describeLoss(subject, reason);
     super(hasReturned ? `${loss} ${AFTER_RETURN}` : loss);
     this.key = lock.key;
     this.fencingToken = lock.fencingToken;

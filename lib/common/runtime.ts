@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { performance as nodePerformance } from 'node:perf_hooks';
 import * as nodeTimers from 'node:timers';
@@ -59,6 +60,18 @@ function isFake(scheduler: object): boolean {
   return 'clock' in scheduler || '_isMockFunction' in scheduler;
 }
 
+/** The async context in which this package was loaded. It belongs to no request. */
+const background = new AsyncResource('LockBackground');
+
+/**
+ * Runs `callback` outside the async context of the running code. Use it for work that several calls share. Otherwise, that
+ * work would be logged and traced as a part of the request that has happened to start it, and keep its memory.
+ */
+export function runInBackground<T>(callback: () => T): T {
+  // In a resource of its own, because a listener that calls `enterWith` would change the shared one for good.
+  return background.runInAsyncScope(() => new AsyncResource('LockBackground').runInAsyncScope(callback));
+}
+
 // With a longer delay, setTimeout calls back at once.
 const LONGEST_DELAY_MS = 2 ** 31 - 1;
 
@@ -66,7 +79,8 @@ function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeou
   const start: Timers['start'] = (callback, delayMs, keepAlive = false) => {
     if (delayMs > LONGEST_DELAY_MS) return startLong(callback, delayMs, keepAlive);
     const { setTimeout, clearTimeout } = functions();
-    const timer = setTimeout(callback, delayMs);
+    // Most timers serve several calls. Code that awaits a timer continues in its own context.
+    const timer = background.runInAsyncScope(() => setTimeout(callback, delayMs));
     if (!keepAlive) timer.unref();
     return () => clearTimeout(timer);
   };

@@ -1,11 +1,10 @@
-import { Backoff } from '../common/backoff.js';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError, LockShutdownError } from '../common/errors.js';
-import { formatDuration } from '../common/format-duration.js';
 import { toKeys } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
 import { quote } from '../common/redact.js';
 import type { Keys } from './acquiring/acquirer.js';
+import { ElectionFailures } from './election-failures.js';
 import type { HeldLock } from './holding/held-lock.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
 import { findScope } from './holding/lock-scope.js';
@@ -29,7 +28,7 @@ export interface LeaderElectionOptions {
 export interface OnLeadershipAcquired {
   /**
    * Starts the work of the leader. The returned promise can take as long as the leadership. If it rejects, the instance
-   * steps down, so that another one can become the leader.
+   * steps down, so that another one can become the leader. If it resolves, the instance stays the leader.
    * @param lock The lock of the leader. Its `signal` aborts when the leadership ends, and `release()` steps down.
    */
   onLeadershipAcquired(lock: Lock): unknown;
@@ -39,7 +38,8 @@ export interface OnLeadershipAcquired {
 export interface OnLeadershipLost {
   /**
    * Called once for each call of `onLeadershipAcquired`, also if that has failed or still runs. If the instance steps
-   * down, for example at its shutdown, the next leader starts only when the returned promise has settled.
+   * down, for example at its shutdown, the next leader starts only when the returned promise has settled. After one
+   * ttl, the lock is not renewed any more.
    * @param lock The lock of the leader. Its `loss` is undefined if the instance steps down.
    */
   onLeadershipLost(lock: Lock): unknown;
@@ -59,9 +59,7 @@ export interface Election {
   stop(): Promise<void>;
 }
 
-/** Pauses after a failure are random and double each time. Meanwhile, another instance can become the leader. */
-const BACKOFF = new Backoff(1000, 30_000);
-/** Waiting instances ask for the key at least once a second, so one of them gets it within this time. */
+/** Waiting instances are woken, or ask for the key at least once a second. So one of them gets it within this time. */
 const STEP_DOWN_PAUSE_MS = 1200;
 
 /** Waits for the key, leads until the lock is lost or this process steps down, and waits again. */
@@ -70,16 +68,19 @@ export class LeaderElector implements Election {
   readonly #settings: LockSettings;
   readonly #stopped = new AbortController();
   readonly #ended: Promise<void>;
+  readonly #failures: ElectionFailures;
   #lock: LeaderLock | undefined;
-  #failures = 0;
-  #loggedFailure = '';
 
-  /** @throws LockOptionsError for an invalid key, option or callback; LockShutdownError. */
+  /**
+   * @param takesPart false for a process that stays out. Its election is stopped from the beginning.
+   * @throws LockOptionsError for an invalid key, option or callback; LockShutdownError.
+   */
   constructor(
     key: string,
     options: LeaderElectionOptions | undefined,
     private readonly callbacks: LeaderCallbacks,
     private readonly context: LockCallContext,
+    takesPart: boolean,
   ) {
     const { defaults, shutdown } = context;
     this.#keys = toKeys(key);
@@ -89,6 +90,8 @@ export class LeaderElector implements Election {
       throw new LockOptionsError('participant of a leader election', callbacks, remedy);
     }
     if (shutdown.hasStarted) throw new LockShutdownError(key);
+    this.#failures = new ElectionFailures(key, context);
+    if (!takesPart) this.#stopped.abort();
     shutdown.services.add(this);
     this.#ended = this.#run().finally(() => shutdown.services.delete(this));
   }
@@ -97,11 +100,21 @@ export class LeaderElector implements Election {
     return this.#lock !== undefined && this.#lock.held && !this.#lock.signal.aborted;
   }
 
+  get label(): string | undefined {
+    return this.#settings.label;
+  }
+
+  /** Whether this process fails as the leader again and again. */
+  get isFailing(): boolean {
+    return this.#failures.areRepeated;
+  }
+
   stop(): Promise<void> {
-    this.#stopped.abort();
-    void this.#lock?.release();
-    // A callback that waits for its own end would never end.
     const isCallback = findScope(({ handle }) => handle === this.#lock) !== undefined;
+    this.#stopped.abort();
+    if (isCallback) void this.#lock?.release();
+    else this.#lock?.interrupt();
+    // A callback that waits for its own end would never end.
     return isCallback ? Promise.resolve() : this.#ended;
   }
 
@@ -120,14 +133,11 @@ export class LeaderElector implements Election {
         // The callbacks can still run after a loss of the lock.
         this.context.shutdown.waitFor(term);
         await term;
-        this.#failures = 0;
-        this.#loggedFailure = '';
+        this.#failures.clear();
         if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
       } catch (error) {
         if (signal.aborted) return;
-        if (runtime.clock.monotonic() - startedAt > BACKOFF.longestMs) this.#failures = 0;
-        this.#warnOnce((error as Error).message);
-        await pause(runtime, BACKOFF.pauseMs(this.#failures++, runtime.random), signal);
+        await pause(runtime, this.#failures.record((error as Error).message, startedAt), signal);
       }
     }
   }
@@ -140,34 +150,33 @@ export class LeaderElector implements Election {
     let failure: Error | undefined;
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
     const leading = call('onLeadershipAcquired').catch((error: unknown) => {
-      // Work that is interrupted fails.
-      if (signal.aborted) return;
+      if (lock.isInterruption(error)) return;
       failure = toFailure('onLeadershipAcquired', error);
       void lock.release();
     });
     if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
+    let running: keyof LeaderCallbacks = 'onLeadershipLost';
+    const stopTimer = runtime.timers.start(() => {
+      log.warn(describeUnfinishedWork(lock, running));
+      lock.outer.abort('max-hold');
+    }, this.#settings.ttlMs);
     await call('onLeadershipLost').catch((error: unknown) => {
       log.warn(toFailure('onLeadershipLost', error).message);
     });
+    running = 'onLeadershipAcquired';
     // Otherwise, the work of two leaders could overlap.
-    const stopTimer = runtime.timers.start(() => log.warn(describeUnfinishedWork(lock)), this.#settings.ttlMs);
     await leading;
     stopTimer();
-    if (failure) throw failure;
-  }
-
-  #warnOnce(failure: string): void {
-    if (failure === this.#loggedFailure) return;
-    this.#loggedFailure = failure;
-    this.context.log.warn(
-      `This instance tries again to become the leader for ${quote(this.#keys[0])}, with pauses of up to ${formatDuration(BACKOFF.longestMs)}. ${failure}`,
-    );
+    if (!failure) return;
+    if (this.#stopped.signal.aborted) log.warn(failure.message);
+    else throw failure;
   }
 }
 
 /** The lock that the callbacks of a leader get. Its signal also aborts when the leader steps down. */
 class LeaderLock extends ReentrantLock {
   readonly #leadership = new AbortController();
+  #isReleasedByLeader = false;
 
   constructor(lock: HeldLock) {
     super(lock);
@@ -183,8 +192,23 @@ class LeaderLock extends ReentrantLock {
   /** Ends the leadership. The key stays locked until `onLeadershipLost` has ended. */
   override async release(): Promise<boolean> {
     const wasLeader = this.held && !this.signal.aborted;
+    this.#isReleasedByLeader ||= wasLeader;
     this.#leadership.abort();
     return wasLeader;
+  }
+
+  /** Ends the leadership from outside of the callbacks. */
+  interrupt(): void {
+    this.#leadership.abort();
+  }
+
+  /**
+   * Whether the work has thrown this because its leadership has ended. Interrupted work can fail in any way. But work
+   * that has released the lock itself, as in a `finally` block, may have failed before.
+   */
+  isInterruption(error: unknown): boolean {
+    if (!this.signal.aborted) return false;
+    return !this.#isReleasedByLeader || (error as Error | undefined)?.name === 'AbortError';
   }
 }
 
@@ -193,9 +217,10 @@ function toFailure(callback: keyof LeaderCallbacks, error: unknown): Error {
   return new Error(`${callback} has failed: ${(error instanceof Error && error.stack) || String(error)}`);
 }
 
-function describeUnfinishedWork({ key }: Lock): string {
+function describeUnfinishedWork({ key }: Lock, callback: keyof LeaderCallbacks): string {
   return (
-    `This instance is no longer the leader for ${quote(key)}, but its onLeadershipAcquired still runs. ` +
-    'It takes part in the election again when that has ended. Stop the work when the signal of the lock aborts.'
+    `This instance is no longer the leader for ${quote(key)}, but its ${callback} still runs after a whole ttl. ` +
+    'Its lock is not renewed any more, so another instance can lead at the same time. ' +
+    'This one takes part again when the callback has ended. Stop the work when the signal of the lock aborts, or raise `ttl`.'
   );
 }

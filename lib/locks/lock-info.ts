@@ -9,8 +9,7 @@ export interface LockInfo extends LockState {
   readonly pid?: number;
   /**
    * When the holder sent the request that got the lock, by its own clock. If that differs from the clock of the lock
-   * store by more than a second, it is corrected. If the request waited in a queue, the key was granted up to a second
-   * later.
+   * store by more than a second, it is corrected.
    */
   readonly since?: Date;
   /** The holder is the leader of an election: `locks.elect()` or `@LeaderElection`. */
@@ -53,7 +52,7 @@ export function describeReaders(readers: number): string {
   return `${readers} reader${readers === 1 ? '' : 's'}`;
 }
 
-/** The health of the store of a manager, of the locks that this process holds, and of scheduled jobs. */
+/** The health of the store of a manager, of the locks and elections of this process, and of scheduled jobs. */
 export interface LockHealth extends StoreHealth {
   /** The number of locks that this process holds. */
   readonly held: number;
@@ -65,6 +64,8 @@ export interface LockHealth extends StoreHealth {
   readonly incompleteJobs?: readonly string[];
   /** The jobs with a run that takes far longer than their earlier ones. Undefined if there are none. */
   readonly hangingJobs?: readonly string[];
+  /** The labels of the elections in which this process fails as the leader again and again. Undefined if there are none. */
+  readonly failingElections?: readonly string[];
   /** Says how far the clock of this machine is from the clock of the lock store, if that is more than a second. */
   readonly clockProblem?: string;
 }
@@ -72,12 +73,13 @@ export interface LockHealth extends StoreHealth {
 /** @param store undefined if the store can't report its health. Then it counts as well. */
 export function toLockHealth(
   { status, ...store }: StoreHealth = { status: 'up', nodes: [] },
-  own: Pick<LockHealth, 'held' | 'lateRenewals' | 'overdueJobs' | 'incompleteJobs' | 'hangingJobs'>,
+  own: Omit<LockHealth, keyof StoreHealth | 'clockProblem'>,
   clockCorrectionMs?: number,
 ): LockHealth {
   const clockProblem = describeClockProblem(clockCorrectionMs);
   const hasJobProblem = own.overdueJobs.length > 0 || own.incompleteJobs !== undefined || own.hangingJobs !== undefined;
-  const needsAttention = own.lateRenewals > 0 || hasJobProblem || clockProblem !== undefined;
+  const needsAttention =
+    own.lateRenewals > 0 || hasJobProblem || own.failingElections !== undefined || clockProblem !== undefined;
   return {
     status: status === 'up' && needsAttention ? 'degraded' : status,
     ...store,

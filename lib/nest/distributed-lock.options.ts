@@ -80,6 +80,11 @@ export interface DistributedLockModuleOptions {
    */
   readonly shutdownTimeout?: Duration;
   /**
+   * Whether this process takes part in the elections of `@LeaderElection` and `locks.elect()`. Set it to false in a
+   * script or a worker that imports your application, but must not become a leader. Default: true.
+   */
+  readonly leaderElections?: boolean;
+  /**
    * Whether to report traces and the metrics in docs/operations.md to OpenTelemetry. Requires `@opentelemetry/api`, and
    * an OpenTelemetry SDK that your application sets up. Default: false.
    */
@@ -90,7 +95,7 @@ export interface DistributedLockModuleOptions {
 export const DEFAULT_REDIS_URL = 'redis://localhost:6379';
 const MODULE_OPTIONS = [
   ...['nodes', 'store', 'fallback', 'failover', 'namespace'],
-  ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'telemetry'],
+  ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
 
 interface Fallback {
@@ -110,6 +115,7 @@ export interface LockModuleSettings {
   readonly quarantine: Duration | undefined;
   readonly replicas: number | undefined;
   readonly shutdownTimeoutMs: number | undefined;
+  readonly leaderElections: boolean;
   readonly telemetry: boolean;
 }
 
@@ -130,8 +136,10 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     }
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
-  const { defaults = {}, shutdownTimeout, telemetry = false } = options;
-  if (typeof telemetry !== 'boolean') throw new LockOptionsError('telemetry', telemetry, 'give true or false.');
+  const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false } = options;
+  for (const [name, value] of Object.entries({ leaderElections, telemetry })) {
+    if (typeof value !== 'boolean') throw new LockOptionsError(name, value, 'give true or false.');
+  }
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
   if (quarantine !== undefined) toMs('quarantine', quarantine);
   checkReplicas(replicas);
@@ -155,6 +163,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     nodeTimeout,
     quarantine,
     replicas,
+    leaderElections,
     telemetry,
     shutdownTimeoutMs: shutdownTimeout === undefined ? undefined : toMs('shutdownTimeout', shutdownTimeout),
   };

@@ -8,6 +8,7 @@ import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
 import { observeEmitters } from './internals/listeners.js';
 import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
+import { LeaderElections } from './leader-elections.js';
 import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
 
 /**
@@ -18,6 +19,7 @@ abstract class ShutdownHooks {
   constructor(
     @Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown,
     @Inject(ModulesContainer) protected readonly modules: ModulesContainer,
+    @Inject(LeaderElections) protected readonly elections: LeaderElections,
   ) {
     moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
     moveToEnd(modules, LockLastHooksModule, 'startsLast');
@@ -33,8 +35,8 @@ abstract class ShutdownHooks {
 }
 
 @Module({
-  providers: [ApplicationShutdown, SchedulerObserver, ...HOOK_ORDER_CHECK],
-  exports: [ApplicationShutdown, SchedulerObserver],
+  providers: [ApplicationShutdown, SchedulerObserver, LeaderElections, ...HOOK_ORDER_CHECK],
+  exports: [ApplicationShutdown, SchedulerObserver, LeaderElections],
 })
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
@@ -48,7 +50,8 @@ class LockFirstHooksModule extends ShutdownHooks {
 
 @Module({ imports: [LockFirstHooksModule], exports: [LockFirstHooksModule] })
 export class LockLastHooksModule extends ShutdownHooks {
-  onApplicationBootstrap(): void {
+  onApplicationBootstrap(): Promise<void> {
     this.shutdown.setStartingUp(false);
+    return this.elections.start();
   }
 }

@@ -7,6 +7,7 @@ import type { Attributes, Counter, Meter, ObservableGauge } from './opentelemetr
 export interface MetricsSource {
   readonly name: string;
   recentJobs(): Promise<readonly WatchedJob[]>;
+  elections(): readonly { readonly label: string | undefined; readonly isFailing: boolean }[];
   on<N extends LockEventName>(name: N, listener: LockEventListener<N>): () => void;
 }
 
@@ -156,6 +157,7 @@ export class LockMetrics {
       description: 'Whether a node is unavailable at the moment: 1 or 0',
     });
 
+    this.#observeElections(meter);
     this.#observeJobs(meter, 'lock.job.last_success', {
       ...{ unit: 's', description: 'When the last successful run of a scheduled job has ended, in seconds since 1970' },
       valueOf: ({ lastSuccess }) => lastSuccess && lastSuccess.getTime() / MS_PER_SECOND,
@@ -233,6 +235,26 @@ export class LockMetrics {
 
   stop(): void {
     for (const removeListener of this.#removeListeners.splice(0)) removeListener();
+  }
+
+  #observeElections(meter: Meter): void {
+    const gauge = meter.createObservableGauge('lock.election.failing', {
+      unit: '1',
+      description: '1 if this instance fails as the leader of an election again and again, otherwise 0',
+    });
+    // An election that was stopped keeps its series with 0. Otherwise the SDK would export its last value for ever.
+    const series = new Map<string, { value: number; readonly attributes: Attributes }>();
+    const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
+      for (const each of series.values()) each.value = 0;
+      for (const { label, isFailing } of this.locks.elections()) {
+        const attributes = this.#attributes({ manager: this.locks.name, label });
+        const id = JSON.stringify(attributes);
+        if (isFailing || !series.has(id)) series.set(id, { value: Number(isFailing), attributes });
+      }
+      for (const { value, attributes } of series.values()) result.observe(value, attributes);
+    };
+    gauge.addCallback(observe);
+    this.#removeListeners.push(() => gauge.removeCallback(observe));
   }
 
   /** Each instance reports the jobs of all instances, also those that were removed from the application. */

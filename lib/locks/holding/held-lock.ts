@@ -1,7 +1,7 @@
 import { now, type Timestamp } from '../../common/deadline.js';
 import { LockLostError, LockOptionsError, renewalError, type LossReason } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
-import type { Clock } from '../../common/runtime.js';
+import { runInBackground, type Clock } from '../../common/runtime.js';
 import type { Capabilities } from '../../stores/capabilities.js';
 import type { CompletedWork } from '../completed-work.js';
 import { Lease, RENEWALS_PER_TTL } from './lease.js';
@@ -47,6 +47,11 @@ export interface HeldLockContext {
   /** Ends the lock, and returns the ticket for the next process. */
   transfer(lock: HeldLock, settings: LockSettings, options: TransferOptions): Promise<string>;
 }
+
+const WORK_HAS_THROWN =
+  'its work has thrown an error, so it is released. It was not lost. Stop the tasks that the work has started.';
+const LEADER_STILL_WORKS =
+  'its leader has stepped down a whole `ttl` ago. End both callbacks of the leader when the signal of the lock aborts.';
 
 /** The calls that have re-entered a lock. */
 interface Reentry {
@@ -117,7 +122,9 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
     this.#lease = new Lease(settings, grant.sentAt);
     context.watchdog.watch(this, at);
     context.listener.onGranted(this);
-    this.#stopWatchingLoss = context.client.onLoss?.(this, (reason = 'disconnected') => this.abort(reason));
+    this.#stopWatchingLoss = context.client.onLoss?.(this, (reason = 'disconnected') =>
+      runInBackground(() => this.abort(reason)),
+    );
   }
 
   get fencingToken(): number {
@@ -238,8 +245,9 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
    * The lock is not lost. Re-entered calls share the signal, so it aborts when the last of them has ended.
    */
   abortRemainingWork(): void {
-    if (this.isReentered) this.#reentry!.hasOuterFailed = true;
-    else (this.#abortController ??= new AbortController()).abort(this.loss ?? this.toLostError('released'));
+    if (this.isReentered) return void (this.#reentry!.hasOuterFailed = true);
+    this.#abortController ??= new AbortController();
+    this.#abortController.abort(this.loss ?? this.toLostError('released', WORK_HAS_THROWN));
   }
 
   /** A lock is settled when it is released or lost. After an abort by a shutdown, only the release counts. */
@@ -312,8 +320,10 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   }
 
   /** Returns the error for a caller that relies on this lock after it has ended. */
-  toLostError(reason: LossReason): LockLostError {
-    return new LockLostError({ key: this.key, fencingToken: this.token }, reason);
+  toLostError(reason: LossReason, explanation?: string): LockLostError {
+    // An election has no option `maxHold`.
+    if (reason === 'max-hold' && this.isElection) explanation = LEADER_STILL_WORKS;
+    return new LockLostError({ key: this.key, fencingToken: this.token }, reason, undefined, false, explanation);
   }
 
   /**

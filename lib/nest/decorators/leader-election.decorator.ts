@@ -32,7 +32,7 @@ const ELECTION = Symbol.for('nestjs-fenced-lock: leader election');
  * }
  * ```
  *
- * The election begins when the application has started.
+ * The election begins after all `onApplicationBootstrap` hooks, but waits for them for at most 10 s.
  * @param key `'feed'`, or with a property of the instance: `'feed:{this.name}'`
  * @throws LockOptionsError when the class is declared, for an invalid key or option. The application doesn't start if the
  *   class has no `onLeadershipAcquired`, or if another provider has the same key.

@@ -8,7 +8,7 @@ import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { parser } from '@prometheus-io/lezer-promql';
-import { DistributedLockModule, WithLock } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LeaderElection, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { RedisServer } from '../../support/redis-server.js';
@@ -31,6 +31,12 @@ class ReportService {
   @Cron('0 0 1 1 *')
   @WithLock('yearly')
   async createYearly(): Promise<void> {}
+}
+
+@Injectable()
+@LeaderElection('feed')
+class Feed {
+  onLeadershipAcquired(): void {}
 }
 
 interface Expression {
@@ -77,7 +83,7 @@ beforeAll(async () => {
   const redis = await RedisServer.start();
   const module = await Test.createTestingModule({
     imports: [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ nodes: [redis.url], telemetry: true })],
-    providers: [ReportService],
+    providers: [ReportService, Feed],
   }).compile();
   const app = await module.init();
   try {
@@ -85,6 +91,7 @@ beforeAll(async () => {
       atStart = await scrape();
       expect(atStart).toContain('lock_node_down');
       expect(atStart).toContain('lock_job_overdue');
+      expect(atStart).toContain('lock_election_failing');
     });
     const reports = app.get(ReportService);
     let end: (() => void) | undefined;

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   ConsoleLogger,
   Inject,
@@ -15,6 +15,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import {
   DistributedLockModule,
   LeaderElection,
+  LockManager,
   LockOptionsError,
   MemoryStore,
   type Lock,
@@ -22,6 +23,7 @@ import {
   type OnLeadershipLost,
 } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { setImmediate } from 'node:timers/promises';
 import { deferred } from './deferred.js';
 
 const NAME = Symbol('name of the instance');
@@ -87,6 +89,42 @@ describe('@LeaderElection', () => {
     await first.close();
     await until(3);
     expect(calls).toEqual(['a leads with feed', 'a stops, still locked', 'b leads with feed']);
+  });
+
+  it('begins after all bootstrap hooks', async () => {
+    const onApplicationBootstrap = async (): Promise<void> => {
+      await setImmediate();
+      called('hook');
+    };
+    await instance(new MemoryStore(), 'a', { provide: 'slow', useValue: { onApplicationBootstrap } });
+    await until(2);
+    expect(calls).toEqual(['hook', 'a leads with feed']);
+  });
+
+  it('lets an application start whose hook waits for the leadership', async () => {
+    const onApplicationBootstrap = async (): Promise<void> => {
+      jest.advanceTimersByTime(10_000);
+      await until(1);
+    };
+    jest.useFakeTimers();
+    try {
+      await instance(new MemoryStore(), 'a', { provide: 'waiting', useValue: { onApplicationBootstrap } });
+    } finally {
+      jest.useRealTimers();
+    }
+    expect(calls).toEqual(['a leads with feed']);
+  });
+
+  it('keeps a process with `leaderElections: false` out of all elections', async () => {
+    const store = new MemoryStore();
+    const script = await start(
+      [Feed, { provide: NAME, useValue: 'script' }],
+      [DistributedLockModule.forRoot({ store, leaderElections: false })],
+    );
+    await script.get(LockManager).elect('other', { onLeadershipAcquired: () => called('script leads') });
+    await instance(store, 'server');
+    await until(1);
+    expect(calls).toEqual(['server leads with feed']);
   });
 
   it('works with useFactory, inherited elections, keys of the instance and lazy modules', async () => {
