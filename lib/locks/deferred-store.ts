@@ -1,5 +1,6 @@
 import { LockUnavailableError } from '../common/errors.js';
 import { messageOf } from '../common/redact.js';
+import { runInBackground } from '../common/runtime.js';
 import { upgradeStore } from '../deprecated/store-methods.js';
 import { Capabilities } from '../stores/capabilities.js';
 import type { LockStore, StoreHealth, StoreObserver } from '../stores/lock-store.js';
@@ -91,7 +92,7 @@ export class DeferredStore {
   }
 
   open(): Promise<LockStore> {
-    return (this.#opened ??= this.connect().then((store) => this.#adopt(upgradeStore(store))));
+    return (this.#opened ??= runInBackground(async () => this.#adopt(upgradeStore(await this.connect()))));
   }
 
   #adopt(store: LockStore): LockStore {

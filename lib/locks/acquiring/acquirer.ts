@@ -33,6 +33,8 @@ export interface FailedAttempt {
   readonly kind: 'busy' | 'splitVote' | 'unavailable' | 'permanent';
   /** Whether the attempt is in the queue of the store. Undefined if that is unknown. */
   readonly queued?: boolean | undefined;
+  /** Whether readers have the key. They let a waiting exclusive call in only while it keeps asking. */
+  readonly shared?: true | undefined;
   /** The keys that the caller keeps while it waits for the others. */
   readonly reserved?: readonly KeyGrant[];
   /** Creates the error for a caller that waits no longer. */
@@ -304,19 +306,19 @@ export class Acquirer {
 type RefusedResult = Omit<Extract<AcquireResult, { acquired: false }>, 'acquired'>;
 
 function busy(key: string, refused: RefusedResult = {}, owners?: Owners, mode?: LockSettings['mode']): FailedAttempt {
-  const { retryAfterMs, splitVote = refused.undecided, queued = false } = refused;
+  const { retryAfterMs, splitVote = refused.undecided, queued = false, shared } = refused;
   // Nobody works under this lock. A job that took it for busy would skip its run.
   if (refused.owner !== undefined && owners?.unanswered.has(refused.owner)) {
     return { ...unavailable(key, 'it answered an earlier attempt too late, which is still being undone'), queued };
   }
   // Most refusals are followed by another attempt, so the details are read only for an error.
   const error = (waitedMs: number): LockBusyError => {
-    const { owner, released, shared } = refused;
+    const { owner, released } = refused;
     const known = owner === undefined ? {} : { holder: readOwner(owner), heldByThisProcess: owners?.includes(owner) };
     const details = { ...known, released, splitVote, refusedMode: shared && mode };
     return new LockBusyError(key, retryAfterMs, waitedMs, details);
   };
-  return { busyKey: key, retryAfterMs, kind: splitVote ? 'splitVote' : 'busy', queued, error };
+  return { busyKey: key, retryAfterMs, kind: splitVote ? 'splitVote' : 'busy', queued, shared, error };
 }
 
 function unavailable(key: string, cause: unknown): FailedAttempt {

@@ -1,6 +1,6 @@
 import { LockBusyError } from '../../common/errors.js';
 import { slotKeys } from '../../common/lock-key.js';
-import { nextTick, queueMicrotask } from '../../common/runtime.js';
+import { nextTick, queueMicrotask, runInBackground } from '../../common/runtime.js';
 import type { Stoppable } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
@@ -136,7 +136,7 @@ export class SlotQueue {
     queueMicrotask(() =>
       nextTick(() => {
         this.#isScheduled = false;
-        this.#send();
+        runInBackground(() => this.#send());
       }),
     );
   }
@@ -172,7 +172,7 @@ export class SlotQueue {
     this.#waiting ??= { settings: { ...settings, ...WITHOUT_LIMITS }, keys: slotKeys(this.key, settings.slots!) };
     for (const each of this.#unreported) {
       this.#unreported.delete(each);
-      each.onWait();
+      runInBackground(each.onWait);
     }
   }
 

@@ -1,7 +1,14 @@
 import { Backoff } from '../../common/backoff.js';
 import { DeadlineTimer } from '../../common/deadline-timer.js';
 import { LockBusyError } from '../../common/errors.js';
-import { hasFakeTimers, nextTick, queueMicrotask, realTime, type Runtime } from '../../common/runtime.js';
+import {
+  hasFakeTimers,
+  nextTick,
+  queueMicrotask,
+  realTime,
+  runInBackground,
+  type Runtime,
+} from '../../common/runtime.js';
 import type { LockStore } from '../../stores/lock-store.js';
 import { AbortListeners } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
@@ -13,6 +20,8 @@ const BACKOFF = new Backoff(50, 1000, 1);
 const SHORTEST_PAUSE_MS = 5;
 /** Shorter than the time for which a store keeps a key for the first attempt in its queue. */
 const LONGEST_QUEUE_CHECK_MS = 800;
+/** Half of the time for which Redis keeps a queue that no attempt joins. */
+const LONGEST_STANDBY_CHECK_MS = 30_000;
 
 export interface Wait {
   readonly lock: Promise<HeldLock>;
@@ -149,14 +158,13 @@ class WaitQueue {
     const canShare = hasKey && waiter.isReader && next.isReader;
     // If each reader that joins invited all others again, the work would be quadratic.
     const readers = canShare && !next.isJoining ? this.#leadingReaders() : [];
+    const advance = (): void => {
+      next.advance(hasKey && !canShare);
+      for (const reader of readers) void reader.joinHolders();
+    };
     // After all settled promises: a call that has just got the key may release it at once, and several calls may give
     // up together.
-    queueMicrotask(() =>
-      nextTick(() => {
-        next.advance(hasKey && !canShare);
-        for (const reader of readers) void reader.joinHolders();
-      }),
-    );
+    queueMicrotask(() => nextTick(() => runInBackground(advance)));
   }
 
   recordAnswer(failure: FailedAttempt | undefined): void {
@@ -298,14 +306,14 @@ class Waiter implements WaitingCall {
 
   /** Called by the store when the key may be free, or may have been handed over to this call. */
   wake(): void {
-    if (this.#state === 'pausing') this.#attempt();
+    if (this.#state === 'pausing') runInBackground(() => this.#attempt());
     else this.#wasWoken = true;
   }
 
   /** Called when this process has released the key. If the call is in the queue of the store, the store wakes it. */
   onLocalRelease(): void {
     if (this.#state !== 'pausing') this.#wasReleasedLocally = true;
-    else if (!this.#isInStoreQueue) this.#attempt();
+    else if (!this.#isInStoreQueue) this.wake();
   }
 
   stop(reason: unknown): void {
@@ -358,7 +366,7 @@ class Waiter implements WaitingCall {
     if (this.#isInStoreQueue) this.#stopListening();
     else if (outcome.kind === 'busy') this.#listenForRelease();
     if (this.#wasWoken || (this.#wasReleasedLocally && !this.#isInStoreQueue)) return this.#attempt();
-    this.#pause(this.#isInStoreQueue ? this.#queueCheckMs() : this.#backoffMs(), outcome.retryAfterMs);
+    this.#pause(this.#pauseMsAfter(outcome), outcome.retryAfterMs);
   }
 
   #succeed(lock: HeldLock): void {
@@ -404,8 +412,11 @@ class Waiter implements WaitingCall {
     }
   }
 
-  #backoffMs(): number {
-    return BACKOFF.pauseMs(this.#failures++, this.waiters.runtime.random);
+  #pauseMsAfter({ retryAfterMs, shared }: FailedAttempt): number {
+    if (!this.#isInStoreQueue) return BACKOFF.pauseMs(this.#failures++, this.waiters.runtime.random);
+    // The standby of an election waits for months. A release wakes it, and the refusal says when a crash frees the key.
+    const isStandby = this.settings.isElection && retryAfterMs !== undefined && !shared;
+    return isStandby ? Math.min(this.settings.ttlMs, LONGEST_STANDBY_CHECK_MS) : this.#queueCheckMs();
   }
 
   /** The store wakes calls in its queue. They still check from time to time, because notifications can be lost. */

@@ -1,6 +1,6 @@
 import { formatTime } from '../../common/errors.js';
 import { quote } from '../../common/redact.js';
-import { setImmediate, type Runtime } from '../../common/runtime.js';
+import { setImmediate, runInBackground, type Runtime } from '../../common/runtime.js';
 import type { LockStore } from '../../stores/lock-store.js';
 import { podName, readOwner } from '../../stores/support/owner.js';
 import type { HeldLock } from './held-lock.js';
@@ -40,13 +40,15 @@ export class ForcedReleases {
   explainLoss(lock: HeldLock): void {
     if (!this.store.readLogs || this.#lostLocks.push(lock) > 1) return;
     // One look for all locks that are lost at the same time, for example because a server has lost its data.
-    setImmediate(() => {
-      const locks = this.#lostLocks;
-      this.#lostLocks = [];
-      this.#findReleases()
-        .then((releases) => locks.forEach((each) => this.#explain(each, releases)))
-        .catch(() => undefined); // The log already says that the lock is lost.
-    });
+    runInBackground(() => setImmediate(() => this.#explainLosses()));
+  }
+
+  #explainLosses(): void {
+    const locks = this.#lostLocks;
+    this.#lostLocks = [];
+    this.#findReleases()
+      .then((releases) => locks.forEach((each) => this.#explain(each, releases)))
+      .catch(() => undefined); // The log already says that the lock is lost.
   }
 
   async #findReleases(): Promise<readonly ForcedRelease[]> {

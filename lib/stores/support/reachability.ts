@@ -1,3 +1,4 @@
+import { runInBackground } from '../../common/runtime.js';
 import type { StoreObserver } from '../lock-store.js';
 
 type NodeObserver = Omit<StoreObserver, 'failoverStateChanged'>;
@@ -39,14 +40,18 @@ export class Reachability {
     const wasUp = this.#downReason === undefined;
     this.#downReason = reason;
     if (!wasUp) return;
-    this.log(`${this.node} is unreachable: ${reason}`);
-    for (const observer of this.#observers) observer.nodeDown(this.node, reason);
+    runInBackground(() => {
+      this.log(`${this.node} is unreachable: ${reason}`);
+      for (const observer of this.#observers) observer.nodeDown(this.node, reason);
+    });
   }
 
   up(): void {
     if (this.#downReason === undefined) return;
     this.#downReason = undefined;
-    this.log(`${this.node} responds again`);
-    for (const observer of this.#observers) observer.nodeUp(this.node);
+    runInBackground(() => {
+      this.log(`${this.node} responds again`);
+      for (const observer of this.#observers) observer.nodeUp(this.node);
+    });
   }
 }

@@ -4,7 +4,7 @@ import { LockOptionsError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
-import { setImmediate, type Runtime } from '../../common/runtime.js';
+import { setImmediate, runInBackground, type Runtime } from '../../common/runtime.js';
 import { Reachability } from '../support/reachability.js';
 import { ServerClock } from '../support/server-clock.js';
 import { resolveEndpoint, type ServerAddress } from './addresses.js';
@@ -229,7 +229,7 @@ export class Session {
 
   /** Tries each server once, and again after a pause if all fail. */
   #connect(delayMs = 0, isOpening = false): void {
-    this.#connecting = this.#tryServers(delayMs);
+    this.#connecting = runInBackground(() => this.#tryServers(delayMs));
     this.#connecting.then(
       () => {
         if (this.#failures > 0 || this.#hasLostServer) this.log(`${this.name}: connected again`);

@@ -1,4 +1,4 @@
-import { nextTick, systemRuntime, type Runtime } from '../../../common/runtime.js';
+import { nextTick, systemRuntime, runInBackground, type Runtime } from '../../../common/runtime.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { LockBudget } from './lock-budget.js';
@@ -112,7 +112,8 @@ export class Session {
 
   /** @throws Error of the server or of the network. */
   async connect(): Promise<void> {
-    await this.#enqueue(this.#queue, () => this.client.connect().then(() => []), CONNECT_LIMIT_MS);
+    const connect = (): Promise<unknown> => runInBackground(() => this.client.connect());
+    await this.#enqueue(this.#queue, () => connect().then(() => []), CONNECT_LIMIT_MS);
   }
 
   /** Ends the session when another backend process answers a ping: a proxy may have several. Undefined accepts any. */

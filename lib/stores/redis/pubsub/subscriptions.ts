@@ -1,4 +1,4 @@
-import type { Timers } from '../../../common/runtime.js';
+import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
 import { HangDetector } from '../node/hang-detector.js';
 import { isPermissionError, reasonOf } from '../node/node-errors.js';
@@ -79,7 +79,7 @@ export class Subscriptions {
 
   /** Subscribes to one channel at a time, because the user may have access to only some of them. */
   #sendSubscribe(channel: string): void {
-    const subscriber = (this.#subscriber ??= this.#connect());
+    const subscriber = (this.#subscriber ??= runInBackground(() => this.#connect()));
     if (subscriber?.status !== 'ready') return;
     subscriber.subscribe(channel).then(
       (count) => {

@@ -1,5 +1,5 @@
 import { withTimeout } from '../../../common/promises.js';
-import { setImmediate, type Timers } from '../../../common/runtime.js';
+import { setImmediate, runInBackground, type Timers } from '../../../common/runtime.js';
 import type { ScriptCall } from '../node/lock-scripts.js';
 import { CONNECTION_LOST, isPermissionError, reasonOf } from '../node/node-errors.js';
 import { unexpectedReply } from '../node/reply-parser.js';
@@ -177,7 +177,7 @@ export class WaitConnection {
   #connect(): Connection {
     if (this.#state === 'closed') throw new Error(CONNECTION_LOST);
     if (this.#connection) return this.#connection;
-    const client = this.settings.duplicate(SINGLE_CONNECTION);
+    const client = runInBackground(() => this.settings.duplicate(SINGLE_CONNECTION));
     const end = (error?: Error): void => {
       if (this.#connection?.client === client) this.disconnect(error);
     };
