@@ -60,6 +60,11 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/jobs.js')).measureJobs(settings),
   },
   {
+    name: 'election',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/election.js')).measureElection(settings),
+  },
+  {
     name: 'outage',
     run: async (settings) => (await import('./scenarios/outage.js')).measureOutage(settings),
   },
