@@ -1,0 +1,233 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { markName } from '../../../lib/jobs/job-identity.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { DAY, MINUTE } from './record-fixtures.js';
+
+const world = setUpApplications();
+const NAME = 'Invoices.bill';
+const CATCH_UP = { catchUp: '3d' } as const;
+const attempts = (count: number) => ({ catchUp: { within: '3d', attempts: count } }) as const;
+type Call = (tenant: string) => Promise<void>;
+let started: string[];
+
+beforeEach(() => void (started = []));
+
+interface LoopOptions {
+  readonly options?: WithLockDecoratorOptions;
+  /** The options of a second method that the loop can call. */
+  readonly mailOptions?: WithLockDecoratorOptions;
+  readonly work?: (tenant: string, signal: AbortSignal) => unknown;
+  readonly schedule?: string;
+  readonly keys?: (tenant: string) => string | string[];
+  readonly above?: readonly unknown[];
+}
+
+async function startLoop(loop: (bill: Call, mail: Call) => Promise<unknown>, settings: LoopOptions = {}) {
+  const { options, mailOptions, work, schedule = MONTHLY, keys = (tenant) => tenant, above = [] } = settings;
+  const bill = (tenant: string, signal: AbortSignal) => {
+    started.push(tenant);
+    return work?.(tenant, signal);
+  };
+  const decorators = [...above, WithLock(keys, { oncePerTick: true, ...options })];
+  const Invoices = jobClass(NAME, decorators, bill, [() => undefined, LockSignal()]);
+  const Letters = jobClass('Letters.mail', [WithLock('mail:{0}', { oncePerTick: true, ...mailOptions })], (tenant) =>
+    started.push(`mail ${tenant}`),
+  );
+  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () =>
+    loop(
+      (tenant) => instance.app.get(Invoices).bill(tenant),
+      (tenant) => instance.app.get(Letters).mail(tenant),
+    ),
+  );
+  const instance = await world.start([Invoices, Letters, Tasks]);
+  return instance;
+}
+
+/** Calls the method a second time after an error. */
+function Retry(_: object, __: string, descriptor: PropertyDescriptor) {
+  descriptor.value = new Proxy(descriptor.value, {
+    apply: (...call) => (Reflect.apply(...call) as Promise<void>).catch(() => Reflect.apply(...call)),
+  });
+}
+
+const status = async () => (await world.operator.jobs()).find(({ name }) => name === NAME)!;
+const billOne = (bill: Call) => bill('a');
+const ignoreError = (bill: Call) => bill('a').catch(() => undefined);
+const fail = () => Promise.reject(new RangeError());
+const hang = () => sleep(DAY);
+
+async function workUntilAborted(_: string, signal: AbortSignal) {
+  for (let step = 0; step < 10 && !signal.aborted; step++) await sleep(500);
+}
+
+describe('A call of a loop', () => {
+  it('is completed if a decorator repeats it after an error', async () => {
+    await startLoop(billOne, { work: () => started.length === 1 && fail(), above: [Retry] });
+    await pass(15_000);
+    expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
+  });
+
+  it("starts again on a later instance after a loss with `onBusy: 'rerun'`, which ends the report", async () => {
+    const options = { onBusy: 'rerun' } as const;
+    await startLoop(ignoreError, { options, work: workUntilAborted });
+    await startLoop((bill) => sleep(5000).then(() => bill('a')), { options });
+    await pass(11_000);
+    await world.operator.forceRelease('a');
+    await pass(10_000);
+    expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
+  });
+
+  it('is other work than a call that shares only its first key', async () => {
+    const keys = (tenant: string) => ['all', tenant];
+    await startLoop(billOne, { keys });
+    await startLoop((bill) => sleep(1000).then(() => bill('b')), { keys });
+    await pass(12_000);
+    expect(started).toEqual(['a', 'b']);
+  });
+
+  it.each<['latest' | 'all', number]>([
+    ['latest', 2 * 60 * MINUTE],
+    ['all', 6 * DAY],
+  ])("has a mark that outlasts the repetitions of `times: '%s'`", async (times, expectedMs) => {
+    const markDone = jest.spyOn(world.memory, 'markDone');
+    await startLoop(billOne, { options: { catchUp: { within: '3d', times } }, schedule: '0 * * * *' });
+    await pass(11_000);
+    expect(markDone).toHaveBeenCalledWith('a', expect.any(String), markName(NAME, Number(DUE)), expectedMs);
+  });
+
+  it('stays failed after a final error, also among many errors that are repeated', async () => {
+    const tenants = [...'abcdefghij'];
+    const work = (tenant: string) => {
+      if (tenant === 'i') throw new RangeError();
+      if (started.length <= tenants.length) throw new TypeError();
+    };
+    const options = { catchUp: { within: '3d', retryErrors: (error: unknown) => error instanceof TypeError } } as const;
+    const loop = async (bill: Call) => {
+      for (const tenant of tenants) await bill(tenant).catch(() => sleep(10));
+    };
+    await startLoop(loop, { options, work });
+    await pass(25_000);
+    expect([started.slice(tenants.length).join(''), (await status()).incomplete?.result]).toEqual([
+      'abcdefghj',
+      'failed',
+    ]);
+  });
+});
+
+describe('A loop', () => {
+  it.each<[string, LoopOptions, boolean]>([
+    ['returns', {}, true],
+    ['throws', { work: fail }, false],
+    ['throws, and has `once`', { work: fail, options: { once: 'january' } }, false],
+  ])('has succeeded only if a call has: its call %s', async (_, settings, hasSucceeded) => {
+    await startLoop(ignoreError, settings);
+    await startLoop((bill) => sleep(1000).then(() => ignoreError(bill)), settings);
+    await pass(12_000);
+    expect((await status()).lastSuccess !== undefined).toBe(hasSucceeded);
+  });
+
+  it('goes on if the job is paused after its scheduled time', async () => {
+    await startLoop(billOne);
+    await startLoop((bill) => sleep(2000).then(() => bill('b')));
+    await pass(11_000);
+    await world.operator.pauseJob(NAME);
+    await pass(2000);
+    expect(started).toEqual(['a', 'b']);
+  });
+
+  it('makes its further calls during a shutdown', async () => {
+    const { stop } = await startLoop((bill) => bill('a').then(() => bill('b')), { work: () => sleep(300) });
+    await pass(10_100);
+    await stop();
+    expect([started, (await status()).incomplete]).toEqual([['a', 'b'], undefined]);
+  });
+
+  it('is also made by a job with `oncePerTick: false`', async () => {
+    const Invoices = jobClass(NAME, [WithLock('a', { oncePerTick: true })], () => started.push('a'));
+    for (const lateMs of [0, 1000]) {
+      const decorators = [Cron(MONTHLY, UTC), WithLock(`tasks:${lateMs}`, { oncePerTick: false })];
+      const Tasks = jobClass('Tasks.tick', decorators, () => sleep(lateMs).then(() => app.get(Invoices).bill()));
+      const { app } = await world.start([Invoices, Tasks]);
+    }
+    await pass(12_000);
+    expect(started).toEqual(['a']);
+  });
+});
+
+describe('An attempt of `catchUp`', () => {
+  it('is used by a loop whose call loses its lock', async () => {
+    await startLoop(ignoreError, { options: attempts(1), work: workUntilAborted });
+    await pass(11_000);
+    await world.operator.forceRelease('a');
+    await pass(10_000);
+    expect([started, (await status()).incomplete?.result]).toEqual([['a'], 'lost']);
+  });
+
+  it('is not used by a loop that ignores the error of its last call during a shutdown', async () => {
+    const first = await startLoop(ignoreError, { options: attempts(1), work: () => sleep(300).then(fail) });
+    await pass(10_100);
+    await first.stop();
+    await startLoop(billOne, { options: attempts(1) });
+    await pass(10_000);
+    expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
+  });
+
+  it.each([
+    ['is used by a repetition that crashes before its first call', 'crash', ['a']],
+    ['is not used by a repetition that a shutdown stops before its first call', 'stop', ['a', 'a']],
+  ] as const)('%s', async (_, end, expected) => {
+    const options = attempts(2);
+    let isRepeating = false;
+    await startLoop(ignoreError, { options, work: workUntilAborted }).then(async (first) => {
+      await pass(11_000);
+      first.crash();
+    });
+    const prepare = (bill: Call) => {
+      isRepeating = true;
+      return sleep(1000).then(() => (end === 'stop' ? bill('a') : hang()));
+    };
+    const second = await startLoop(prepare, { options });
+    for (let step = 0; step < 120 && !isRepeating; step++) await pass(500);
+    await second[end]();
+    await startLoop(billOne, { options });
+    await pass(40_000);
+    expect([isRepeating, started]).toEqual([true, expected]);
+  });
+});
+
+describe('A loop that `catchUp` repeats for one method', () => {
+  const loop = async (bill: Call, mail: Call) => {
+    for (const tenant of ['a', 'b']) await bill(tenant).then(() => mail(tenant));
+  };
+
+  it.each<[string, WithLockDecoratorOptions, string[]]>([
+    ['within its window', CATCH_UP, ['a', 'a', 'mail a', 'b', 'mail b']],
+    ['after its window', { catchUp: '2s' }, ['a', 'a', 'b']],
+    ['without `catchUp`', {}, ['a', 'a', 'b']],
+  ])('calls another method only while that could be caught up itself: %s', async (_, mailOptions, expected) => {
+    const options = { catchUp: { within: '2s', retryErrors: true } } as const;
+    await startLoop(loop, { options, mailOptions, work: () => started.length === 1 && fail() });
+    await pass(25_000);
+    expect(started).toEqual(expected);
+  });
+});
+
+describe('A call that has found its key taken', () => {
+  it('is not reported as missing while the store does not say', async () => {
+    const { store } = await startLoop(billOne);
+    void world.operator.withLock('a', {}, () => sleep(11_000));
+    await pass(10_500);
+    store.fail('isDone', 'reject');
+    await pass(5000);
+    expect(world.linesWith('"a"')).toEqual([]);
+  });
+
+  it('is reported as missing if only `minHold` keeps the key', async () => {
+    await startLoop((bill) => bill('a').then(() => bill('b')));
+    await world.operator.withLock('b', { minHold: '1h' }, () => undefined);
+    await pass(15_000);
+    expect([started, (await status()).incomplete?.result]).toEqual([['a'], 'missed']);
+  });
+});
