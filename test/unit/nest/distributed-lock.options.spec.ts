@@ -15,6 +15,7 @@ describe('toSettings', () => {
       nodeTimeout: undefined,
       quarantine: undefined,
       shutdownTimeoutMs: undefined,
+      leaderElections: true,
       telemetry: false,
     });
   });
@@ -149,6 +150,7 @@ describe('toSettings', () => {
     ['a time-out of 0', { nodeTimeout: 0 }],
     ['a negative quarantine', { quarantine: -1 }],
     ['telemetry that is neither on nor off', { telemetry: 'on' }],
+    ['the text of an environment variable for `leaderElections`', { leaderElections: 'false' }],
     ['an endless shutdown', { shutdownTimeout: Number.POSITIVE_INFINITY }],
   ])('refuse %s', (_, options) => {
     expect(() => toSettings(options as never)).toThrow(LockOptionsError);

@@ -266,6 +266,21 @@ describe('One alert fires for', () => {
     expect(deployment.prometheus.check(['warning LockNearlyAlwaysBusy'])).toBe('');
   });
 
+  it('leaders that fail on all instances, until one of them works', async () => {
+    const deployment = new Deployment();
+    const instances = await deployment.startThree([]);
+    let working: Instance | undefined = undefined;
+    for (const instance of instances) {
+      const onLeadershipAcquired = (): unknown => instance === working || fail();
+      await instance.locks.elect('feed', { label: 'feed' }, { onLeadershipAcquired });
+    }
+    await deployment.pass(140);
+    expect(deployment.prometheus.check(['critical LockLeaderFailing'])).toBe('');
+    [working] = instances;
+    await deployment.pass(80);
+    expect(deployment.prometheus.check(['critical LockLeaderFailing'], [])).toBe('');
+  });
+
   it('a lost lock', async () => {
     const deployment = new Deployment();
     const { locks } = await deployment.start([]);
