@@ -1,0 +1,55 @@
+import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
+import { Logger, type ModuleMetadata } from '@nestjs/common';
+import { ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
+import { FaultyStore } from 'nestjs-fenced-lock/testing';
+import { onTestFinished } from '../../support/on-test-finished.js';
+import { Snippets } from './snippets.js';
+
+const snippets = new Snippets('docs/scheduled-jobs.md');
+
+beforeAll(() => snippets.write());
+afterAll(() => snippets.remove());
+
+function compile(store: LockStore, classes: ModuleMetadata) {
+  const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })];
+  return Test.createTestingModule({ imports, ...classes }).compile();
+}
+
+it('The page on scheduled jobs shows a route that starts a job, and reports a refusal', async () => {
+  const { SyncController } = await snippets.claim('class SyncController').load<any>();
+  using log = jest.spyOn(console, 'log').mockReturnValue();
+  const store = new FaultyStore(new MemoryStore());
+  const app = (await compile(store, { controllers: [SyncController] })).createNestApplication({ logger: false });
+  onTestFinished(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  const post = async () => (await fetch(`${await app.getUrl()}/sync`, { method: 'POST' })).status;
+
+  expect(await post()).toBe(201);
+  expect(await app.get(LockManager).withLock('job:sync', { wait: '1m' }, post)).toBe(409);
+  store.fail('acquire', 'reject');
+  expect(await post()).toBe(503);
+  expect(log).toHaveBeenCalledTimes(1);
+});
+
+it('The page on scheduled jobs shows an added interval that runs on one instance, and survives an outage', async () => {
+  const { PollingService } = await snippets.claim('class PollingService').load<any>();
+  using errors = jest.spyOn(Logger, 'error').mockReturnValue();
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });
+  onTestFinished(async () => void jest.useRealTimers());
+  const store = new FaultyStore(new MemoryStore());
+  const poll = jest.fn(async () => undefined);
+  for (let instance = 0; instance < 2; instance++) {
+    const app = await (await compile(store, { providers: [PollingService] })).init();
+    onTestFinished(() => app.close());
+    app.get(PollingService).start(10_000, poll);
+    await jest.advanceTimersByTimeAsync(4000);
+  }
+
+  await jest.advanceTimersByTimeAsync(30_000);
+  expect([poll.mock.calls.length, errors.mock.calls.length]).toEqual([3, 0]);
+  store.fail('acquire', 'reject');
+  await jest.advanceTimersByTimeAsync(10_000);
+  expect([poll.mock.calls.length, errors.mock.calls.length]).toEqual([3, 2]);
+});
