@@ -43,6 +43,7 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
 
 /** The options that have caused a warning. Durations are read for each lock, and before a logger exists. */
 const optionsWithWarning = new Set<string>();
+let collectedWarnings: Set<string> | undefined;
 
 function warnOfCapitalM(option: string, text: string): void {
   if (!text.endsWith('M')) return;
@@ -54,8 +55,19 @@ function warnOfCapitalM(option: string, text: string): void {
 }
 
 function warnOnce(option: string, message: string): void {
-  if (!optionsWithWarning.has(option)) process.emitWarning(message, 'LockOptionsWarning');
+  if (collectedWarnings) collectedWarnings.add(message);
+  else if (!optionsWithWarning.has(option)) process.emitWarning(message, 'LockOptionsWarning');
   optionsWithWarning.add(option);
+}
+
+/** Returns the warnings about the durations that `read` checks, for a caller that can say where they come from. */
+export function collectDurationWarnings<T>(read: () => T): [result: T, warnings: ReadonlySet<string>] {
+  collectedWarnings = new Set();
+  try {
+    return [read(), collectedWarnings];
+  } finally {
+    collectedWarnings = undefined;
+  }
 }
 
 function parse(value: unknown): number {

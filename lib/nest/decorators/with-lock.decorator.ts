@@ -1,5 +1,6 @@
 import { isAsyncFunction } from 'node:util/types';
 import { Observable } from 'rxjs';
+import { collectDurationWarnings } from '../../common/duration.js';
 import { LockFieldError, LockOptionsError, type LockError } from '../../common/errors.js';
 import { refuseSeveralKeys } from '../../common/lock-key.js';
 import { asFixedOptions, LONGEST_LABEL } from '../../locks/lock.options.js';
@@ -48,7 +49,8 @@ export type WithLockDecorator<A extends any[], I extends object = object> = <
  *
  * The lock is released when the promise of the method has settled, or when its Observable has completed, has failed or
  * is unsubscribed. If a route handler streams its response, the lock is released when the response has been sent.
- * `@WithLock` works on all methods of controllers and providers, above or below other decorators.
+ * `@WithLock` works on all methods of controllers and providers. Put it above each decorator that wraps the method,
+ * such as `@Transactional()` or `@SentryCron()`.
  *
  * @param key What to lock:
  * - `'job:billing'`: a fixed key
@@ -67,7 +69,7 @@ export function WithLock<A extends any[], I extends object = object>(
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<A, I> {
   const readKeys = keysReader(key);
-  const [settings, lockOptions] = splitOptions(options);
+  const [[settings, lockOptions], warnings] = collectDurationWarnings(() => splitOptions(options));
   const { once } = options;
   if (Array.isArray(key)) refuseSeveralKeys(key, lockOptions);
   const readWorkName = once === undefined ? undefined : reader(once);
@@ -75,6 +77,9 @@ export function WithLock<A extends any[], I extends object = object>(
   return (prototype, name, descriptor) => {
     const returnsObservable = checkMethod(prototype, name, descriptor);
     for (const template of [key, once ?? []].flat()) refuseLockParameters(template, prototype, name);
+    for (const warning of warnings) {
+      process.emitWarning(`Check @WithLock on ${describeMethod(prototype, name)}. ${warning}`, 'LockOptionsWarning');
+    }
 
     const parameterTypes = Reflect.getMetadata('design:paramtypes', prototype, name) as readonly unknown[] | undefined;
     const valueOfCall =

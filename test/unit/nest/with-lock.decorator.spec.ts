@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Logger, SetMetadata } from '@nestjs/common';
 import {
   FencingToken,
@@ -27,6 +27,20 @@ function made<T extends object>(Class: new () => T, name?: string): T {
 }
 
 const tick = (): MethodDecorator => SetMetadata('SCHEDULER_TYPE', 1);
+
+it('@WithLock names each method whose ttl may be meant as milliseconds, and its calls do not warn again', async () => {
+  using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+  class Billing {
+    @WithLock('bill', { ttl: 30_000 })
+    async bill(): Promise<void> {}
+    @WithLock('remind', { ttl: 30_000 })
+    async remind(): Promise<void> {}
+  }
+  await made(Billing).bill();
+  expect(warn.mock.calls.map(([text]) => text)).toEqual(
+    ['bill', 'remind'].map((name) => expect.stringContaining(`Billing.${name}. The ttl 30000 has no unit`)),
+  );
+});
 
 describe('@WithLock on a method that returns a promise', () => {
   it('holds the lock until the promise settles, and returns the result', async () => {
