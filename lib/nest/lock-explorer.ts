@@ -20,7 +20,7 @@ import { roleOf } from './method-role.js';
  * Makes Nest pass the response to route handlers with `@WithLock`, and tell scheduled methods when it calls them for a
  * client. Must be called before Nest creates the routes.
  */
-export function addResponseArguments(modules: Iterable<NestModule>): void {
+export function prepareHandlers(modules: Iterable<NestModule>): void {
   for (const module of modules) {
     for (const method of allMethodsOf([module])) if (roleOf(method).isScheduled) observeRequests(method);
     for (const { metatype } of module.controllers.values() as Iterable<InstanceWrapper>) {
