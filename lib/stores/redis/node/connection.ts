@@ -175,10 +175,13 @@ export function nameOf(client: RedisClient, index: number): string {
   return url?.host ? `cluster of ${url.host}` : `node ${index + 1}`;
 }
 
-/** Returns host and port. Behind Sentinels these change, so it returns the name of the primary. */
+/** Returns host and port, or the path of a unix socket. Behind Sentinels these change, so it returns the name of the primary. */
 function addressOf(options: object | null | undefined, index: number): string {
-  const { host, port, sentinels, name } = (options ?? {}) as Record<string, unknown> & { sentinels?: object[] | null };
+  const { host, port, path, sentinels, name } = (options ?? {}) as Record<string, unknown> & {
+    sentinels?: object[] | null;
+  };
   if (sentinels?.[0]) return `${String(name)} of sentinel ${addressOf(sentinels[0], index)}`;
+  if (typeof path === 'string' && path !== '') return path;
   if (typeof host !== 'string' && typeof port !== 'number') return `node ${index + 1}`;
   return `${typeof host === 'string' ? host : 'localhost'}:${typeof port === 'number' ? port : 6379}`;
 }
