@@ -7,7 +7,7 @@ import {
   toNodeFailures,
 } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { queueMicrotask } from '../common/runtime.js';
+import { queueMicrotask, runInBackground } from '../common/runtime.js';
 import { isFromFuture, timeOfToken } from '../common/token-time.js';
 import { readOwner } from '../stores/support/owner.js';
 import type { HeldLock } from './holding/held-lock.js';
@@ -131,7 +131,12 @@ export class LockWarnings {
   #flush(): void {
     const groups = [...this.#groups.values()];
     this.#groups.clear();
-    for (const { keys, describe } of groups) this.log(describe(capitalize(describeLocks(keys)), keys.length));
+    const log = (): void => {
+      for (const { keys, describe } of groups) this.log(describe(capitalize(describeLocks(keys)), keys.length));
+    };
+    // The async context is that of the first warning, and the others may belong to other requests.
+    if (groups.length === 1 && groups[0]!.keys.length === 1) log();
+    else runInBackground(log);
   }
 }
 

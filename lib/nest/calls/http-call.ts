@@ -60,7 +60,8 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
     response.markAsEndless();
     return removeLossListener;
   }
-  const startTimer = (): (() => void) => systemRuntime.timers.start(onTimeout, streamTimeoutMs);
+  // Timers run outside of all requests, but the warning belongs to this one.
+  const startTimer = (): (() => void) => systemRuntime.timers.start(AsyncResource.bind(onTimeout), streamTimeoutMs);
   const onTimeout = (): void => {
     // The client isn't slow if the handler is still working.
     if (!response.hasStarted) {
