@@ -37,7 +37,8 @@ describe('A project that the latest `nest new` generates, after the first steps 
     const [install] = codeBlocks(readme, 'sh');
     await writeFile(join(folder, 'src/billing.service.ts'), example!.code);
     await writeFile(join(folder, 'src/billing.service.spec.ts'), unitTest!.code);
-    await edit('src/app.module.ts', (text) => applyDiff(text, appModule!.code));
+    const withTestServer = appModule!.code.replace("'redis://localhost:6379'", 'process.env.REDIS_URL!');
+    await edit('src/app.module.ts', (text) => applyDiff(text, withTestServer));
     // The generated module would send its telemetry to a hosted service.
     await edit('src/app.module.ts', (text) =>
       text.replace('ObserveModule.forRoot({', "$& endpoint: 'http://127.0.0.1:9',"),
