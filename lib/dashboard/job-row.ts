@@ -28,9 +28,11 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     }),
     ...(advisedAction && { advisedAction }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.
+    // But the later calls of a loop must not hide those that have a problem.
     runs: runs
-      .slice(0, MAX_LOG_ENTRIES)
-      .map(({ scheduledAt: _, key: _key, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
+      .filter(({ key, result }, index) => index < MAX_LOG_ENTRIES || (key !== undefined && result !== 'done'))
+      .map(({ scheduledAt: _, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
+    ...(runs.length >= MAX_LOG_ENTRIES && { isHistoryCut: true }),
     missed: missed.map(({ result, scheduledAt, until }) => ({
       ...{ result, scheduledAt: scheduledAt.getTime() },
       ...(until ? { until: until.getTime() } : {}),

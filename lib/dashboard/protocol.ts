@@ -31,6 +31,8 @@ export interface Update {
   readonly readAt: number;
   /** Why the last attempt to read the locks failed. */
   readonly readError?: string;
+  /** Why the last attempt to read the jobs failed. */
+  readonly jobsError?: string;
   /** Holds that ended. The same hold can be sent again with a more precise end. */
   readonly pastHolds: readonly PastHold[];
   readonly health?: StoreHealth & Partial<Pick<LockHealth, 'lateRenewals' | 'clockProblem'>>;
@@ -140,6 +142,8 @@ export interface JobRow {
   readonly advisedAction?: 'retry' | 'resolve' | 'forget';
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
+  /** The job can have had more runs than `runs` has. */
+  readonly isHistoryCut?: true;
   /** Scheduled times without a run, latest first. */
   readonly missed: readonly MissedTimesRow[];
 }
@@ -149,7 +153,7 @@ export type JobRequest =
   | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
   | { readonly action: 'forget' | 'pause' | 'resume'; readonly name: string };
 
-export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error'> {
+export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error' | 'key'> {
   readonly startedAt: number;
 }
 
@@ -168,6 +172,8 @@ export interface Statistics {
   readonly intervals: readonly Interval[];
   /** The labels with the most contention, highest first. */
   readonly labels: readonly LabelStatistics[];
+  /** There are more labels than `labels` has. */
+  readonly hasMoreLabels?: true;
   readonly losses: readonly Loss[];
   /** Since the process started. */
   readonly lossCount: number;

@@ -32,6 +32,7 @@ export function ContentionCard({
         ))}
       </p>
       <LabelTable labels={statistics?.labels ?? []} />
+      {statistics?.hasMoreLabels && <p class="dim">Only the labels with the most contention are shown.</p>}
     </section>
   );
 }

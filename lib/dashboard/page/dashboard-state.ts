@@ -17,6 +17,7 @@ export interface DashboardState {
   /** When the locks were last read. 0 if they were never read. */
   readonly readAt: number;
   readonly readError: string | undefined;
+  readonly jobsError: string | undefined;
   /** How far the clock of the server is ahead of the clock of the browser. */
   readonly clockOffsetMs: number;
 }
@@ -32,6 +33,7 @@ export const INITIAL_STATE: DashboardState = {
   truncated: false,
   readAt: 0,
   readError: undefined,
+  jobsError: undefined,
   clockOffsetMs: 0,
 };
 
@@ -44,9 +46,9 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
   for (const key of update.removed) locks.delete(key);
   for (const lock of update.changed) locks.set(lock.key, lock);
   const { health = state.health, server = state.server, statistics = state.statistics } = update;
-  const { truncated, readAt, readError } = update;
+  const { truncated, readAt, readError, jobsError } = update;
   return {
-    ...{ locks, server, health, statistics, truncated, readAt, readError },
+    ...{ locks, server, health, statistics, truncated, readAt, readError, jobsError },
     jobs: update.jobs ?? updateJobs(state.jobs, update),
     pastHolds: updatePastHolds(state.pastHolds, update),
     latencies: update.health ? addLatencies(state.latencies, update.health) : state.latencies,

@@ -5,7 +5,8 @@ import { formatDateTime } from './format.js';
 const TEXTS = {
   retry: {
     action: 'Run again',
-    effect: 'starts from the beginning, so the job must skip what is done already',
+    effect:
+      'starts from the beginning. A loop with oncePerTick skips its completed calls. Any other job must itself skip what is done already',
     outcome: 'will run again',
   },
   resolve: { action: 'Mark as resolved', effect: 'is neither reported nor repeated any more', outcome: 'is resolved' },
@@ -40,7 +41,10 @@ export function JobDialog({ request, url, onClose }: JobDialogProps) {
       body={request}
       progress="Sending …"
       failure="Not done"
-      reasons={{ 403: 'you are not allowed to change jobs', 501: 'only a cron job with its own lock can run again' }}
+      reasons={{
+        403: 'you are not allowed to change jobs',
+        501: 'only a cron job with its own lock, or a loop within its catchUp, can run again',
+      }}
       describe={(result) =>
         `${name} ${result === 'recorded' ? outcome : 'has changed meanwhile, so nothing was done'}.`
       }

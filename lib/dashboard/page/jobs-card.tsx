@@ -102,6 +102,7 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
             )}
             {onRequest && <JobActions job={job} onRequest={onRequest} />}
             {isOpen && <HistoryTable entries={entries} />}
+            {isOpen && job.isHistoryCut && <p class="dim">Earlier runs are not shown.</p>}
           </td>
         </tr>
       )}
@@ -118,7 +119,7 @@ function describeProblem({ hanging, overdue, incomplete, advisedAction }: JobRow
 }
 
 const ADVICE: Readonly<Record<NonNullable<JobRow['advisedAction']>, string>> = {
-  retry: 'Check what was done. Then run it again from the beginning, or mark it as resolved if nothing is left to do.',
+  retry: 'Check what was done. Then run it again, or mark it as resolved if nothing is left to do.',
   resolve: 'To give this run up, do the rest in another way, and mark it as resolved.',
   forget: 'If the job was removed on purpose, forget it. Otherwise, start an instance that has it.',
 };
@@ -170,6 +171,9 @@ const RESULTS: readonly JobEntry['result'][] = ['done', 'running', 'hanging', 'f
 
 const timeOf = (entry: JobEntry): number => ('startedAt' in entry ? entry.startedAt : entry.scheduledAt);
 
+/** Several calls of a loop can start in the same millisecond. */
+const idOf = (entry: JobEntry): string => `${timeOf(entry)} ${describeEntry(entry)}`;
+
 /** Returns the history of a job, latest first. */
 function entriesOf({ runs, missed, hanging }: JobRow): readonly JobEntry[] {
   // If several runs overlap, the oldest one hangs.
@@ -200,7 +204,7 @@ function HistoryStrip({ entries }: { readonly entries: readonly JobEntry[] }) {
     <div class="runs" role="img" aria-label={`The last runs: ${summary.join(', ') || 'none'}`}>
       {[...entries].reverse().map((entry) => (
         <span
-          key={`${timeOf(entry)} ${entry.result}`}
+          key={idOf(entry)}
           class={`run ${entry.result}`}
           title={`${formatDateTime(timeOf(entry))}: ${describeEntry(entry)}`}
         />
@@ -224,7 +228,7 @@ function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
         {entries.map((entry) => {
           const isRun = 'startedAt' in entry;
           return (
-            <tr key={`${timeOf(entry)} ${entry.result}`}>
+            <tr key={idOf(entry)}>
               <th scope="row">{formatDateTime(timeOf(entry))}</th>
               <td>{describeEntry(entry)}</td>
               <td>{isRun && entry.durationMs !== undefined ? formatSpacedDuration(entry.durationMs) : '–'}</td>
@@ -243,6 +247,9 @@ function describeLastRun(run: JobRunRow, now: number): string {
 }
 
 function describeEntry(entry: JobEntry): string {
-  if ('startedAt' in entry) return entry.error === undefined ? entry.result : `${entry.result} (${entry.error})`;
+  if ('startedAt' in entry) {
+    const details = [entry.key, entry.error].filter(Boolean).join(', ');
+    return details === '' ? entry.result : `${entry.result} (${details})`;
+  }
   return entry.until === undefined ? entry.result : `${entry.result} until ${formatDateTime(entry.until)}`;
 }

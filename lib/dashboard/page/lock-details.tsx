@@ -61,6 +61,7 @@ export function LockDetails(props: LockDetailsProps) {
             <PastHoldItem key={holdId(hold)} hold={hold} />
           ))}
       </ol>
+      {pastHolds.length > MAX_PAST_HOLDS && <p class="dim">Only the last {MAX_PAST_HOLDS} holders are listed.</p>}
       {pastHolds.length === 0 && (
         <p class="dim">
           No earlier holder is known. The history contains what this page and the process that serves it have seen.

@@ -34,6 +34,7 @@ export function LossesCard({ losses, onOpen }: LossesCardProps) {
           );
         })}
       </ol>
+      {losses.length > MAX_LOSSES && <p class="dim">Only the last {MAX_LOSSES} are shown.</p>}
     </section>
   );
 }

@@ -77,6 +77,11 @@ export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
           {readAt === 0 ? 'No locks are known yet.' : `This page shows the locks of ${formatTime(readAt)}.`}
         </p>
       )}
+      {readError === undefined && state.jobsError !== undefined && (
+        <p id="jobs-error" class="banner" role="alert">
+          The jobs cannot be read, so their state on this page can be outdated: {state.jobsError}
+        </p>
+      )}
     </>
   );
 }

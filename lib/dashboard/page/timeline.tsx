@@ -63,7 +63,7 @@ export function layoutTimeline({ pastHolds, locks, now, seenAt }: TimelineProps)
     const kind = `held ${conditionOf(lock, seenAt)}`;
     add(formatProcess(lock), { from: since, to: now, kind, title: `since ${formatTime(since)}, held now` });
   }
-  return { spanMs, lanes: [...lanes.values()].slice(-MAX_LANES) };
+  return { spanMs, lanes: [...lanes.values()].slice(-MAX_LANES), hasMoreLanes: lanes.size > MAX_LANES };
 }
 
 /** Widths are in percent, because a `viewBox` would shrink the texts on a narrow screen. */
@@ -83,12 +83,12 @@ function shortenName(name: string): string {
 
 /** A diagram of who held a key when: one lane for each process, and the time from left to right. */
 export function Timeline(props: TimelineProps) {
-  const { spanMs, lanes } = layoutTimeline(props);
+  const { spanMs, lanes, hasMoreLanes } = layoutTimeline(props);
   const from = props.now - spanMs;
   const height = lanes.length * LANE_HEIGHT + AXIS_HEIGHT;
   const toX = (time: number): number => ((Math.max(time, from) - from) / spanMs) * WIDTH;
   const label = `${formatCount(lanes.length, 'process', 'processes')} in the last ${formatSpacedDuration(spanMs)}`;
-  return (
+  const diagram = (
     <svg height={height} role="img" aria-label={label} class="timeline">
       {Array.from({ length: TICKS + 1 }, (_, index) => {
         const x = `${(index / TICKS) * WIDTH}%`;
@@ -126,5 +126,11 @@ export function Timeline(props: TimelineProps) {
         </g>
       ))}
     </svg>
+  );
+  return (
+    <>
+      {diagram}
+      {hasMoreLanes && <p class="dim">Only the last {MAX_LANES} processes are shown.</p>}
+    </>
   );
 }

@@ -1,14 +1,23 @@
+import { isPermanent, toUnavailableError } from '../../common/errors.js';
+import type { LockState } from '../../stores/lock-store.js';
 import { readOwner } from '../../stores/support/owner.js';
 import { holderOf, markName } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { hasMark, type JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
 import { owedEntries } from '../planning/incomplete-run.js';
-import { findHoldings, type Holding } from '../planning/job-planner.js';
+import { findHoldings, IDLE_CHECK_MS, URGENT_CHECK_MS, type Holding } from '../planning/job-planner.js';
 import { isSettled, type JobRecord } from '../record/job-record.js';
-import { lost, marked, observed, presumed } from '../record/job-transitions.js';
+import { lost, marked, observed, presumed, startAwaited } from '../record/job-transitions.js';
 import { findRequests, requestEnded } from '../record/requested-runs.js';
-import { hasFailure, isLostExecution, lockKeyOf, tokenOf, type TimeEntry } from '../record/time-entry.js';
+import {
+  hasFailure,
+  isLostExecution,
+  lockKeyOf,
+  tokenOf,
+  type TimeEntry,
+  type UnstartedEntry,
+} from '../record/time-entry.js';
 import type { JobState } from '../reporting/job-status.js';
 import { toNoteEvent } from '../storage/compatibility.js';
 import { runsOf, type JobEvents, type JobNote, type RunEvent } from '../storage/job-events.js';
@@ -16,8 +25,18 @@ import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
 import { inSlices } from '../storage/slices.js';
 
+/** For this long after a scheduled time, a slow store or a busy instance can explain why its start is not recorded. */
+const LONGEST_START_MS = 60_000;
+/** For this long, reports wait for a key or a mark that can't be read. */
+const LONGEST_DOUBT_MS = 60_000;
+/** A timer can start a run slightly early, and clocks differ a little. */
+const EARLY_START_MS = 1000;
+
 /** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
 export class JobInspector {
+  /** The first and the last of successive reads that have failed, on the monotonic clock. */
+  readonly #failures = new Map<'key' | 'mark', { readonly since: number; readonly at: number }>();
+
   constructor(
     private readonly context: JobContext,
     private readonly history: JobHistory,
@@ -42,15 +61,42 @@ export class JobInspector {
     return this.ownJobs.find(job.id)?.switch?.isOn ? record : presumed(record, job.readAt);
   }
 
-  /** Whether the key of an execution has another holder by now, or none. False if the store does not say. */
+  /**
+   * Whether the key of an execution has another holder by now, or none. False if the store can't inspect keys.
+   * @throws LockUnavailableError
+   */
   async hasLostKey({ record }: KnownJob, { token, key = record.label.key, holder, at }: Holding): Promise<boolean> {
-    const state = key && (await this.context.store.inspect?.(key).catch(() => undefined));
+    const state = await this.#inspectKey(key);
     if (!state) return false;
     // With several nodes, a failed attempt of another process can have left a higher token.
     const { locked, fencingToken = token, owner = '' } = state;
     const found = readOwner(owner);
     const isSameHolder = found !== undefined && holderOf(found) === holder && found.since.getTime() <= at;
     return !locked || (fencingToken !== token && !isSameHolder);
+  }
+
+  async #inspectKey(key: string | undefined): Promise<LockState | undefined> {
+    return key ? this.#read('key', key, async () => this.context.store.inspect?.(key)) : undefined;
+  }
+
+  /**
+   * A failed read says nothing, so it fails the inspection. But if such reads keep failing, jobs can't run either, and
+   * their alerts must fire. Then this returns undefined, and the record alone decides.
+   */
+  async #read<T>(kind: 'key' | 'mark', key: string, read: () => Promise<T>): Promise<T | undefined> {
+    try {
+      const answer = await read();
+      this.#failures.delete(kind);
+      return answer;
+    } catch (cause) {
+      const error = toUnavailableError(key, cause);
+      const now = this.context.runtime.clock.monotonic();
+      const last = this.#failures.get(kind);
+      const since = last && now - last.at < 2 * IDLE_CHECK_MS ? last.since : now;
+      this.#failures.set(kind, { since, at: now });
+      if (isPermanent(error) || now - since >= LONGEST_DOUBT_MS) return undefined;
+      throw error;
+    }
   }
 
   /** A job that an operator has removed stays away until it runs again, or an instance starts with it. */
@@ -93,6 +139,10 @@ export class JobInspector {
     this.records.change(label, () => this.#observed(job));
     const view = this.view(job);
     const unsettled = owedEntries(view, now).filter((entry) => entry.state !== 'running' && !isSettled(view, entry));
+    // The keys are read first, because a run writes its mark before it releases its key.
+    await Promise.all(
+      unsettled.filter((entry) => entry.type === 'unstarted').map((entry) => this.#awaitStart(job, entry)),
+    );
     const notes = await Promise.all(unsettled.map((entry) => this.#addMark(job, entry)));
     // New times can have pushed the end of a run out of the record.
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
@@ -101,12 +151,32 @@ export class JobInspector {
     return { record: this.view(job), events, now };
   }
 
-  /** A run only seems to be incomplete if its process could not record its end. Returns the note for the history. */
+  /** A time is not missed while this instance still handles its tick, or its key has a holder since that tick. */
+  async #awaitStart({ record: { label }, readAt }: KnownJob, entry: UnstartedEntry): Promise<void> {
+    const { time, state, aliveUntil = 0 } = entry;
+    if (state !== 'missed' || readAt >= time + LONGEST_START_MS || readAt < aliveUntil) return;
+    const isStarting =
+      this.ownJobs.activityOf(label).openTimes.has(time) ||
+      (!JOB_KINDS[label.kind].isLoop && (await this.#isHeldSince(label.key, time - EARLY_START_MS)));
+    if (isStarting)
+      this.records.change(label, (record, now) => startAwaited(record, entry, now + URGENT_CHECK_MS, now));
+  }
+
+  async #isHeldSince(key: string | undefined, time: number): Promise<boolean> {
+    const { locked, released, owner = '' } = (await this.#inspectKey(key)) ?? {};
+    return locked === true && !released && Number(readOwner(owner)?.since) >= time;
+  }
+
+  /**
+   * A run seems incomplete if its process could not record its end, but its mark shows that it is done. Returns the note
+   * for the history.
+   * @throws LockUnavailableError, because a mark that can't be read may exist
+   */
   async #addMark(job: KnownJob, entry: TimeEntry): Promise<JobEvents> {
     const { label } = job.record;
     const key = lockKeyOf(entry) ?? label.key;
-    const found =
-      key === undefined ? [] : marksOf(job, entry).map((mark) => hasMark(this.context, key, mark).catch(() => false));
+    if (key === undefined || !this.context.capabilities.find('marks')) return [];
+    const found = marksOf(job, entry).map((mark) => this.#read('mark', key, () => hasMark(this.context, key, mark)));
     if (!(await Promise.all(found)).includes(true)) return [];
     this.records.change(label, (record, now) => marked(record, entry, now));
     // A mark expires long before the record and the history.

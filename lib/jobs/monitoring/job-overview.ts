@@ -4,14 +4,13 @@ import type { JobInspector } from './job-inspector.js';
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
-import { canRetry, latestEntry, toIncompleteRun } from '../planning/incomplete-run.js';
+import { canRetry, lastExecutionOf, latestEntry, toIncompleteRun } from '../planning/incomplete-run.js';
 import { withResolvedRun } from '../record/abandoned-run.js';
 import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { findDisplacedRequest, findRequest, requested, requestEnded } from '../record/requested-runs.js';
-import { tokenOf } from '../record/time-entry.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
-import { describeFullRequests, describeIgnoredPause, RETRY_REMEDY } from '../reporting/job-messages.js';
+import { describeFullRequests, describeIgnoredPause, describeRefusedRetry } from '../reporting/job-messages.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
@@ -108,9 +107,9 @@ export class JobOverview {
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
     if (!job) return undefined;
-    if (!canRetry(job.record)) throw new LockOptionsError('retry of job', name, RETRY_REMEDY);
     const latest = await this.#decideOnLatest(job, 'retry', scheduledAt);
     if (latest) return latest;
+    if (!canRetry(job.record)) throw toRefusedRetry(job);
     const states = [findTime(job.record, time)?.state, findRequest(job.record, time)?.state];
     if (states.includes('running'))
       throw new LockOptionsError('time of the retry', scheduledAt, 'its run has not ended yet.');
@@ -140,9 +139,8 @@ export class JobOverview {
     const entry = latestEntry(undecided, job.now);
     const incomplete = entry && toIncompleteRun(undecided, entry, job.now);
     if (!incomplete || entry.time !== Number(expected ?? entry.time)) return undefined;
-    if (kind === 'retry' && incomplete.resolveOnly)
-      throw new LockOptionsError('retry of job', job.status.name, RETRY_REMEDY);
-    const [{ time }, afterToken] = [entry, tokenOf(entry)];
+    if (kind === 'retry' && incomplete.resolveOnly) throw toRefusedRetry(job);
+    const [{ time }, afterToken] = [entry, lastExecutionOf(job.record, entry)];
     const last = job.events.at(-1);
     if (last) {
       const {
@@ -192,6 +190,10 @@ export class JobOverview {
     });
     return (this.#listed = listed.sort((one, other) => (one.status.name < other.status.name ? -1 : 1)));
   }
+}
+
+function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
+  return new LockOptionsError('retry of job', status.name, describeRefusedRetry(attention));
 }
 
 /** Whether a loop has another name now: another cron job with its schedule has first appeared at its next time. */

@@ -3,6 +3,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import { DATE_SCHEDULE } from '../job.js';
 import {
   findTime,
+  hasCommonTimes,
   isInPause,
   isSettled,
   scheduleIdOf,
@@ -39,7 +40,7 @@ export interface IncompleteRun {
    * Why an instance will start an attempt. Undefined if none will.
    * - `catchUp`: the option asks for it.
    * - `requested`: an operator has asked for it with `retryJob()`.
-   * - `delayed`: an instance has waited for the lock store since the scheduled time, and still tries.
+   * - `delayed`: an instance still tries to start the run, or has not recorded its start yet.
    */
   readonly retry?: 'catchUp' | 'requested' | 'delayed';
   /**
@@ -53,7 +54,10 @@ export interface IncompleteRun {
   readonly requested?: true;
   /** The job has no `catchUp`, and the long run for which this time was skipped has succeeded. Nobody has to act. */
   readonly harmless?: true;
-  /** `retryJob()` can't start this job: it is an `@Interval` method, or has a date, or its own `once` or `oncePerTick`. */
+  /**
+   * `retryJob()` can't complete this run: the job is an `@Interval` method, or has a date, its own `once`, or
+   * `oncePerTick: false`. A loop can be retried only for its latest time, and within its `catchUp`.
+   */
   readonly resolveOnly?: true;
 }
 
@@ -115,21 +119,36 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
     ...(otherSchedule && { otherSchedule }),
     attempts: executions,
     ...toOutlook(record, entry, findRetry(record, entry, now)),
-    ...(!canRetry(record) && { resolveOnly: true }),
+    ...(!canRetry(record) && !isWorthRetrying(record, time, now) && { resolveOnly: true }),
   };
 }
 
 /** Returns why an instance starts this time again. Both the planner and all reports take their answer from here. */
 export function findRetry(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun['retry'] {
   if (!isIncomplete(record, entry, now)) return undefined;
-  if (canRetry(record) && isRequested(record, entry)) return 'requested';
+  if (isRequested(record, entry) && (canRetry(record) || canRetryLoop(record, entry.time, now))) return 'requested';
   if (isCaughtUp(record, entry, now)) return 'catchUp';
   return now < (entry.aliveUntil ?? 0) ? 'delayed' : undefined;
 }
 
-/** Whether an operator can ask for a run of this job. */
+/** Whether an operator can ask for a run of this job for any time. */
 export function canRetry({ label, schedules }: JobRecord): boolean {
   return JOB_KINDS[label.kind].hasOneRun && schedules[0]?.text !== DATE_SCHEDULE;
+}
+
+/** Only marks keep a loop from repeating its completed calls, and they are sure to last only as long as `catchUp`. */
+export function canRetryLoop(record: JobRecord, time: number, now: number): boolean {
+  const [current] = record.schedules;
+  if (!JOB_KINDS[record.label.kind].isLoop || current?.catchUpMs === undefined) return false;
+  if (!hasCommonTimes(record, current) || current.text === DATE_SCHEDULE) return false;
+  return record.times
+    .filter((entry) => entry.time === time)
+    .every(({ schedule, catchUpUntil = 0 }) => schedule === scheduleIdOf(current) && now < catchUpUntil);
+}
+
+/** Returns what a decision stores about the last execution for the time of this entry. A loop has no token of its own. */
+export function lastExecutionOf(record: JobRecord, entry: TimeEntry): number {
+  return JOB_KINDS[record.label.kind].isLoop ? (findTime(record, entry.time) ?? entry).executions : tokenOf(entry);
 }
 
 /** Returns why a start for this entry or request does not come, if an instance has found that out. */
@@ -180,8 +199,25 @@ function describeOtherSchedule(record: JobRecord, { state, schedule }: TimeEntry
 }
 
 /** Whether an operator has asked for another execution after this one. */
-function isRequested({ decision }: JobRecord, entry: TimeEntry): boolean {
-  return decision?.time === entry.time && decision.afterToken === tokenOf(entry);
+function isRequested(record: JobRecord, entry: TimeEntry): boolean {
+  return record.decision?.time === entry.time && record.decision.afterToken === lastExecutionOf(record, entry);
+}
+
+function isWorthRetrying(record: JobRecord, time: number, now: number): boolean {
+  return canRetryLoop(record, time, now) && latestEntry(record, now)?.time === time && !hasUnreachedCalls(record, time);
+}
+
+/**
+ * Whether a retry has come through the loop without repeating the failures that are left. Either the loop does not make
+ * these calls any more, or an earlier release has made them, whose marks don't tell a failure from a success.
+ */
+export function hasUnreachedCalls(record: JobRecord, time: number): boolean {
+  const { decision, times } = record;
+  const loop = findTime(record, time);
+  if (decision?.kind !== 'retry' || decision.time !== time || loop?.type !== 'loop') return false;
+  const open = times.filter((entry) => entry.time === time && entry.state !== 'done');
+  const isRetried = ({ executions }: TimeEntry): boolean => executions > decision.afterToken;
+  return isRetried(loop) && open.length > 0 && !open.some(isRetried);
 }
 
 function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {

@@ -24,8 +24,10 @@ import {
   type TimeEntry,
 } from '../record/time-entry.js';
 import {
+  canRetryLoop,
   decidingEntry,
   findRetry,
+  lastExecutionOf,
   latestEntry,
   owedEntries,
   toIncompleteRun,
@@ -200,17 +202,22 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   const reason = findRetry(record, entry, now);
   if (!reason || reason === 'delayed' || !schedule.timeAfter || now < time) return undefined;
   const nextTime = schedule.timeAfter(time);
+  const loop = JOB_KINDS[record.label.kind].isLoop
+    ? { recordId: recordIdOf(record.label), execution: lastExecutionOf(record, entry) + 1 }
+    : undefined;
   // A request can be for a run of an earlier schedule, whose next time says nothing.
-  if (reason === 'requested') return { time, nextTime, schedule, repeat: { reason, afterToken } };
+  if (reason === 'requested' && !loop) return { time, nextTime, schedule, repeat: { reason, afterToken } };
+  // After a pause, the time can still be the latest one, although the marks of its calls have expired.
+  if (reason === 'requested')
+    return now < nextTime ? { time, nextTime, schedule, repeat: { reason, afterToken: 0, loop: loop! } } : undefined;
   const isInTurn = isInBacklog(record, entry)
     ? !record.times.some((other) => other.time < time && other.state === 'running')
     : now < nextTime || isInPause(record, nextTime);
   if (!isInTurn || now < retryAt) return undefined;
   // A frequent job does not wait, because its later times would have to wait too.
   if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsOtherSchedule(record, now)) return undefined;
-  if (!JOB_KINDS[record.label.kind].isLoop)
+  if (!loop)
     return { time, nextTime, schedule, repeat: { reason, afterToken, ...(hasFailure(entry) && { hasFailed: true }) } };
-  const loop = { recordId: recordIdOf(record.label), execution: (findTime(record, time) ?? entry).executions + 1 };
   return { time, nextTime, schedule, repeat: { reason, afterToken: 0, loop } };
 }
 
@@ -244,7 +251,8 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
 
 /** Whether an operator is likely to ask for another execution. */
 function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): boolean {
-  if (!JOB_KINDS[record.label.kind].hasOneRun || latest.state === 'done' || latest.state === 'running') return false;
+  const isRepeatable = JOB_KINDS[record.label.kind].hasOneRun || canRetryLoop(record, latest.time, now);
+  if (!isRepeatable || latest.state === 'done' || latest.state === 'running') return false;
   if (!isSettled(record, latest)) return true;
   const { nextAt = Infinity } = record.schedules[0]!;
   return Math.min(now - record.decision!.at, nextAt - now) < RECONSIDER_MS;

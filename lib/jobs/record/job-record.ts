@@ -43,7 +43,7 @@ export interface RecordedSchedule {
 export interface Decision {
   readonly kind: 'retry' | 'resolved';
   readonly time: number;
-  /** The token of the last execution at that moment, or 0. */
+  /** The token of the last execution at that moment, or 0. For a loop, it is the number of its executions. */
   readonly afterToken: number;
   readonly at: number;
 }

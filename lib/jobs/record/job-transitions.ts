@@ -230,6 +230,11 @@ export function delayed(
   return hasNotStarted ? withEntry(record, { ...entry, ...change }, now) : record;
 }
 
+/** An instance is starting the run for this entry. Its record of the start replaces the entry. */
+export function startAwaited(record: JobRecord, entry: UnstartedEntry, aliveUntil: number, now: number): JobRecord {
+  return merge(record, [{ times: [{ ...entry, aliveUntil, at: entry.at + 1 }] }], now);
+}
+
 /** A start that is due for this entry or request has not come. */
 export function blocked(
   record: JobRecord,

@@ -1,8 +1,9 @@
 import { RUN_LEASE_MS } from '../job-kind.js';
 import { findTime, type JobRecord } from './job-record.js';
 import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
+import { FURTHER_CALLS } from './record-merge.js';
 import { measured } from './run-durations.js';
-import { handoversOf, type CallEntry, type LoopEntry } from './time-entry.js';
+import { handoversOf, isFinalFailure, type CallEntry, type LoopEntry } from './time-entry.js';
 
 /** One execution of a loop. All instances that run it for the same tick share the number. */
 export interface LoopExecution {
@@ -53,6 +54,49 @@ export function loopHandedOver(record: JobRecord, { time, execution }: LoopExecu
 export function callEnded(record: JobRecord, loop: LoopExecution, call: CallResult, now: number): JobRecord {
   const entry = newEntry(record, loop.own, loop.time, now);
   return withEntry(record, { ...entry, ...call, type: 'call', executions: loop.execution }, now);
+}
+
+/** Returns the entries of the calls whose error was final. One entry can stand for several calls. */
+export function findFailedCalls({ times }: JobRecord, time: number): CallEntry[] {
+  return times.filter((entry) => entry.type === 'call').filter((call) => call.time === time && isFinalFailure(call));
+}
+
+/** Returns the final failure that stands for the call with this key. */
+export function findCoveringFailure(record: JobRecord, time: number, key: string | undefined): CallEntry | undefined {
+  const failures = findFailedCalls(record, time);
+  return failures.find((call) => call.key === key) ?? failures.find((call) => call.key === FURTHER_CALLS);
+}
+
+/** A retry has come to a failed call, and has not completed it. */
+export function failureRepeated(
+  record: JobRecord,
+  loop: LoopExecution,
+  key: string | undefined,
+  now: number,
+): JobRecord {
+  const failure = findCoveringFailure(record, loop.time, key);
+  return failure ? withEntry(record, { ...failure, executions: loop.execution }, now) : record;
+}
+
+/**
+ * A retry has come through the whole loop. A failure without a key ends only if each call has succeeded.
+ * @param completed says for each key of the loop whether all of its calls have succeeded
+ */
+export function failuresRetried(
+  record: JobRecord,
+  loop: LoopExecution,
+  completed: ReadonlyMap<string, boolean>,
+  now: number,
+): JobRecord {
+  const failures = findFailedCalls(record, loop.time);
+  const keys = failures.flatMap(({ key }) => (key === undefined || key === FURTHER_CALLS ? [] : key));
+  const isAllCompleted = completed.size > 0 && [...keys, ...completed.keys()].every((key) => completed.get(key));
+  return failures
+    .filter(({ key }) => isAllCompleted || (key !== undefined && completed.get(key)))
+    .reduce(
+      (current, { key, token }) => callEnded(current, loop, { state: 'done', key, token: token + 1 }, now),
+      record,
+    );
 }
 
 export function isLoopDone(record: JobRecord, { time, execution }: LoopExecution): boolean {

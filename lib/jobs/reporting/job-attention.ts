@@ -1,5 +1,6 @@
+import { JOB_KINDS } from '../job-kind.js';
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
-import { canRetry, hasCatchUp, latestEntry } from '../planning/incomplete-run.js';
+import { canRetry, hasCatchUp, hasUnreachedCalls, latestEntry } from '../planning/incomplete-run.js';
 import { isPaused, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
@@ -16,6 +17,13 @@ export interface Attention {
   /** Its owner wants each run completed, so its alerts are critical. */
   readonly hasCatchUp: boolean;
   readonly canRetry: boolean;
+  readonly isLoop: boolean;
+  /** The record of a loop has incomplete calls whose keys the history may lack. */
+  readonly hasUnnamedCalls: boolean;
+  /** A retry of a loop has not repeated the failures that are left. */
+  readonly hasUnreachedCalls: boolean;
+  /** Set if the job is one result of a key function, so that only instances with the same result have it. */
+  readonly keyResult: string | undefined;
   /** The age of the oldest run that has not ended, or 0. */
   readonly runningMs: number;
   /** The first time that the present pause has dropped, or the start of the pause if no instance has recorded that time. */
@@ -26,7 +34,7 @@ export type WatchedJob = JobStatus & Attention;
 
 export function toAttention(
   record: JobRecord,
-  { overdue, incomplete, paused }: JobStatus,
+  { overdue, incomplete, paused, runs }: JobStatus,
   hasJob: boolean,
   now: number,
 ): Attention {
@@ -39,12 +47,22 @@ export function toAttention(
   const healsItself =
     (frequent && !incomplete?.requested) || isRepeated || incomplete?.retry === 'delayed' || incomplete?.harmless;
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
+  const { isLoop } = JOB_KINDS[record.label.kind];
+  const openTime = Number(incomplete?.scheduledAt);
+  const isNamed = (key: string | undefined): boolean =>
+    runs.some((run) => key && run.key === key && run.result !== 'done' && Number(run.scheduledAt) === openTime);
   return {
     hasJob,
     isFrequent: frequent,
     needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff),
     hasCatchUp: hasCatchUp(record),
     canRetry: canRetry(record),
+    isLoop,
+    hasUnnamedCalls: record.times.some(
+      (entry) => entry.type === 'call' && entry.time === openTime && entry.state !== 'done' && !isNamed(entry.key),
+    ),
+    hasUnreachedCalls: hasUnreachedCalls(record, openTime),
+    keyResult: isLoop ? undefined : record.label.variant,
     runningMs: Math.max(0, now - (findRunningSince(record) ?? now)),
     droppedFrom: findDroppedFrom(record, now),
   };

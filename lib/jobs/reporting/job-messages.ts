@@ -2,6 +2,7 @@ import { formatTime } from '../../common/errors.js';
 import { formatCompactDuration } from '../../common/format-duration.js';
 import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
+import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { MOST_REQUESTS } from '../record/job-record.js';
@@ -52,12 +53,17 @@ const OBSTACLES = {
 };
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
-export function explainIncomplete({ incomplete, runs }: JobStatus): string {
+export function explainIncomplete(job: ReportedJob): string {
+  const { incomplete, runs, hasJob, keyResult, hasUnnamedCalls = false } = job;
   const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
   if (retry === 'delayed')
-    return 'it is delayed, because the lock store was unavailable. An instance keeps trying to start it.';
-  const cause = explainCause(runs, incomplete!) + describeOtherCalls(runs, incomplete!);
+    return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
+  const cause = explainCause(job, incomplete!) + describeOtherCalls(runs, incomplete!, hasUnnamedCalls);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
+  if (job.hasUnreachedCalls)
+    return `${cause} The retry has left out calls that the job does not make any more, or that an earlier release of nestjs-fenced-lock has made.`;
+  if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
+    return `${cause} ${describeKeyCondition(keyResult)}`;
   if (retry === 'catchUp' && result === 'failed')
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
   if (retry === 'catchUp' && otherSchedule)
@@ -82,10 +88,11 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (retry) return job.hasJob ? '' : ` ${removal}`;
   if (job.isFrequent && !job.overdue && !requested) return ' The job runs again within minutes.';
   const isOff = job.nextAt === undefined;
+  const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
   const action =
     resolveOnly || isOff
       ? `do the rest in another way, and run \`${command} --resolve\``
-      : `run \`${command} --retry\` to start it again from the beginning, or \`--resolve\` if nothing is left to do`;
+      : `run \`${command} --retry\` to ${effect}, or \`--resolve\` if nothing is left to do`;
   return ` Check what was done. Then ${action}.`;
 }
 
@@ -99,14 +106,14 @@ const MISS_CAUSES = {
   unavailable: 'the lock store was unavailable',
 };
 
-function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): string {
-  const { result, attempts, requested, resolveOnly, cause } = incomplete;
+function explainCause({ runs, isLoop }: ReportedJob, incomplete: IncompleteRun): string {
+  const { result, attempts, requested, cause } = incomplete;
   if (requested && attempts === 0) return 'an operator has asked for it.';
-  if (result === 'missed' && resolveOnly && attempts > 0)
+  if (result === 'missed' && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
   const { pod, pid, error, key } = findRun(runs, incomplete) ?? {};
   // A loop that throws between its calls has no run in the history.
-  if (result === 'failed' && resolveOnly && pod === undefined)
+  if (result === 'failed' && isLoop && pod === undefined)
     return 'it has failed, or the job that calls it has thrown before its last call. The log of the instances has the error.';
   const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
@@ -121,13 +128,20 @@ function explainCause(runs: readonly JobRun[], incomplete: IncompleteRun): strin
 }
 
 /** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */
-function describeOtherCalls(runs: readonly JobRun[], incomplete: IncompleteRun): string {
+function describeOtherCalls(runs: readonly JobRun[], incomplete: IncompleteRun, hasUnnamedCalls: boolean): string {
   const named = findRun(runs, incomplete)?.key;
   const calls = runs.filter(({ key, scheduledAt }) => key && Number(scheduledAt) === Number(incomplete.scheduledAt));
+  const successes = calls.filter(({ result }) => result === 'done');
+  // A later attempt may have completed a call, and the history may have dropped that success since.
+  const isUncertain = incomplete.attempts > 1 && successes.length >= MAX_LOG_ENTRIES;
+  const certain = isUncertain ? calls.slice(0, calls.indexOf(successes.at(-1)!) + 1) : calls;
   // The latest run comes first, and decides about its key.
-  const results = new Map(calls.toReversed().map(({ key, result }) => [key!, result]));
+  const results = new Map(certain.toReversed().map(({ key, result }) => [key!, result]));
   const keys = [...results].filter(([key, result]) => key !== named && result !== 'done').map(([key]) => quote(key));
-  return named === undefined || keys.length === 0 ? '' : ` These calls are not completed either: ${keys.join(', ')}.`;
+  const list = keys.length === 0 ? '' : ` These calls are not completed either: ${keys.join(', ')}.`;
+  const isCut = hasUnnamedCalls || isUncertain || calls.length - successes.length >= MAX_LOG_ENTRIES;
+  if (!isCut || (named === undefined && keys.length === 0)) return list;
+  return `${list} More calls can be incomplete, because the history keeps only the last ${MAX_LOG_ENTRIES} of each result, and none that was skipped.`;
 }
 
 /** The history may lack the run. */
@@ -200,7 +214,8 @@ function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: b
 }
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
-export function describeEarlierRun({ name, runs }: JobStatus, incomplete: IncompleteRun, flags: string): string {
+export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, flags: string): string {
+  const { name, runs } = job;
   const { scheduledAt, retry, result, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
@@ -211,8 +226,8 @@ export function describeEarlierRun({ name, runs }: JobStatus, incomplete: Incomp
   const cause =
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
-      : `The reason: ${explainCause(runs, incomplete)}`;
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause} It does not start again, because a later scheduled time has come. ${advice}`;
+      : `The reason: ${explainCause(job, incomplete)}`;
+  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(runs, incomplete, false)} It does not start again, because a later scheduled time has come. ${advice}`;
 }
 
 /** Follows `describeEarlierRun` if that run stands for several. */
@@ -296,5 +311,14 @@ export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, 
   );
 }
 
-export const RETRY_REMEDY =
-  'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated. Do the work in another way, and mark the run as resolved.';
+export function describeRefusedRetry({ isLoop }: Attention): string {
+  const rule = isLoop
+    ? 'a loop can be repeated only for its latest scheduled time, and within the `catchUp` that it had then. Otherwise, the marks of its completed calls may have expired.'
+    : 'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated.';
+  return `${rule} Do the work in another way, and mark the run as resolved.`;
+}
+
+/** Each result of a key function is a job of its own, and no instance returns an earlier date again. */
+export function describeKeyCondition(keyResult: string): string {
+  return `It can start again only on an instance whose key function still returns ${quote(keyResult)}. If that key contains a date that has passed, call the method yourself with the scheduled time, and forget this job.`;
+}

@@ -3,7 +3,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import type { Job, SchedulerScope } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import { Loop, type SharedByLoops } from './loop.js';
-import type { RunContext } from './run-steps.js';
+import { isFromMonitor, type RunContext } from './run-steps.js';
 
 /** The loops of this instance. A cron job has one for each method with `oncePerTick` that it calls. */
 export class Loops {
@@ -26,12 +26,12 @@ export class Loops {
   }
 
   /**
-   * Returns the loop for a call. Undefined if `catchUp` repeats the cron job for another method, and this one is outside
-   * of its own window, so that its marks may be gone.
+   * Returns the loop for a call. Undefined if the cron job is repeated for another method, and this method is outside
+   * of its own `catchUp`, so that its marks may be gone.
    */
   join(job: Job, scope: SchedulerScope): Loop | undefined {
     const { time, repeat } = scope.tick;
-    const isForOther = repeat?.reason === 'catchUp' && repeat.loop?.recordId !== recordIdOf(job);
+    const isForOther = isFromMonitor(scope.tick) && repeat?.loop?.recordId !== recordIdOf(job);
     const isInWindow = this.jobs.history.now < time! + (job.catchUpMs ?? -Infinity);
     return isForOther && !isInWindow ? undefined : this.#loopOf(job, scope);
   }

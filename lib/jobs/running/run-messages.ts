@@ -76,6 +76,10 @@ export function describeInterruptedCall(name: string, key: string, time: number)
   );
 }
 
+export function describeUnreadRecord(name: string): string {
+  return `${name} has started although the lock store has not returned the state of the job. So this instance can have missed a recent pause. Check the health of the store.`;
+}
+
 export function describeMissingPromise(name: string): string {
   return (
     `The scheduled job that calls ${name} does not wait for these calls. So it counts as done too early, and after a crash or an error, its remaining calls are neither reported nor caught up. ` +

@@ -1,4 +1,5 @@
 import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
+import { pause, waitAtMost } from '../../common/promises.js';
 import type { LogArchive, SharedLogs } from '../../stores/support/shared-logs.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { JobContext } from '../job.js';
@@ -17,8 +18,11 @@ import {
   type RecordedRun,
 } from './job-events.js';
 
-/** How long a run waits for each read or write of its record. It also runs while nothing can be recorded. */
+/** How long a run waits for a request that decides nothing. A job also runs while nothing can be recorded. */
 export const LONGEST_REQUEST_MS = 500;
+/** How long a run waits for a request that a decision depends on. A slow store answers within this time. */
+const PATIENCE_MS = 10_000;
+const READ_AGAIN_MS = 250;
 const DAY_MS = 86_400_000;
 /** How long an overdue job is reported, for example if it was removed from the application. */
 export const KEEP_OVERDUE_MS = 30 * DAY_MS;
@@ -40,6 +44,8 @@ export class JobHistory {
   readonly #copies = new Map<string, readonly string[]>();
   #pausedUntil = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
+  /** These requests have had no answer within `PATIENCE_MS`. Until one has, they must not hold up each run for so long. */
+  readonly #unanswered = new Set<'read' | 'write'>();
 
   constructor(private readonly context: JobContext) {}
 
@@ -75,6 +81,39 @@ export class JobHistory {
     );
     this.context.shutdown.waitFor(written);
     return written;
+  }
+
+  /** Waits for a read before a run, and repeats it after an error. Returns whether it has succeeded. Never rejects. */
+  async awaitRead(read: () => Promise<unknown>): Promise<boolean> {
+    const { runtime, shutdown } = this.context;
+    let [isRead, isAwaited] = [false, true];
+    const readUntilAnswered = async (): Promise<void> => {
+      while (isAwaited && !this.isPaused) {
+        try {
+          await read();
+          isRead = true;
+          return;
+        } catch (error) {
+          this.#pauseIfPermanent(error);
+          if (this.isPaused || shutdown.hasStarted) return;
+        }
+        await pause(runtime, READ_AGAIN_MS);
+      }
+    };
+    await this.#await(
+      'read',
+      readUntilAnswered().then(() => isRead),
+    );
+    isAwaited = false;
+    return isRead;
+  }
+
+  /** Waits for a write of `inBackground` that other instances must see before the key is free. Never rejects. */
+  awaitWrite(written: Promise<unknown>): Promise<void> {
+    return this.#await(
+      'write',
+      written.then(() => true),
+    );
   }
 
   /** @throws LockUnavailableError, as do the other methods that wait for the store */
@@ -145,6 +184,16 @@ export class JobHistory {
 
   get #archive(): LogArchive | undefined {
     return this.context.store.logArchive;
+  }
+
+  async #await(kind: 'read' | 'write', answer: Promise<boolean>): Promise<void> {
+    let isAnswered = false;
+    const noted = answer.then((hasSucceeded) => {
+      isAnswered = hasSucceeded;
+      if (hasSucceeded) this.#unanswered.delete(kind);
+    });
+    await waitAtMost(this.context.runtime, this.#unanswered.has(kind) ? LONGEST_REQUEST_MS : PATIENCE_MS, noted);
+    if (!isAnswered) this.#unanswered.add(kind);
   }
 
   #writeCopy(log: string, copy: string, keepForMs: number): Promise<void> {

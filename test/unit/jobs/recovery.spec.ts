@@ -300,7 +300,7 @@ describe('A schedule from the configuration', () => {
     await startLoop({ retryErrors: (error) => error instanceof RangeError }, { goesOn: true });
     await pass(600_000);
     expect(['0a', '0b', '0c'].map((run) => starts.filter((each) => each === run).length)).toEqual([1, 3, 1]);
-    expect(await incomplete()).toEqual([expect.objectContaining({ result: 'failed', resolveOnly: true })]);
+    expect(await incomplete()).toEqual([{ scheduledAt: DUE, result: 'failed', attempts: 1 }]);
   });
 
   it('catches up all times, and calls no method without `catchUp` for them', async () => {

@@ -249,7 +249,7 @@ describe('A @Cron method with a lock', () => {
     await pass(50_000);
   });
 
-  it('is reported once by each instance if its process froze', async () => {
+  it('is reported once by each other instance if its process froze', async () => {
     let isFrozen = true;
     class Jobs {
       @Cron('*/10 * * * * *')
@@ -273,7 +273,7 @@ describe('A @Cron method with a lock', () => {
     await pass(35_000);
     expect(runs).toEqual(['run 0', 'run 10', 'run 20', 'run 30']);
     const report = /^warn No run of Jobs\.run .* is completed for 2030-01-01 00:00:00 UTC: it was interrupted on /;
-    expect(lines.filter((line) => line.includes('completed'))).toEqual(Array(3).fill(expect.stringMatching(report)));
+    expect(lines.filter((line) => line.includes('completed'))).toEqual(Array(2).fill(expect.stringMatching(report)));
     await pass(60_000);
   });
 

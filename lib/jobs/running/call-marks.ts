@@ -1,0 +1,45 @@
+import { LONGEST_MS } from '../../common/duration.js';
+import { markName } from '../job-identity.js';
+import type { Job } from '../job.js';
+import { markOwnersOf } from '../storage/compatibility.js';
+
+/** The names of the marks that one call of a loop can leave under its key. */
+export interface CallMarks {
+  /** Both a success and a final error leave these. Earlier releases read them too. */
+  readonly ended: readonly string[];
+  /** Without `catchUp`: the call has started, so it must not start again. */
+  readonly start: string;
+  /** The call has ended in this execution of the loop. An error that `catchUp` repeats leaves only this mark. */
+  readonly attempt: string;
+  /** With `catchUp`, these two tell a retry how the call has ended. A call of an earlier release has neither. */
+  readonly success: string;
+  readonly failure: string;
+}
+
+/** Identifies a call among those with its first key. */
+export interface CallName {
+  /** Identifies the job with the keys of the call. */
+  readonly id: string;
+  readonly time: number;
+  /** Counts the calls with these keys in one execution, from 1. A second call is other work. */
+  readonly count: number;
+  readonly execution: number;
+}
+
+export function toCallMarks(job: Job, { id, time, count, execution }: CallName): CallMarks {
+  const ended = markOwnersOf(job, id, []).map((name) => markName(name, time) + (count > 1 ? `, call ${count}` : ''));
+  const call = ended.at(-1)!;
+  return {
+    ended,
+    start: `start of ${call}`,
+    attempt: `${call}, attempt ${execution}`,
+    success: `success of ${call}`,
+    failure: `failure of ${call}`,
+  };
+}
+
+/** Only its mark keeps a completed call from running again, for as long as `catchUp` can repeat the loop. */
+export function callMemoryOf({ catchUpMs = 0, catchUpRules }: Job, periodMs: number): number {
+  if (!catchUpRules) return 0;
+  return Math.min(2 * Math.max(periodMs, catchUpRules.isForAllTimes ? catchUpMs : 0), LONGEST_MS);
+}
