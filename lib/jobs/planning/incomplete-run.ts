@@ -216,8 +216,9 @@ export function hasUnreachedCalls(record: JobRecord, time: number): boolean {
   const loop = findTime(record, time);
   if (decision?.kind !== 'retry' || decision.time !== time || loop?.type !== 'loop') return false;
   const open = times.filter((entry) => entry.time === time && entry.state !== 'done');
-  const isRetried = ({ executions }: TimeEntry): boolean => executions > decision.afterToken;
-  return isRetried(loop) && open.length > 0 && !open.some(isRetried);
+  // If `catchUp` has followed an interrupted retry, that execution has not repeated any failure.
+  const retry = decision.afterToken + 1;
+  return loop.executions === retry && open.length > 0 && open.every(({ executions }) => executions < retry);
 }
 
 function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {

@@ -236,13 +236,13 @@ describe('Different work has its own state', () => {
     it('and as separate jobs with the names that the warning asks for', async () => {
       const regions = [await startRegion('eu'), await startRegion('us')];
       await passUntil(hour(2), 60_000);
-      expect(linesWith('give each its own `name`')).not.toEqual([]);
+      expect(linesWith('give @Cron a different `name`')).not.toEqual([]);
       for (const { stop } of regions) await stop();
       world.lines = [];
       await startRegion('eu', { name: 'eu' });
       await startRegion('us', { name: 'us' });
       await passUntil(hour(4), 120_000);
-      expect([starts.length, linesWith('give each its own `name`')]).toEqual([10, []]);
+      expect([starts.length, linesWith('give @Cron a different `name`')]).toEqual([10, []]);
       const [shared] = (await world.operator.jobs()).filter(({ overdue }) => overdue);
       await world.operator.forgetJob(shared!.name);
       expect(await problems()).toEqual([

@@ -81,7 +81,7 @@ describe('A retry of a loop', () => {
     tenants.hanging.clear();
     await startLoop();
     await pass(45_000);
-    expect(await incomplete()).toMatchObject({ result: 'failed' });
+    expect(await command()).toContain('--retry` to repeat the unfinished calls');
     await retry();
     expect([tenants.done.toSorted(), await incomplete()]).toEqual([range(10), undefined]);
   });
