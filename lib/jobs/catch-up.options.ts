@@ -20,7 +20,7 @@ export interface CatchUpOptions {
   readonly times?: 'latest' | 'all';
 }
 
-/** What the long form adds to the window. */
+/** The rules that only the long form has. */
 export interface CatchUpRules {
   readonly attempts: number;
   readonly retriesError: ((error: unknown) => unknown) | undefined;
@@ -33,7 +33,7 @@ export interface CatchUp {
   readonly catchUpRules?: CatchUpRules | undefined;
 }
 
-/** A job that ends its process would otherwise end one instance after the other. */
+/** Without a limit, a job that crashes its process would crash one instance after the other. */
 export const DEFAULT_ATTEMPTS = 3;
 const MOST_ATTEMPTS = 100;
 const SHORTEST_WINDOW_MS = 1000;

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import type { JobKind } from './job-kind.js';
 
-/** What the code of an application says about a job. */
+/** A job as the code of an application declares it. */
 export interface JobDescription {
   /** The class and the method. */
   readonly method: string;
@@ -72,7 +72,7 @@ export function holderOf({ pod, pid }: { readonly pod: string; readonly pid: num
 
 const LONGEST_VARIANT = 60;
 
-/** Returns a key or a name in a length for which each event has room. */
+/** Shortens a key or a name, so that it fits into each event. */
 export function toVariant(text: string): string {
   return text.length <= LONGEST_VARIANT ? text : `${text.slice(0, LONGEST_VARIANT - 13)}…${shortHash(text)}`;
 }

@@ -1,4 +1,4 @@
-/** What a kind of job promises. */
+/** The guarantees of a kind of job. */
 interface KindTraits {
   /** All instances have the same scheduled times, so a time without a run is missed. */
   readonly hasCommonTimes: boolean;
@@ -30,5 +30,5 @@ export function isJobKind(value: unknown): value is JobKind {
   return typeof value === 'string' && Object.hasOwn(JOB_KINDS, value);
 }
 
-/** Code without a lock, such as a loop, has nothing that would show its crash. So it renews its entry within this time. */
+/** Code without a lock, such as a loop, renews its entry within this time. If it does not, it counts as crashed. */
 export const RUN_LEASE_MS = 30_000;

@@ -1,6 +1,6 @@
 /** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
 export const OVERDUE_GRACE_MS = 60_000;
-/** Until then, an instance that still runs a job may be one that the deployment is about to replace. */
+/** For this long after a deployment begins, instances of the previous version can still run a job. */
 export const LONGEST_DEPLOYMENT_MS = 900_000;
 
 /** If the next run of a job follows within this time, a run that is not completed needs no person. */

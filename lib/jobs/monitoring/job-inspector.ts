@@ -32,7 +32,7 @@ const LONGEST_DOUBT_MS = 60_000;
 /** A timer can start a run slightly early, and clocks differ a little. */
 const EARLY_START_MS = 1000;
 
-/** Adds the facts that no run could record: that its lock is gone, that its mark exists, or that its time has passed. */
+/** Adds the facts that a run could not record itself: its lock is gone, its mark exists, or its time has passed. */
 export class JobInspector {
   /** The first and the last of successive reads that have failed, on the monotonic clock. */
   readonly #failures = new Map<'key' | 'mark', { readonly since: number; readonly at: number }>();

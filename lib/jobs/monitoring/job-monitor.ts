@@ -54,7 +54,7 @@ interface Agenda {
   /** When to read the record, the history and the marks. */
   inspectAt: number;
   running: readonly Holding[];
-  /** What the last inspection has found. */
+  /** The incomplete run that the last inspection has found. */
   incomplete: Plan['incomplete'];
   registeredAt: number | undefined;
   scheduler: string | undefined;
@@ -106,7 +106,7 @@ export class JobMonitor implements RunObserver {
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
     if (plan.start) this.check(label, RELEASE_MS);
-    // A tick has seen the end of a pause, which the history must show before the record forgets it.
+    // A tick has noticed the end of a pause. Write that to the history before a new pause replaces it in the record.
     if (job.record.pause && job.record.schedules[0]?.since !== this.#agendaOf(job.id).registeredAt) this.check(label);
     this.#follow(job, plan);
   }
@@ -248,11 +248,11 @@ export class JobMonitor implements RunObserver {
     await inSlices(planned, (slice) => Promise.all(slice.map(act)));
   }
 
-  /** Writes what the inspection has found, and what the store has lost. */
+  /** Writes the results of the inspection, and restores any facts that the store has lost. */
   async #store(own: OwnJob, { id, record }: KnownJob, { events, status }: ListedJob, plan: Plan): Promise<void> {
     const { history, records, ownJobs } = this.jobs;
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
-    // Nobody may read the log of a script.
+    // A script must not settle these times, because its warnings about them may never be read.
     if (plan.earlier.length > 0 && ownJobs.host!.isReady()) {
       records.change(own.job, (current, now) => withAbandonedRun(current, plan.earlierEntries, own.schedule, now));
       records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
@@ -286,7 +286,7 @@ export class JobMonitor implements RunObserver {
     if (await this.#starter.act(job, plan)) this.check(job.record.label, 0);
   }
 
-  /** A record says nothing about the time after it was read. */
+  /** Plans for the time at which the record was read, because the record has no later facts. */
   #plan({ id, readAt }: KnownJob, record: JobRecord): Plan {
     const own = this.jobs.ownJobs.find(id);
     const active = own?.switch?.isOn

@@ -26,7 +26,7 @@ export interface ListedJob extends JobState {
   readonly attention: Attention;
 }
 
-/** All jobs as operators see them, and their decisions. Methods that wait for the store throw `LockUnavailableError`. */
+/** Lists all jobs for operators, and records their decisions. Methods that wait for the store throw `LockUnavailableError`. */
 export class JobOverview {
   #states = new Map<string, JobState>();
   /** Sorted by the names. */
@@ -196,7 +196,7 @@ function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
   return new LockOptionsError('retry of job', status.name, describeRefusedRetry(attention));
 }
 
-/** Whether a loop has another name now: another cron job with its schedule has first appeared at its next time. */
+/** Whether the cron job of a loop was renamed: a new one with the same schedule has run at the next time of the old one. */
 function hasSuccessor({ label, schedules: [current], times }: JobRecord, others: readonly JobRecord[]): boolean {
   const { text, nextAt = Infinity } = current!;
   if (!JOB_KINDS[label.kind].isLoop || times.some(({ time, executions }) => executions > 0 && time >= nextAt))

@@ -7,14 +7,14 @@ import { recordIdOf, type Obstacle } from '../record/job-record.js';
 import { blocked } from '../record/job-transitions.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
 
-/** Another instance starts a run within 5 s, if the one whose attempt hangs can't. */
+/** If the last attempt hangs on this instance, another instance usually starts the run within 5 s. */
 const HANGING_PATIENCE_MS = 10_000;
-/** This is longer than any start waits for a reason of its own, such as another schedule. */
+/** This exceeds each normal delay of a start, such as the wait for another schedule. */
 const PATIENCE_MS = 120_000;
 
 /** Starts the executions that the planner asks for, and records it if a start that is due does not come. */
 export class JobStarter {
-  /** For each job, the start that is due, and since when on the monotonic clock nothing has explained its delay. */
+  /** For each job, the start that is due, and the monotonic time since which it has been late without a known reason. */
   readonly #waits = new Map<string, { readonly start: string; readonly since: number }>();
 
   constructor(

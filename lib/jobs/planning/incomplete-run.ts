@@ -29,9 +29,8 @@ export interface IncompleteRun {
    */
   readonly cause?: 'absent' | 'busy' | 'unavailable';
   /**
-   * Set if the job has had two schedules that can each do the work of this period: the time has had no run, and another
-   * schedule is in charge, or the run was one of another schedule. It is the expression of that other schedule, followed
-   * by the time zone if that differs.
+   * The expression of another schedule that can also do the work of this period, followed by its time zone if that
+   * differs. Set if the run belonged to that schedule, or if the time has had no run and that schedule is in charge.
    */
   readonly otherSchedule?: string;
   /** How often the job has started for this time. */
@@ -73,7 +72,7 @@ export function owedEntries(record: JobRecord, now: number): TimeEntry[] {
   return record.times.filter((entry) => entry.executions > 0 || isOwed(entry));
 }
 
-/** Returns the entry that says most about a time: one that still runs, otherwise the worst problem. */
+/** Returns the entry that decides the state of a time: a running one, or else the one with the worst problem. */
 export function decidingEntry(entries: readonly TimeEntry[], time: number): TimeEntry {
   const rank = ({ state, type }: TimeEntry): number => {
     if (state === 'done') return -1;
@@ -82,7 +81,7 @@ export function decidingEntry(entries: readonly TimeEntry[], time: number): Time
   return entries.filter((entry) => entry.time === time).reduce((one, other) => (rank(other) > rank(one) ? other : one));
 }
 
-/** A time in the future comes from a clock that is ahead. It counts only if it has a problem and hides none. */
+/** A time in the future comes from a clock that is ahead. It is returned only if it has a problem and the present time has none. */
 export function latestEntry(record: JobRecord, now: number): TimeEntry | undefined {
   const entries = owedEntries(record, now);
   const [present, last] = [entries.findLast(({ time }) => time <= now), entries.at(-1)].map(
@@ -151,7 +150,7 @@ export function lastExecutionOf(record: JobRecord, entry: TimeEntry): number {
   return JOB_KINDS[record.label.kind].isLoop ? (findTime(record, entry.time) ?? entry).executions : tokenOf(entry);
 }
 
-/** Returns why a start for this entry or request does not come, if an instance has found that out. */
+/** Returns the reason that an instance has recorded for why this entry or request does not start. */
 export function findObstacle(
   { obstacle }: JobRecord,
   { time, at }: Pick<TimeEntry, 'time' | 'at'>,
@@ -178,7 +177,7 @@ function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean
   return isDelayed || now >= (entry.aliveUntil ?? 0);
 }
 
-/** A start that does not come is not promised any more. */
+/** Returns the obstacle in place of the promise of a retry, if an instance has recorded one. */
 function toOutlook(
   record: JobRecord,
   owed: Pick<TimeEntry, 'time' | 'at'>,

@@ -42,7 +42,7 @@ export const URGENT_CHECK_MS = 3000;
 export const WATCH_MS = 2000;
 /** Within this time, each running instance has read all jobs and stored what it has found. */
 export const CHECK_ROUND_MS = IDLE_CHECK_MS + 2 * URGENT_CHECK_MS;
-/** A retry of a resolved run is noticed within seconds for so long after that decision, and before the next scheduled time. */
+/** Instances check a resolved run for a retry every few seconds, for this long after the decision and before the next time. */
 const RECONSIDER_MS = 900_000;
 
 /** A job whose scheduler runs on this instance. */
@@ -61,7 +61,7 @@ export type Holding = Pick<MethodEntry, 'token' | 'key' | 'holder' | 'at'>;
 export interface Plan {
   /** The execution that this instance can start. */
   readonly start: TimedTick | undefined;
-  /** The entry or the request whose start is due on any instance. A person is told if that start does not come. */
+  /** The entry or the request whose start is due on any instance. If it does not start, that is reported. */
   readonly due: Pick<TimeEntry, 'time' | 'at'> | undefined;
   /** The problem of the latest scheduled time. */
   readonly incomplete: IncompleteRun | undefined;
@@ -90,7 +90,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
-    // A tick has found no way to start, but another instance still can.
+    // One instance could not start the run, but another one still can until the grace period ends.
     ...record.times.map(({ time, executions }) => (executions === 0 ? time + START_GRACE_MS : Infinity)),
     active && !isPaused(record) && (next || request || (latest && awaitsOperator(record, latest, now)))
       ? now + URGENT_CHECK_MS
@@ -205,7 +205,7 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   const loop = JOB_KINDS[record.label.kind].isLoop
     ? { recordId: recordIdOf(record.label), execution: lastExecutionOf(record, entry) + 1 }
     : undefined;
-  // A request can be for a run of an earlier schedule, whose next time says nothing.
+  // A request can be for a run of an earlier schedule, so the next time of the current one does not limit it.
   if (reason === 'requested' && !loop) return { time, nextTime, schedule, repeat: { reason, afterToken } };
   // After a pause, the time can still be the latest one, although the marks of its calls have expired.
   if (reason === 'requested')
@@ -230,7 +230,7 @@ function awaitsOtherSchedule(record: JobRecord, now: number): boolean {
   return findOtherInCharge(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
 }
 
-/** Only a time with a run settles earlier ones, because a time without one can be that of a canary that has left. */
+/** Only a time with a run settles earlier times, because a time without a run can belong to a removed canary. */
 function findSettledTime(entries: readonly TimeEntry[], now: number): number {
   const past = entries.filter(({ time }) => time <= now);
   const lastStart = past.findLast(({ executions }) => executions > 0);

@@ -3,7 +3,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
- * The record says what a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
+ * The record lists the runs that a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
  * and readers merge all copies. The merge gives the same result in any order, so it also combines the nodes of a quorum,
  * the history of an earlier release, and what an instance knows after the store has gone back to a snapshot.
  *
@@ -32,7 +32,7 @@ export interface RecordedSchedule {
   readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
-  /** When an instance has had it again, after another schedule had replaced it. Earlier times are only reported. */
+  /** When it came back after another schedule had replaced it. Earlier times are only reported. */
   readonly returnedAt?: number | undefined;
   /** Each instance counts an interval from its own start, so its times are not those of other instances. */
   readonly isInterval?: boolean | undefined;
@@ -89,7 +89,7 @@ export interface RequestedRun {
 
 export const OBSTACLE_REASONS = ['hanging', 'unknown'] as const;
 
-/** An instance has found that a run does not start again, although it should. Any later entry of its time ends that. */
+/** An instance has found that a run does not start again, although it should. A later entry for that time clears it. */
 export interface Obstacle {
   readonly at: number;
   readonly time: number;
@@ -114,7 +114,7 @@ export interface JobRecord {
   readonly times: readonly TimeEntry[];
   /** All earlier times are completed or reported. */
   readonly settledBefore: number;
-  /** Earlier facts don't count any more. */
+  /** When an operator removed the job. Earlier facts are ignored. */
   readonly forgottenAt: number;
   readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
   /** Not a part of `success`, which earlier releases replace with their own copy. */
@@ -173,7 +173,7 @@ export function isInPause(record: JobRecord, time: number): boolean {
   return pausesOf(record).some(({ since, until = Infinity }) => since <= time && time < until);
 }
 
-/** Whether the times of this schedule say nothing: the job is paused, or no instance has seen the end of the pause. */
+/** Whether the times of this schedule are not owed: the job is paused, or no instance has seen the end of the pause. */
 export function isSuspended(record: JobRecord, schedule: RecordedSchedule): boolean {
   return findSuspensions(record, schedule).length > 0;
 }

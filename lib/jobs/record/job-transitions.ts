@@ -47,7 +47,7 @@ export type Transition = (record: JobRecord, now: number) => JobRecord;
 
 type CauseOf = (time: number) => MissCause | undefined;
 
-/** A job as one instance has it. */
+/** A job with its schedule on one instance. */
 export interface ScheduledJob {
   readonly job: Job;
   readonly schedule: JobSchedule;
@@ -87,13 +87,13 @@ export function presumed(record: JobRecord, now: number): JobRecord {
   const [current, ...others] = record.schedules;
   if (current?.nextAt === undefined || !hasCommonTimes(record, current) || isSuspended(record, current)) return record;
   const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
-  // Until a run decides between two schedules, either of them can be that of a canary that has left.
+  // Until one of two schedules has had a run, either of them can belong to a removed canary.
   const undecided = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
   if (![current, ...undecided].every(isDue)) return record;
   return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, () => 'absent') }], now);
 }
 
-/** What an instance knows when it holds the key of a job. */
+/** An execution that holds the key of a job. */
 export interface Execution {
   readonly time: number;
   readonly token: number;
@@ -162,7 +162,7 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   return withEntry(confirmed(before, own, now, schedule), entry, now);
 }
 
-/** A shutdown has begun during the execution. If it does not end in time, that is not the fault of the job. */
+/** A shutdown has begun during the execution. If it does not end in time, it uses no attempt of `catchUp`. */
 export function handedOver<Entry extends MethodEntry | LoopEntry>(entry: Entry): Entry {
   return { ...entry, handovers: entry.handovers + 1, at: entry.at + 1 };
 }
@@ -235,7 +235,7 @@ export function startAwaited(record: JobRecord, entry: UnstartedEntry, aliveUnti
   return merge(record, [{ times: [{ ...entry, aliveUntil, at: entry.at + 1 }] }], now);
 }
 
-/** A start that is due for this entry or request has not come. */
+/** Records that this entry or request is due, but has not started. */
 export function blocked(
   record: JobRecord,
   { time, at }: Pick<TimeEntry, 'time' | 'at'>,
@@ -262,7 +262,7 @@ export function resumed(record: JobRecord, now: number): JobRecord {
   return merge(record, [{ pause: { ...record.pause!, at: nextStamp(record, now), until: now } }], now);
 }
 
-/** The incomplete times before this one are reported. */
+/** Records that all incomplete runs before `settledBefore` have been reported. */
 export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
   return merge(record, [{ settledBefore }], now);
 }
@@ -272,7 +272,7 @@ export function forgotten(record: JobRecord, now: number): JobRecord {
   return merge(record, [{ forgottenAt }], now);
 }
 
-/** The store has lost the record. That is a new registration, so what the instance knows is only reported. */
+/** The store has lost the record, so the job counts as new. The owed times in memory are reported, but not caught up. */
 export function emptied(record: JobRecord): JobRecord {
   return {
     ...record,
@@ -360,7 +360,7 @@ function withPassedTimes(
   return withMisses(current, own, until, now, causeOf);
 }
 
-/** The first and the last time stand for all. A backlog that is too long also needs the two times at its limit. */
+/** Records only the first and the last missed time. If a backlog is too long, also records the two times at its limit. */
 function withMisses(record: JobRecord, own: ScheduledJob, until: number, now: number, causeOf?: CauseOf): JobRecord {
   const stored = findSchedule(record, own);
   const { timeAfter } = own.schedule;
@@ -438,7 +438,7 @@ function toMissedEntries(
     });
 }
 
-/** The next runs may take as long as the last one. */
+/** Returns when the job is overdue: two periods from now, plus the grace period and the duration of the last run. */
 function overdueTime({ timeAfter }: JobSchedule, now: number, durationMs: number): number | undefined {
   return timeAfter && timeAfter(timeAfter(now)) + OVERDUE_GRACE_MS + durationMs;
 }

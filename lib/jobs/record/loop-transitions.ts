@@ -24,7 +24,7 @@ export function loopRenewed(record: JobRecord, loop: LoopExecution, recentMs: nu
   return started(record, loop.own, entry, now);
 }
 
-/** The promise of the loop has settled. One instance that has come through the whole loop makes its time done. */
+/** The promise of the loop has settled. The time is done as soon as one instance has completed the whole loop. */
 export function loopEnded(
   record: JobRecord,
   loop: LoopExecution,
@@ -38,7 +38,7 @@ export function loopEnded(
   return state === 'done' ? measured(next, Math.max(0, now - entry.startedAt!), now) : next;
 }
 
-/** This instance has got none of its keys. Only a call reveals the schedule, so the record may not know the time yet. */
+/** All calls of this instance were refused. Only a call reveals the schedule, so the record may not know the time yet. */
 export function loopMissed(record: JobRecord, { own, time }: LoopExecution, now: number): JobRecord {
   return findTime(record, time) ? record : started(record, own, newEntry(record, own, time, now), now);
 }

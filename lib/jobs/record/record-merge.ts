@@ -17,7 +17,7 @@ const MOST_PAST_TIMES = 5;
 const MOST_PAST_TIMES_WITH_BACKLOG = 12;
 const MOST_FUTURE_TIMES = 3;
 const MOST_CALLS = 5;
-/** So many runs with different keys for one scheduled time are reported and repeated separately. */
+/** The most runs with different keys for one scheduled time that are reported and repeated separately. */
 const MOST_KEYS = 5;
 /** Stands for the calls for which the record has no room. */
 export const FURTHER_CALLS = '…';
@@ -139,7 +139,7 @@ function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
   });
 }
 
-/** Another execution of a loop makes its calls again, except those that have failed for good. */
+/** Drops the calls of earlier executions of a loop, because a new execution repeats them. Final failures stay. */
 function withoutRepeatedCalls(record: JobRecord): TimeEntry[] {
   return record.times.filter(
     (entry) =>
@@ -160,7 +160,7 @@ function withFewCalls(entries: readonly TimeEntry[]): TimeEntry[] {
   });
 }
 
-/** Compares the numbers in turn. All instances must also agree about a tie. */
+/** Returns the item with the highest rank, compared number by number. All instances break a tie in the same way. */
 function highest<T extends object>(items: readonly T[], rankOf: (item: T) => readonly number[]): T | undefined {
   const ranked = items.map((item) => ({ item, rank: rankOf(item) }));
   const compare = (one: (typeof ranked)[number], other: typeof one): number => {
@@ -170,7 +170,7 @@ function highest<T extends object>(items: readonly T[], rankOf: (item: T) => rea
   return ranked.length === 0 ? undefined : ranked.reduce((best, each) => (compare(each, best) > 0 ? each : best)).item;
 }
 
-/** Any order will do, if it does not depend on the order of the fields. */
+/** Gives an arbitrary order that does not depend on the order of the fields. */
 function compareFields(one: object, other: object): number {
   const differing = [...Object.keys(one), ...Object.keys(other)].filter(
     (name) => Reflect.get(one, name) !== Reflect.get(other, name),

@@ -54,7 +54,7 @@ export function describeDifference(other: ScheduleName, own: ScheduleName): stri
 
 /**
  * Returns the other schedules that go off together with this one, so that none owes a time of those days if it returns.
- * A schedule that was not on can be that of a console with other settings, and says nothing about them.
+ * If this schedule was not on, it may belong to a console with other settings, so the others stay on.
  */
 export function findOffSchedules(record: JobRecord, own: ScheduleName, now: number): RecordedSchedule[] {
   const switchedOn = record.schedules.filter(isOn);

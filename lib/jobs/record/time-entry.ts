@@ -6,7 +6,7 @@ export type EndState = 'lost' | 'done' | 'failed';
 export const MISS_CAUSES = ['absent', 'busy', 'unavailable'] as const;
 export type MissCause = (typeof MISS_CAUSES)[number];
 
-/** What each entry says about its scheduled time. */
+/** The fields that all entries have. */
 export interface EntryBase {
   /** The scheduled time. For an interval, it is the start of the run. */
   readonly time: number;
@@ -57,7 +57,7 @@ export interface MethodEntry extends ExecutionBase {
   readonly firstKey?: string | undefined;
   /** Identifies the process of a running execution. */
   readonly holder?: string | undefined;
-  /** An execution has failed and left the marks of this time, so they say nothing about later executions. */
+  /** An execution has failed and left the marks of this time, so the marks don't show whether a later execution has succeeded. */
   readonly hasFailed?: boolean | undefined;
 }
 

@@ -6,7 +6,7 @@ import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { overdueTimeOf, type JobStatus } from './job-status.js';
 
-/** What the problem of a job means for its operators, as far as one instance can tell. */
+/** The facts that decide the alerts and the advice for a job, as one instance knows them. */
 export interface Attention {
   /** The scheduler of this instance runs the job. */
   readonly hasJob: boolean;
@@ -41,7 +41,7 @@ export function toAttention(
   const latest = latestEntry(record, now);
   const [time, retryAt = 0] = [latest?.time ?? now, latest && retryTimeOf(latest)];
   const frequent = runsAgainSoon(record, time);
-  // An instance without the job knows only that another one has just planned the next execution.
+  // An instance without the job relies on a repeat only shortly after another instance has planned it.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
   // No later run replaces one that an operator has asked for.
   const healsItself =

@@ -9,7 +9,7 @@ import { MOST_REQUESTS } from '../record/job-record.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
 
-/* What operators read about jobs, in the log, on the command line and on the dashboard. */
+/* The reports about jobs in the log, on the command line and on the dashboard. */
 
 const CLI = 'npx nestjs-fenced-lock';
 const COMMAND = `${CLI} jobs`;
@@ -38,7 +38,7 @@ export function describeHangingRun({ name, hanging, runs }: JobStatus): string |
   );
 }
 
-/** Each instance that has a job moves its next time on, also if the run does not start. */
+/** Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. */
 export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
   return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
 }
@@ -230,7 +230,7 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(runs, incomplete, false)} It does not start again, because a later scheduled time has come. ${advice}`;
 }
 
-/** Follows `describeEarlierRun` if that run stands for several. */
+/** Follows `describeEarlierRun` if later times were missed too. */
 export function describeFurtherMisses(until: number): string {
   return `The same applies to each later time before ${formatTime(new Date(until))}.`;
 }
@@ -245,7 +245,7 @@ export interface GivenUpTimes {
 export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, last: number, flags: string): string {
   const times = [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
   return (
-    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It starts a time only inside of \`within\`, at most 100 of a downtime, and none that another schedule may have covered. ` +
+    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, and times whose work another schedule may have done. ` +
     `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times.`
   );
 }

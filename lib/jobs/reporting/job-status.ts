@@ -129,7 +129,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
-  // An interval has no later times that would end the effect of the decision.
+  // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';
   const missed = findMissedTimes(events, lacksRun, now).filter(
@@ -192,7 +192,7 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
   };
 }
 
-/** The first time of a job has no run before it that would reveal it. */
+/** Adds a missed first time, which the history can't show, because no run came before it. */
 function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun | undefined): readonly MissedTimes[] {
   if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0 || incomplete.requested)
     return missed;

@@ -23,7 +23,7 @@ import {
 /** A record has fewer times than this. */
 const REMEMBERED_TIMES = 20;
 
-/** What one check has found out about a job. */
+/** The result of one check of a job. */
 export interface Finding {
   readonly id: string;
   readonly job: WatchedJob;
@@ -44,11 +44,11 @@ interface News {
 
 interface TimeReport {
   readonly state: string;
-  /** What a warning has said about the time. `nothing`: a similar warning was logged within an hour. */
+  /** The outlook in the warning about the time. `nothing`: a similar warning was logged within an hour. */
   readonly told: 'nothing' | 'starts again' | 'stays incomplete';
 }
 
-/** What this instance has logged about one job. */
+/** The warnings that this instance has logged about one job. */
 interface Logged {
   /** Set while the job is overdue. `lastSuccess` is 0 if it has had none. */
   overdue: { readonly lastSuccess: number } | undefined;
@@ -134,7 +134,7 @@ export class JobWarnings {
     else if (previous && other.text !== own.text) log.warn(describeTwoSchedules(name, run));
   }
 
-  /** An instance starts only times of its own schedule, so nothing else would tell of those of the previous one. */
+  /** Warns of the times that the previous schedule has missed, because an instance starts only those of its own schedule. */
   reportLeftTimes(id: string, name: string, record: JobRecord, schedule: JobSchedule, now: number): void {
     const logged = this.#loggedOf(id);
     const left = logged.hasLeftTimes ? undefined : findLeftTime(record, schedule, now);
@@ -198,7 +198,7 @@ export class JobWarnings {
       incomplete.retry !== 'delayed' &&
       !hasOtherReport(job, incomplete) &&
       isNews(logged, incomplete, `latest ${incomplete.result}`, stateOf(incomplete));
-    // The warning about the incomplete run of a rare job has had all advice already.
+    // For a rare job, the warning about its incomplete run has already given the advice.
     const isExplained = incomplete && !incomplete.retry && !job.isFrequent && job.runs[0]?.result !== 'running';
     const isNewlyOverdue = overdue && !wasOverdue && !isExplained;
     if (!isNewRun && !isNewlyOverdue) return recovery;
@@ -232,7 +232,7 @@ export class JobWarnings {
   }
 }
 
-/** Leaves out what depends on which instance has written the record last, and that a problem has become harmless. */
+/** Returns the fields whose change deserves a new warning. The cause depends on which instance has written the record last. */
 function stateOf(run: IncompleteRun): string {
   return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined, harmless: undefined });
 }
@@ -246,7 +246,10 @@ function hasOtherReport(job: WatchedJob, { result, cause }: IncompleteRun): bool
   return job.isFrequent && (result === 'skipped' || cause === 'unavailable' || isUnattended(job));
 }
 
-/** Another state of a reported time is news. Another time is, unless the same happened to one within an hour of it. */
+/**
+ * Notes the report, and returns whether to log it: if a reported time has a new state, or if a new time has a problem that
+ * no time within an hour of it has had.
+ */
 function isNews(
   { times, kinds }: Logged,
   run: { scheduledAt: Date; retry?: string | undefined; requested?: true },

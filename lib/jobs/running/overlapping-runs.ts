@@ -45,7 +45,7 @@ export class OverlappingRuns {
     const { intervalMs = 0 } = tick.schedule;
     // The tick of an interval counts from its start, however long the store takes to refuse it.
     const { time = intervalMs > 0 ? tick.nextTime - intervalMs : clock.wall() - CLOCK_TOLERANCE_MS } = tick;
-    // The monitor reports the skipped time of another job, with advice.
+    // If the job is not frequent, the monitor reports the skipped time, with advice.
     if (tick.time !== undefined && !isFrequent(time, tick.nextTime) && this.monitor.isRunning) return false;
     const name = `${job} ${key}`;
     let run = this.#runs.get(name);

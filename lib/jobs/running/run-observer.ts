@@ -1,6 +1,6 @@
 import type { JobLabel } from '../job-identity.js';
 
-/** What runs tell the monitor, which reports them and starts them again. */
+/** Runs notify the monitor through this interface. The monitor reports and repeats them. */
 export interface RunObserver {
   readonly isRunning: boolean;
   /** Must be called when this instance has learned something about a job. */

@@ -7,7 +7,7 @@ import type { MethodEntry } from '../record/time-entry.js';
 import { keyOf, type JobEvent, type JobEvents, type JobNote } from './job-events.js';
 import { toEvent } from './job-history.js';
 
-/* What this release writes and checks only so that it works beside the formats that `earlier-releases.ts` lists. */
+/* This release writes and checks these things only to work beside the formats that `earlier-releases.ts` lists. */
 
 /**
  * Returns the names for the marks of a run, beginning with the one that the name format knows. The id survives a rename.

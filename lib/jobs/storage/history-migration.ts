@@ -7,11 +7,11 @@ import { isCopy, readEvents, type JobEvents, type StoredEvent } from './job-even
  * While such a release may still run, the last event of each log stays, and new events are copied there.
  */
 
-/** What leaves one of the shared logs. */
+/** The entries to remove from one of the shared logs. */
 export interface Move {
   readonly log: string;
   readonly entries: readonly string[];
-  /** Those of them that the archive needs. */
+  /** The removed events that the archive needs. */
   readonly events: JobEvents;
 }
 
@@ -34,7 +34,7 @@ export function planMoves(logs: SharedLogs, events: JobEvents, isOver: boolean):
   });
 }
 
-/** The formats without a record decide by their events. */
+/** Whether no decision depends on the event. Releases without a record decide by their events. */
 function isOnlyShown({ recorded }: StoredEvent): boolean {
   return recorded === true;
 }

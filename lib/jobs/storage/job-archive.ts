@@ -29,7 +29,7 @@ export interface ArchivedJob {
   readonly record: JobRecord;
   /** Includes former ids. */
   readonly recordIds: readonly string[];
-  /** Those in the shared logs. */
+  /** Its events in the shared logs. */
   readonly sharedEvents: JobEvents;
 }
 
@@ -52,7 +52,7 @@ export function toArchiveEntry({ type: _, ...event }: StoredEvent): string {
   return String(Math.max(0, Math.floor(event.at))).padStart(TIME_DIGITS, '0') + JSON.stringify(event);
 }
 
-/** Returns how much an instance needs of the history of a job while no person looks at it. Undefined if nothing. */
+/** Returns how much an instance needs of the history of a job for its own reports. Undefined if it needs none. */
 export function findNeededScope(record: JobRecord, isOwn: boolean, now: number): HistoryScope | undefined {
   const { label, times, requests = [], abandoned, schedules } = record;
   const isLate = now > (schedules[0]?.nextAt ?? Infinity);

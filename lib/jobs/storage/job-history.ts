@@ -26,7 +26,7 @@ const READ_AGAIN_MS = 250;
 const DAY_MS = 86_400_000;
 /** How long an overdue job is reported, for example if it was removed from the application. */
 export const KEEP_OVERDUE_MS = 30 * DAY_MS;
-/** Longer than any event that it hides. */
+/** A `forgotten` event must outlast each event that it hides. */
 const KEEP_FORGOTTEN_MS = 1000 * DAY_MS;
 /** How long nothing is recorded after an error that somebody has to fix, such as a missing table. */
 const PAUSE_AFTER_ERROR_MS = 3_600_000;
@@ -37,7 +37,7 @@ export class JobHistory {
   sharedNames: ReadonlySet<string> = new Set();
   /** The names of the jobs that still have events of an earlier release in the shared logs. */
   namesOfEarlierReleases: ReadonlySet<string> = new Set();
-  /** Whether a job of this instance is among them. A loop has no events before its first call, so it can't tell itself. */
+  /** Whether this instance has such a job. A loop needs this, because it has no events of its own before its first call. */
   isBesideEarlierRelease = false;
   readonly archived = new ArchiveCache((queries) => this.#archive!.read(queries).catch(throwHistoryError));
   /** The copies of events that each shared log had when it was last read or written. */
@@ -215,7 +215,7 @@ export class JobHistory {
   }
 }
 
-/** Has all fields from which earlier releases infer the state of the job. */
+/** Returns an event with all fields from which earlier releases infer the state of the job. */
 export function toEvent({ job, schedule }: ScheduledJob, at: number, run?: RecordedRun): JobEvent {
   const { id, variant, key, catchUpMs, kind } = job;
   const { text, zone, timeAfter } = schedule;

@@ -15,12 +15,12 @@ import { readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } f
 /** An open dashboard asks again within this time, and then needs only the new events. */
 const KEEP_HISTORY_MS = 60_000;
 
-/** What this instance knows about a job. */
+/** The state of a job in the memory of this instance. */
 export interface KnownJob {
   readonly id: string;
   /** Can have facts that the store lacks, because a write has failed or the store has lost them. */
   readonly record: JobRecord;
-  /** As they were at the last `load`. From an archive, only the latest ones or none, unless a person has asked for all. */
+  /** The events at the last `load`. Of an archive, only the needed ones are read, except after `requestFullHistory`. */
   readonly events: JobEvents;
   /** The time of the store before the record was last read. */
   readonly readAt: number;
@@ -34,14 +34,14 @@ interface Slot {
   readAt: number;
   /** Includes former ids. */
   recordIds: readonly string[];
-  /** The entries that the record in the store would be written as. Undefined if the store has none. */
+  /** The record that the store has, in its encoded form. Undefined if the store has none. */
   stored: string | undefined;
   /** The entries of its log that `record` includes. The next write removes them, and keeps those of concurrent writers. */
   merged: readonly string[];
-  /** Counts the writes that have ended. A read says nothing about those that end after it was sent. */
+  /** Counts the writes that have ended. A read can miss a write that ends after the read was sent. */
   writes: number;
   saving: Promise<void>;
-  /** A record that is read every few seconds has rarely changed. */
+  /** Saves decoding a record again, which rarely changes between two reads. */
   lastRead?: { readonly text: string; readonly record: JobRecord | undefined };
   lastEnd?: StoredEvent | undefined;
 }
@@ -273,7 +273,7 @@ export class JobRecords {
     if (isCurrent) slot.stored = stored && encodeRecord(stored).join('\n');
   }
 
-  /** The record without a variant has taken over from them. */
+  /** Empties the records of the variants of this id, because the record without a variant has replaced them. */
   #clearVariants(id: string): void {
     for (const slot of this.#slots.values()) {
       const { label } = slot.record;
@@ -323,7 +323,7 @@ function combineEvents(shared: JobEvents, archived: JobEvents): JobEvents {
   return sorted.slice(sorted.findLastIndex(({ type }) => type === 'forgotten') + 1);
 }
 
-/** As long as the history of the job. A pause must also last if no instance runs meanwhile. */
+/** A record lasts as long as the history of its job. With a pause, it must last even if no instance runs. */
 function lifetimeOf(record: JobRecord, now: number): number {
   if (isPaused(record)) return LONGEST_MS;
   const { schedules, success } = record;

@@ -8,13 +8,13 @@ import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type S
 import { decodeRecord, isRecordLog } from './record-format.js';
 import { inSlices } from './slices.js';
 
-/** All that the logs say about one job. */
+/** The data that the logs have about one job. */
 export interface StoredJob {
   /** Includes the records of its former ids, and the history of earlier releases. */
   readonly record: JobRecord;
   /** The records that the store has for it. */
   readonly copies: readonly JobRecord[];
-  /** Those in the shared logs, also from before an operator removed the job. */
+  /** Its events in the shared logs, including those from before an operator removed the job. */
   readonly events: JobEvents;
 }
 
@@ -24,7 +24,7 @@ export interface ExpectedJob {
   readonly schedule: { readonly text: string; readonly zone?: string | undefined };
 }
 
-/** An event, a record or a job of this instance, by what reveals its job. */
+/** The fields that identify the job of an event, of a record, or of a job of this instance. */
 type Trace = Pick<JobEvent, 'id' | 'key' | 'schedule' | 'mode' | 'run'> & {
   readonly name: string;
   readonly event?: StoredEvent;
