@@ -1,5 +1,8 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import { toClaim } from '../../../lib/fencing/fence.js';
+import type { SqlDialect } from '../../../lib/fencing/sql-session.js';
 import { createHandle, forMethods, intercept } from '../../../lib/fencing/transactions/interceptors.js';
+import { SqlGuard } from '../../../lib/fencing/transactions/sql-guard.js';
 import { endsTransaction, StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
 
 describe('The gate for the statements of the work', () => {
@@ -56,10 +59,93 @@ describe('The gate for the statements of the work', () => {
   it('lets only the library use a shared client after the work', async () => {
     const gate = new StatementGate('postgres');
     const client = createHandle({ query: async (sql: string) => sql }, { query: gate.shared(gate.asynchronous) });
+    await expect(client.query('COMMIT')).rejects.toThrow('Only fencedTransaction may end');
     let isWork = true;
     await gate.close(() => isWork);
     await expect(client.query('SELECT 1')).rejects.toThrow('after the end of its work');
     isWork = false;
     expect(await client.query('COMMIT')).toBe('COMMIT');
+  });
+
+  it.each([
+    ['mysql', 1062],
+    ['postgres', 1213],
+  ] as const)('lets the work on %s continue after the error %i', async (dialect, errno) => {
+    const gate = new StatementGate(dialect);
+    await gate.send('first', () => Promise.reject(Object.assign(new Error(), { errno }))).catch(String);
+    expect(await gate.send('second', () => 'sent')).toBe('sent');
+  });
+
+  it('calls back once for a deadlock, and notices it', async () => {
+    const deadlock = Object.assign(new Error('Deadlock found'), { errno: 1213 });
+    const [gate, callback] = [new StatementGate('mysql'), jest.fn()];
+    gate.asynchronous(([, answer]) => setImmediate(answer, deadlock), ['first', callback]);
+    await gate.close(() => true);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect([callback.mock.calls, gate.failure?.reason]).toEqual([[[deadlock]], 'rolled-back']);
+  });
+
+  it('closes only after the statements that MySQL has queued', async () => {
+    const [gate, answered] = [new StatementGate('mysql'), jest.fn()];
+    void gate.send('first', () => new Promise((resolve) => setImmediate(resolve)).then(answered));
+    await gate.close(() => true);
+    expect(answered).toHaveBeenCalled();
+  });
+
+  it.each([
+    [false, 'ended'],
+    [true, undefined],
+  ])('refuses `commit()` of the work, which is a failure unless the work has ended (%s)', async (hasEnded, reason) => {
+    const gate = new StatementGate('postgres');
+    if (hasEnded) await gate.close(() => true);
+    await expect(gate.ending(String, [])).rejects.toThrow();
+    expect(gate.failure?.reason).toBe(reason);
+  });
+
+  it('stays in place for chained calls, and for the next transaction of a client', () => {
+    const client = { query: String, self: () => client };
+    const handle = createHandle(client, {});
+    expect(handle.self() === handle).toBe(true);
+    const restore = intercept(client, { query: () => 'first' });
+    intercept(client, { query: () => 'second' });
+    restore();
+    expect(client.query()).toBe('second');
+  });
+});
+
+describe('The guard of an SQL transaction', () => {
+  const lost = new Error('Connection lost');
+
+  /** @param error of the statement that removes the mark */
+  function createGuard(dialect: SqlDialect, error?: Error, isEndedByWork = false): [SqlGuard, string[]] {
+    const sent: string[] = [];
+    const run = async (sql: string): Promise<unknown> => {
+      sent.push(sql);
+      if (error && /^(CLOSE|RELEASE)/.test(sql)) throw error;
+      return [{ value: 'PostgreSQL 18' }];
+    };
+    const options = { session: { dialect, run }, handle: {}, isEndedByWork: () => isEndedByWork };
+    return [new SqlGuard({ ...options, connect: (gate) => gate }), sent];
+  }
+
+  it('lets nothing commit if it cannot remove its mark', async () => {
+    const verify = async ([guard]: [SqlGuard, string[]]): Promise<unknown> => guard.mark().then(() => guard.verify());
+    expect(await verify(createGuard('sqlite', new Error('no such savepoint')))).toMatchObject({ reason: 'ended' });
+    expect(await verify(createGuard('sqlite', lost, true))).toMatchObject({ reason: 'ended' });
+    await expect(verify(createGuard('sqlite', lost))).rejects.toBe(lost);
+  });
+
+  it('marks with a cursor on PostgreSQL, which makes a hidden COMMIT fail', async () => {
+    const [guard, sent] = createGuard('postgres');
+    await guard.mark();
+    expect(sent.at(-1)).toContain('CURSOR WITH HOLD');
+  });
+
+  it('sends nothing to identify SQLite, and no claim after the transaction has ended', async () => {
+    const [guard, sent] = createGuard('sqlite');
+    await guard.identify();
+    expect(() => (guard.tx as StatementGate).check('ROLLBACK')).toThrow();
+    await expect(guard.claim(toClaim({ resource: 'a', token: 1 }))).rejects.toThrow('Only fencedTransaction may end');
+    expect(sent).toEqual([]);
   });
 });

@@ -181,7 +181,7 @@ const MIKRO_ORM_CHECKS: Record<string, Check<MikroOrmClient>> = {
       (amount: number): Work =>
       async (tx) =>
         void ((await tx.findOneOrFail(Account, 1)).balance += amount);
-    const addNatively: Work = async (tx) =>
+    const addNatively = async (tx: any): Promise<unknown> =>
       tx.nativeUpdate(Account, 1, { balance: (await tx.findOneOrFail(Account, 1)).balance + 100 });
     const em = root.fork();
     await guarded(em, 1, addNatively);

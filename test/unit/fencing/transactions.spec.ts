@@ -1,0 +1,289 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { AsyncResource } from 'node:async_hooks';
+import { setImmediate } from 'node:timers/promises';
+import { fencedTransaction, LockManager, MemoryStore, type FencedTransactionOptions } from 'nestjs-fenced-lock';
+import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
+import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
+import { deferred } from '../../integration/nest/deferred.js';
+
+const FAILURE = new Error('The work fails.');
+const CONFLICT = Object.assign(new Error('could not serialize access'), { code: '40001' });
+const SEPARATE = { join: false };
+
+let log: string[];
+beforeEach(() => void (log = []));
+afterEach(() => void jest.useRealTimers());
+
+function createGuard(steps: Partial<Guard> = {}): Guard {
+  const nothing = async (): Promise<undefined> => undefined;
+  const guard = { identify: nothing, claim: nothing, close: nothing, verify: nothing, hasCaused: () => false };
+  return { tx: {}, ...guard, ...steps };
+}
+
+function toDatabase(handle: object, steps?: Partial<Guard>): Database {
+  return {
+    handle,
+    async transaction(run) {
+      log.push('begin');
+      await run(createGuard(steps)).catch((error: unknown) => {
+        log.push('rollback');
+        throw error;
+      });
+      log.push('commit');
+    },
+  };
+}
+
+/** Makes `db` the main object of a library that only logs its transactions. */
+function createDb(database: Partial<Database> = {}, steps?: Partial<Guard>, db: object = {}): object {
+  registerMock(db, db, () => undefined);
+  mockedLibrary(db)!.open = () => ({ ...toDatabase(db, steps), ...database });
+  return db;
+}
+
+function guarded(
+  db: object,
+  work: (tx: object) => unknown = () => undefined,
+  { resource = 'a', token = 1, ...options }: FencedTransactionOptions = {},
+): Promise<unknown> {
+  return fencedTransaction(db as any, { resource, token }, work, options);
+}
+
+describe('A guarded transaction', () => {
+  it('repeats a claim after a conflict, with pauses, until it gives up', async () => {
+    jest.useFakeTimers();
+    const claim = jest.fn(() => Promise.reject(CONFLICT));
+    const call = guarded(createDb({}, { claim })).catch((error: unknown) => error);
+    await jest.advanceTimersByTimeAsync(0);
+    expect(claim.mock.calls.length).toBeLessThan(10);
+    await jest.advanceTimersByTimeAsync(300_000);
+    expect(claim).toHaveBeenCalledTimes(251);
+    expect(await call).toBe(CONFLICT);
+  });
+
+  it('never repeats the work', async () => {
+    const work = jest.fn<() => Promise<void>>().mockRejectedValueOnce(CONFLICT);
+    await expect(guarded(createDb(), work)).rejects.toBe(CONFLICT);
+    expect(log).toEqual(['begin', 'rollback']);
+  });
+
+  it.each<[string, () => unknown]>([
+    ['resolves', () => undefined],
+    ['throws its own error', () => Promise.reject(new Error('The rollback fails.'))],
+  ])('fails with the error of the work if the library %s', async (_name, end) => {
+    const db = createDb({ transaction: (run) => run(createGuard()).catch(end) });
+    await expect(guarded(db, () => Promise.reject(FAILURE))).rejects.toBe(FAILURE);
+  });
+
+  it('fails if the library does not run the work, or is in a transaction', async () => {
+    await expect(guarded(createDb({ transaction: async () => undefined }))).rejects.toThrow('has not run');
+    await expect(guarded(createDb({ isInTransaction: () => true }))).rejects.toThrow('must begin and commit');
+  });
+
+  it('fails with the reason that the guard has found', async () => {
+    const db = createDb({}, { verify: async () => ({ reason: 'rolled-back' }), hasCaused: () => true });
+    await expect(guarded(db)).rejects.toMatchObject({ reason: 'rolled-back' });
+  });
+
+  it('takes turns on an only connection, also after a failure', async () => {
+    const db = createDb({ exclusive: {} });
+    await Promise.allSettled([guarded(db, () => Promise.reject(FAILURE)), guarded(db)]);
+    expect(log).toEqual(['begin', 'rollback', 'begin', 'commit']);
+  });
+
+  it('joins no parallel call on a mock that is its own transaction', async () => {
+    const mock = {};
+    createDb({}, { tx: mock }, mock);
+    const [isWorking, mayEnd] = [deferred(), deferred()];
+    const first = guarded(mock, () => (isWorking.resolve(), mayEnd.promise));
+    await isWorking.promise;
+    await expect(guarded(mock, () => Promise.reject(FAILURE))).rejects.toBe(FAILURE);
+    mayEnd.resolve();
+    await first;
+  });
+
+  it('joins no transaction that has ended', async () => {
+    const tx = await guarded(createDb(), (each) => each);
+    await expect(guarded(tx as object)).rejects.toThrow('Invalid pool');
+  });
+
+  it('awaits what the library would await', async () => {
+    const db = createDb({}, { toAwaited: (result) => Promise.all(result as Promise<unknown>[]) });
+    expect(await guarded(db, () => [Promise.resolve(1)])).toEqual([1]);
+  });
+
+  it('sends held back writes after all joined calls, unless one has failed', async () => {
+    const db = createDb({}, { flush: async () => void log.push('flush') });
+    const later = (work: () => unknown) => () =>
+      void guarded(db, () => setImmediate().then(work)).catch(() => undefined);
+    await guarded(db, later(later(() => log.push('joined'))));
+    await expect(
+      guarded(
+        db,
+        later(() => Promise.reject(FAILURE)),
+      ),
+    ).rejects.toMatchObject({ cause: FAILURE });
+    expect(log).toEqual(['begin', 'joined', 'flush', 'commit', 'begin', 'rollback']);
+  });
+
+  it('rolls back only after the joined calls have ended', async () => {
+    const db = createDb();
+    const call = guarded(db, () => {
+      void guarded(db, () => setImmediate().then(() => log.push('joined')));
+      throw FAILURE;
+    });
+    await expect(call).rejects.toBe(FAILURE);
+    expect(log).toEqual(['begin', 'joined', 'rollback']);
+  });
+
+  it('tells the guard which code belongs to the work', async () => {
+    const closed = deferred<() => boolean>();
+    const close = async (isWork: () => boolean): Promise<void> => {
+      log.push(`library: ${isWork()}`);
+      closed.resolve(isWork);
+    };
+    const work = (): void => void closed.promise.then((isWork) => log.push(`work: ${isWork()}`));
+    await guarded(createDb(), () => guarded(createDb({}, { close }), work));
+    expect(log).toEqual(['begin', 'begin', 'library: false', 'work: true', 'commit', 'commit']);
+  });
+});
+
+describe('A nested call', () => {
+  it('joins through an object that stands for the transaction', async () => {
+    const [pool, tx] = [{}, {}];
+    await guarded(createDb({ pool }, { tx }), () => guarded(createDb({ pool, handle: tx })));
+    expect(log).toEqual(['begin', 'commit']);
+  });
+
+  it.each([{}, { isolationLevel: 'SERIALIZABLE' }, { schema: 'other', token: 2 }])('joins with %j', async (options) => {
+    const db = createDb();
+    await guarded(db, () => guarded(db, undefined, options), { isolationLevel: 'SERIALIZABLE' });
+    expect(log).toEqual(['begin', 'commit']);
+  });
+
+  it('claims after the parallel ones', async () => {
+    const claim = async (): Promise<void> => {
+      log.push('claim');
+      await setImmediate();
+      log.push('claimed');
+    };
+    const db = createDb({}, { claim });
+    await guarded(db, () => Promise.all([guarded(db), guarded(db)]));
+    expect(log.join()).toBe(`begin,${'claim,claimed,'.repeat(3)}commit`);
+  });
+
+  it('is refused with another object for the same pool, or for the same database and key', async () => {
+    const [pool, identify] = [{}, async () => 'the database'];
+    await expect(guarded(createDb({ pool }), () => guarded(createDb({ pool })))).rejects.toThrow('another object');
+    const nest = (resource: string): Promise<unknown> =>
+      guarded(createDb({}, { identify }), () => guarded(createDb({}, { identify }), undefined, { resource }));
+    await expect(nest('a')).rejects.toThrow('another object');
+    await nest('b');
+  });
+
+  it('compares its token only with those of its own database', async () => {
+    const other = createDb();
+    await guarded(createDb(), () => guarded(other, () => guarded(other, undefined, { token: 2 }), { token: 2 }));
+    expect(log).toEqual(['begin', 'begin', 'commit', 'commit']);
+  });
+
+  it('with its own transaction uses a fork of the outer object', async () => {
+    const tx = {};
+    const db = createDb({ fork: () => toDatabase({}, { tx }) });
+    expect(await guarded(db, () => guarded(db, (each) => each, { ...SEPARATE, resource: 'b' }))).toBe(tx);
+  });
+
+  it.each([
+    ['the only connection', { exclusive: {} }, 'b'],
+    ['its key', {}, 'a'],
+  ])('with its own transaction fails if the outer call keeps %s', async (_name, database, resource) => {
+    jest.useFakeTimers();
+    const db = createDb(database);
+    const call = guarded(db, () => guarded(db, undefined, { ...SEPARATE, resource })).catch(String);
+    await jest.advanceTimersByTimeAsync(5000);
+    expect(await call).toContain('the only connection or the same key');
+    expect(log).toEqual(['begin', 'rollback']);
+  });
+
+  it('with its own transaction may wait for a connection once the outer call has ended', async () => {
+    jest.useFakeTimers();
+    const connection = deferred();
+    const late: Database = { handle: {}, transaction: (run) => connection.promise.then(() => run(createGuard())) };
+    const db = createDb({ fork: () => late });
+    let nested!: Promise<unknown>;
+    await guarded(db, () => void (nested = guarded(db, () => 'done', { ...SEPARATE, resource: 'b' })));
+    await jest.advanceTimersByTimeAsync(5000);
+    connection.resolve();
+    expect(await nested).toBe('done');
+  });
+
+  it('has its own transaction with a lock that another request has entered again', async () => {
+    const [db, locks] = [createDb(), new LockManager(new MemoryStore())];
+    const inOtherRequest = AsyncResource.bind((work: () => unknown) => guarded(db, work));
+    await locks.withLock('b', () =>
+      locks.withLock('b', { reentrant: true }, (lock) =>
+        inOtherRequest(() => fencedTransaction(db as any, lock, () => 1)),
+      ),
+    );
+    expect(log).toEqual(['begin', 'begin', 'commit', 'commit']);
+  });
+
+  it('joins a call with the token of its lock, which a queue has taken out of its context', async () => {
+    const db = createDb();
+    const inQueue = AsyncResource.bind((work: () => unknown, token: number) => guarded(db, work, { token }));
+    await new LockManager(new MemoryStore()).withLock('b', (lock) =>
+      inQueue(() => fencedTransaction(db as any, lock, () => 1), lock.fencingToken),
+    );
+    expect(log).toEqual(['begin', 'commit']);
+  });
+
+  describe('with a lock with `once`', () => {
+    const withOnce = (work: (lock: any) => Promise<unknown>): Promise<unknown> =>
+      new LockManager(new MemoryStore()).withLock('event', { once: 'a' }, work);
+    const nothing = (): undefined => undefined;
+
+    it('has its own transaction if it cannot join', async () => {
+      const pool = {};
+      await withOnce((lock) =>
+        guarded(createDb({ pool }), () => fencedTransaction(createDb({ pool }) as any, lock, nothing)),
+      );
+      expect(log).toEqual(['begin', 'begin', 'commit', 'commit']);
+    });
+
+    it('has its own transaction if the outer lock has the same token by chance', async () => {
+      jest.useFakeTimers();
+      const db = createDb();
+      await new LockManager(new MemoryStore()).withLock('outer', (outer) =>
+        fencedTransaction(db as any, outer, () =>
+          withOnce((lock) =>
+            fencedTransaction(db as any, lock, () => expect(lock.fencingToken).toBe(outer.fencingToken)),
+          ),
+        ),
+      );
+      expect(log).toEqual(['begin', 'begin', 'commit', 'commit']);
+    });
+
+    it('has its own transaction if only one that it cannot join has that lock', async () => {
+      const pool = {};
+      const [one, other] = [createDb({ pool }), createDb({ pool })];
+      const inOne = (lock: any, work: () => unknown): Promise<unknown> =>
+        guarded(one, work, { ...SEPARATE, resource: 'b', token: lock.fencingToken });
+      await guarded(other, () => withOnce((lock) => inOne(lock, () => fencedTransaction(other as any, lock, nothing))));
+      expect(log).toEqual(['begin', 'begin', 'begin', 'commit', 'commit', 'commit']);
+    });
+
+    it('joins if it does not use that lock', async () => {
+      const db = createDb();
+      await guarded(db, () => withOnce(() => guarded(db)));
+      expect(log).toEqual(['begin', 'commit']);
+    });
+
+    it('joins the transaction that has the token of that lock', async () => {
+      const db = createDb();
+      const inOwnTransaction = (lock: any): Promise<unknown> =>
+        guarded(db, () => fencedTransaction(db as any, lock, nothing), { resource: 'event', token: lock.fencingToken });
+      await guarded(db, () => withOnce(inOwnTransaction));
+      expect(log).toEqual(['begin', 'begin', 'commit', 'commit']);
+    });
+  });
+});
