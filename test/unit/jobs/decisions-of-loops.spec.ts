@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import type { Type } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../lib/jobs/job-identity.js';
@@ -24,7 +25,11 @@ interface LoopOptions {
   readonly above?: readonly unknown[];
 }
 
-async function startLoop(loop: (bill: Call, mail: Call) => Promise<unknown>, settings: LoopOptions = {}) {
+async function startLoop(
+  loop: (bill: Call, mail: Call) => Promise<unknown>,
+  settings: LoopOptions = {},
+  ...others: Type[]
+) {
   const { options, mailOptions, work, schedule = MONTHLY, keys = (tenant) => tenant, above = [] } = settings;
   const bill = (tenant: string, signal: AbortSignal) => {
     started.push(tenant);
@@ -41,7 +46,7 @@ async function startLoop(loop: (bill: Call, mail: Call) => Promise<unknown>, set
       (tenant) => instance.app.get(Letters).mail(tenant),
     ),
   );
-  const instance = await world.start([Invoices, Letters, Tasks]);
+  const instance = await world.start([Invoices, Letters, Tasks, ...others]);
   return instance;
 }
 
@@ -79,8 +84,19 @@ describe('A call of a loop', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
   });
 
+  it('does not start if its lock is lost while the store marks its start', async () => {
+    const { store } = await startLoop(billOne, { options: { ttl: 30 } });
+    store.fail('markDone', 'late');
+    await pass(10_100);
+    await world.operator.forceRelease('a');
+    await pass(11_000);
+    store.heal();
+    await pass(100);
+    expect(started).toEqual([]);
+  });
+
   it('is other work than a call that shares only its first key', async () => {
-    const keys = (tenant: string) => ['all', tenant];
+    const keys = (tenant: string) => ['account', `tenant:${tenant}`];
     await startLoop(billOne, { keys });
     await startLoop((bill) => sleep(1000).then(() => bill('b')), { keys });
     await pass(12_000);
@@ -137,11 +153,49 @@ describe('A loop', () => {
     expect(started).toEqual(['a', 'b']);
   });
 
+  it('makes no call and owes nothing while the job is paused', async () => {
+    await startLoop(billOne, { schedule: '*/10 * * * * *' });
+    await pass(11_000);
+    await world.operator.pauseJob(NAME);
+    const calls = started.length;
+    await pass(15_000);
+    expect([started.length, (await status()).incomplete]).toEqual([calls, undefined]);
+  });
+
+  it("waits for the loop of an earlier time with `times: 'all'`", async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    const loop = (bill: Call) => bill('a').then(() => (started.length === 1 ? sleep(70_000) : undefined));
+    await startLoop(loop, { options, schedule: '* * * * *' });
+    await pass(75_000);
+    expect(started).toEqual(['a']);
+    await pass(15_000);
+    expect(started).toEqual(['a', 'a']);
+  });
+
+  it('is not completed by the tick of another job', async () => {
+    await startLoop(
+      (bill) => bill('a').then(fail),
+      {},
+      jobClass('Other.tick', [Cron('5 0 3 * * *', UTC)], () => 0),
+    );
+    await pass(20_000);
+    expect((await status()).incomplete?.result).toBe('failed');
+  });
+
   it('makes its further calls during a shutdown', async () => {
     const { stop } = await startLoop((bill) => bill('a').then(() => bill('b')), { work: () => sleep(300) });
     await pass(10_100);
     await stop();
     expect([started, (await status()).incomplete]).toEqual([['a', 'b'], undefined]);
+  });
+
+  it('can wait for a key during a shutdown', async () => {
+    const loop = (bill: Call) => bill('a').then(() => bill('b'));
+    const { stop } = await startLoop(loop, { options: { wait: 5 }, work: (tenant) => tenant === 'a' && sleep(200) });
+    void world.operator.withLock('b', {}, () => sleep(10_400));
+    await pass(10_100);
+    await stop();
+    expect(started).toEqual(['a', 'b']);
   });
 
   it('is also made by a job with `oncePerTick: false`', async () => {
@@ -174,16 +228,25 @@ describe('An attempt of `catchUp`', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
   });
 
+  it('is not used by a loop that crashes before its first call', async () => {
+    const settings = { options: attempts(1), schedule: '* * * * *' };
+    const first = await startLoop((bill) => (started.length === 0 ? bill('a') : hang()), settings);
+    await pass(72_000);
+    first.crash();
+    await startLoop(billOne, settings);
+    await pass(40_000);
+    expect(started).toEqual(['a', 'a']);
+  });
+
   it.each([
     ['is used by a repetition that crashes before its first call', 'crash', ['a']],
     ['is not used by a repetition that a shutdown stops before its first call', 'stop', ['a', 'a']],
   ] as const)('%s', async (_, end, expected) => {
     const options = attempts(2);
     let isRepeating = false;
-    await startLoop(ignoreError, { options, work: workUntilAborted }).then(async (first) => {
-      await pass(11_000);
-      first.crash();
-    });
+    const first = await startLoop(ignoreError, { options, work: workUntilAborted });
+    await pass(11_000);
+    first.crash();
     const prepare = (bill: Call) => {
       isRepeating = true;
       return sleep(1000).then(() => (end === 'stop' ? bill('a') : hang()));

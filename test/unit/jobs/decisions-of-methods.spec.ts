@@ -1,13 +1,15 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Cron } from '@nestjs/schedule';
+import { Cron, Interval } from '@nestjs/schedule';
 import {
+  CurrentLock,
   LockBusyError,
   LockSignal,
-  LockUnavailableError,
   ScheduledTime,
   WithLock,
+  type Lock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
+import { toUnavailableError } from '../../../lib/common/errors.js';
 import { markName } from '../../../lib/jobs/job-identity.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 import { DAY, HOUR } from './record-fixtures.js';
@@ -101,15 +103,6 @@ describe('The marks of a run', () => {
     expect(markDone).toHaveBeenCalledWith(KEY, expect.any(String), markName(NAME, Number(DUE)), expectedMs);
   });
 
-  it('are also left by a run that an operator has asked for', async () => {
-    await start();
-    await pass(2000);
-    await world.operator.retryJob(NAME, { at: LAST_MONTH });
-    await passUntil(() => starts.length > 0);
-    await pass(100);
-    expect(await world.memory.isDone(KEY, markName(NAME, Number(starts[0])))).toBe(true);
-  });
-
   it.each([
     ['returns', () => undefined, true],
     ['throws', fail, false],
@@ -160,6 +153,39 @@ describe('The start of a run', () => {
     expect(starts).toEqual([DUE]);
   });
 
+  it('must be stored before a retry', async () => {
+    const { store } = await start({}, failOnce);
+    await pass(12_000);
+    await world.operator.retryJob(NAME);
+    store.fail('appendToLog', 'reject');
+    await pass(10_000);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('is not caught up if a holder with `minHold` may have made it without a record', async () => {
+    const options = { minHold: '5s' } as const;
+    await start({ ...CATCH_UP, ...options });
+    await pass(9900);
+    await world.operator.withLock(KEY, options, () => undefined);
+    await pass(15_000);
+    expect([starts, (await incomplete())?.result]).toEqual([[], 'missed']);
+  });
+
+  it('is given up when `wait` is over', async () => {
+    await start({ wait: 2 });
+    holdKey(13_000);
+    await pass(16_000);
+    expect(starts).toEqual([]);
+  });
+
+  it('is no success if a pause has kept it from the work of `once`', async () => {
+    await start({ once: 'january' });
+    await pass(5000);
+    await world.operator.pauseJob(NAME);
+    await pass(8000);
+    expect([starts, (await world.operator.jobs())[0]!.lastSuccess]).toEqual([[], undefined]);
+  });
+
   it("is made again after a loss with `onBusy: 'rerun'`", async () => {
     const first = await start({ onBusy: 'rerun' }, () => sleep(DAY));
     await start({ onBusy: 'rerun' });
@@ -170,9 +196,12 @@ describe('The start of a run', () => {
   });
 });
 
-describe('A run that has thrown', () => {
-  it('keeps its key until the store has its end', async () => {
-    const { store } = await start({}, () => sleep(1000).then(fail));
+describe('A run that has ended', () => {
+  it.each<[string, WithLockDecoratorOptions, Work]>([
+    ['has thrown', {}, fail],
+    ['leaves no mark', { oncePerTick: false }, () => undefined],
+  ])('keeps its key until the store has its end, if it %s', async (_, options, work) => {
+    const { store } = await start(options, (signal) => sleep(1000).then(() => work(signal)));
     await pass(10_500);
     store.fail('appendToLog', 'hang');
     await pass(600);
@@ -180,10 +209,25 @@ describe('A run that has thrown', () => {
     store.heal();
   });
 
+  it('keeps the key of an interval only for its own `minHold`', async () => {
+    await world.start(jobClass(NAME, [Interval(10_000), WithLock(KEY, { minHold: '1s' })], () => starts.push(DUE)));
+    await pass(12_000);
+    expect([starts.length, await world.operator.isLocked(KEY)]).toEqual([1, false]);
+  });
+
+  it('has failed if it releases its lock itself, and then throws during a shutdown', async () => {
+    const decorators = [Cron(MONTHLY, UTC), WithLock(KEY, { oncePerTick: false })];
+    const bill = (lock: Lock) => sleep(300).then(() => lock.release().then(fail));
+    const { stop } = await world.start(jobClass(NAME, decorators, bill, [CurrentLock()]));
+    await pass(10_100);
+    await stop();
+    expect((await incomplete())?.result).toBe('failed');
+  });
+
   it.each<[string, () => unknown]>([
     ['false', () => false],
     ['a promise', () => Promise.resolve(true)],
-  ])('is final if `retryErrors` returns %s', async (_, rule) => {
+  ])('with an error is final if `retryErrors` returns %s', async (_, rule) => {
     await start({ catchUp: { within: '3d', retryErrors: rule as () => boolean } }, fail);
     await pass(20_000);
     expect(starts).toEqual([DUE]);
@@ -192,10 +236,10 @@ describe('A run that has thrown', () => {
 
 describe('A decorator above `@WithLock`', () => {
   it('gets an error of the method, also if it looks like an outage', async () => {
-    const error: unknown = Object.create(LockUnavailableError.prototype);
-    await start({}, () => starts.length === 1 && Promise.reject(error as Error), Retry);
+    const error = toUnavailableError('other', 'no response');
+    await start({}, () => starts.length === 1 && Promise.reject(error), Retry);
     await pass(15_000);
-    expect([starts, errors.length, await incomplete()]).toEqual([[DUE, DUE], 1, undefined]);
+    expect([starts, errors, await incomplete()]).toEqual([[DUE, DUE], [error], undefined]);
   });
 
   it('can repeat a failed run although the job has been paused since', async () => {
@@ -210,7 +254,15 @@ describe('A decorator above `@WithLock`', () => {
     await start({ onBusy: 'throw' }, undefined, Retry);
     holdKey(11_000);
     await pass(15_000);
-    expect([errors, starts]).toEqual([[expect.any(LockBusyError)], [DUE]]);
+    expect([errors, starts, await incomplete()]).toEqual([[expect.any(LockBusyError)], [DUE], undefined]);
+  });
+
+  it('gets the refusal of its repeated call too', async () => {
+    await start({ onBusy: 'throw' }, failOnce, Retry, Retry);
+    await pass(11_000);
+    holdKey(2000);
+    await pass(5000);
+    expect(errors).toEqual([expect.any(RangeError), expect.any(LockBusyError)]);
   });
 
   it('can repeat a failed run after a short outage', async () => {
@@ -224,19 +276,36 @@ describe('A decorator above `@WithLock`', () => {
 
 describe('A request for an earlier time', () => {
   /** Returns when the instance has seen the request, and waits for its lock. */
-  async function requestSlowly() {
-    const { store } = await start({ ttl: 30 });
+  async function requestSlowly(work?: Work) {
+    const { store, stop } = await start({ ttl: 30 }, (signal) => Number(starts[0]) < Number(DUE) && work?.(signal));
     await pass(15_000);
     starts = [];
     store.fail('acquire', 'hang');
     const { acquire } = store.calls;
     await world.operator.retryJob(NAME, { at: LAST_MONTH });
     while (store.calls.acquire === acquire) await pass(500);
-    return store;
+    return { store, stop };
   }
 
+  const hasMark = () => world.memory.isDone(KEY, markName(NAME, Number(LAST_MONTH)));
+
+  it('leaves the mark of its time', async () => {
+    const { store } = await requestSlowly();
+    store.heal();
+    await pass(1000);
+    expect([starts, await hasMark()]).toEqual([[LAST_MONTH], true]);
+  });
+
+  it('leaves no mark if it throws during a shutdown', async () => {
+    const { store, stop } = await requestSlowly(() => sleep(300).then(fail));
+    store.heal();
+    await pass(100);
+    await stop();
+    expect([starts, await hasMark()]).toEqual([[LAST_MONTH], false]);
+  });
+
   it('does not start if the job is paused before it has the lock', async () => {
-    const store = await requestSlowly();
+    const { store } = await requestSlowly();
     await world.operator.pauseJob(NAME);
     store.heal();
     await pass(5000);
@@ -244,17 +313,17 @@ describe('A request for an earlier time', () => {
   });
 
   it('does not start if it is resolved before that, also not in place of another request', async () => {
-    const store = await requestSlowly();
+    const { store } = await requestSlowly();
     const november = new Date('2029-11-01T03:00Z');
     await world.operator.resolveJob(NAME);
     await world.operator.retryJob(NAME, { at: november });
     store.heal();
     await pass(10_000);
-    expect(starts).toEqual([november]);
+    expect([starts, world.linesWith('TypeError')]).toEqual([[november], []]);
   });
 
   it('does not start if the lock is lost while the store records it', async () => {
-    const store = await requestSlowly();
+    const { store } = await requestSlowly();
     store.fail('appendToLog', 'late');
     store.heal('acquire');
     await passUntil(() => world.operator.isLocked(KEY));
