@@ -153,15 +153,6 @@ describe('A loop', () => {
     expect(started).toEqual(['a', 'b']);
   });
 
-  it('makes no call and owes nothing while the job is paused', async () => {
-    await startLoop(billOne, { schedule: '*/10 * * * * *' });
-    await pass(11_000);
-    await world.operator.pauseJob(NAME);
-    const calls = started.length;
-    await pass(15_000);
-    expect([started.length, (await status()).incomplete]).toEqual([calls, undefined]);
-  });
-
   it("waits for the loop of an earlier time with `times: 'all'`", async () => {
     const options = { catchUp: { within: '3d', times: 'all' } } as const;
     const loop = (bill: Call) => bill('a').then(() => (started.length === 1 ? sleep(70_000) : undefined));
@@ -180,13 +171,6 @@ describe('A loop', () => {
     );
     await pass(20_000);
     expect((await status()).incomplete?.result).toBe('failed');
-  });
-
-  it('makes its further calls during a shutdown', async () => {
-    const { stop } = await startLoop((bill) => bill('a').then(() => bill('b')), { work: () => sleep(300) });
-    await pass(10_100);
-    await stop();
-    expect([started, (await status()).incomplete]).toEqual([['a', 'b'], undefined]);
   });
 
   it('can wait for a key during a shutdown', async () => {

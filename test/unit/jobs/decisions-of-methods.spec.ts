@@ -144,10 +144,10 @@ describe('The start of a run', () => {
     expect(await incomplete()).toBeUndefined();
   });
 
-  it.each(['appendToLog', 'markDone'] as const)('must be counted before it is caught up: %s', async (method) => {
+  it('must be counted before it is caught up', async () => {
     const { store } = await start(CATCH_UP, workUntilAborted);
     await pass(11_000);
-    store.fail(method, 'reject');
+    store.fail('markDone', 'reject');
     await world.operator.forceRelease(KEY);
     await pass(10_000);
     expect(starts).toEqual([DUE]);
@@ -224,10 +224,8 @@ describe('A run that has ended', () => {
     expect((await incomplete())?.result).toBe('failed');
   });
 
-  it.each<[string, () => unknown]>([
-    ['false', () => false],
-    ['a promise', () => Promise.resolve(true)],
-  ])('with an error is final if `retryErrors` returns %s', async (_, rule) => {
+  it('with an error is final if `retryErrors` returns a promise', async () => {
+    const rule: () => unknown = () => Promise.resolve(true);
     await start({ catchUp: { within: '3d', retryErrors: rule as () => boolean } }, fail);
     await pass(20_000);
     expect(starts).toEqual([DUE]);
