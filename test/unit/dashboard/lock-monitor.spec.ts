@@ -176,6 +176,16 @@ describe('LockMonitor', () => {
     expect(viewer.updates.flatMap(({ removed }) => removed as string[])).toEqual([]);
   });
 
+  it('says when only the jobs cannot be read', async () => {
+    world.store.fail('readLogs', 'reject');
+    const viewer = await watch();
+    await world.runtime.advance(2000);
+    expect(viewer.updates.at(-1)).toMatchObject({ jobsError: expect.stringContaining('injected fault') });
+    world.store.heal();
+    await world.runtime.advance(30_000);
+    expect(viewer.updates.at(-1)).not.toHaveProperty('jobsError');
+  });
+
   it('reads again two seconds after a failed read, however long it took', async () => {
     world.memory.list = () => {
       world.runtime.pause(5000);
