@@ -1,5 +1,8 @@
 import type { Clock } from './runtime.js';
 
+/** How often a held lock is renewed within one ttl. */
+export const RENEWALS_PER_TTL = 3;
+
 /** A point in time on both clocks, in ms. */
 export interface Timestamp {
   readonly monotonic: number;

@@ -1,3 +1,4 @@
+import { RENEWALS_PER_TTL } from '../../common/deadline.js';
 import { LockBusyError } from '../../common/errors.js';
 import { slotKeys } from '../../common/lock-key.js';
 import { waitAtMost } from '../../common/promises.js';
@@ -5,7 +6,6 @@ import type { Runtime } from '../../common/runtime.js';
 import type { LockState, LockStore } from '../../stores/lock-store.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
-import { RENEWALS_PER_TTL } from '../holding/lease.js';
 import type { LockSettings } from '../lock.options.js';
 
 export interface SlotContext {

@@ -1,3 +1,4 @@
+import { RENEWALS_PER_TTL } from '../../common/deadline.js';
 import { formatEnd } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { toPrintable, toShellWord } from '../../common/printable.js';
@@ -5,7 +6,6 @@ import { quote } from '../../common/redact.js';
 import type { Clock } from '../../common/runtime.js';
 import type { AcquireResult } from '../../stores/lock-store.js';
 import { managerOf, readOwner, readRenewedTtl } from '../../stores/support/owner.js';
-import { RENEWALS_PER_TTL } from '../holding/lease.js';
 import type { LockEventMap } from '../lock-events.js';
 
 export type Refusal = Extract<AcquireResult, { acquired: false }>;

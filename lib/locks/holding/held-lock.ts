@@ -1,10 +1,10 @@
-import { now, type Timestamp } from '../../common/deadline.js';
+import { now, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
 import { LockLostError, LockOptionsError, renewalError, type LossReason } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
 import { runInBackground, type Clock } from '../../common/runtime.js';
 import type { Capabilities } from '../../stores/capabilities.js';
 import type { CompletedWork } from '../completed-work.js';
-import { Lease, RENEWALS_PER_TTL } from './lease.js';
+import { Lease } from './lease.js';
 import { Lock } from '../lock.js';
 import type { LockSettings, TransferOptions } from '../lock.options.js';
 import type { StoreClient, StoredLock } from './store-client.js';

@@ -1,8 +1,7 @@
-import { monotonicEnd, validityMs, type Timestamp } from '../../common/deadline.js';
+import { monotonicEnd, validityMs, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
 import type { LossReason } from '../../common/errors.js';
 import type { LockSettings } from '../lock.options.js';
 
-export const RENEWALS_PER_TTL = 3;
 /** How much of the renewal interval a renewal may be early, so that it is sent together with others. */
 const TOLERANCE_FACTOR = 0.1;
 /** The first renewal after one interval may be delayed or slow. After two intervals, a renewal is missing. */

@@ -1,3 +1,4 @@
+import { RENEWALS_PER_TTL } from '../../../common/deadline.js';
 import { LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
 import { type RenewalRequest, answerRenewal } from '../../lock-store.js';
 import { fenceName, lockName } from '../node/key-names.js';
@@ -93,8 +94,6 @@ export class BatchRenewal implements BatchRenewalHandler {
 
 /** A fence outlives its lock, and extending it costs as much as a renewal, so it is extended only this often. */
 const EXTEND_FENCE_EVERY_MS = FENCE_RETENTION_MS / 2;
-/** At least. */
-const RENEWALS_PER_TTL = 3;
 
 function toRenewalBatch(locks: readonly RenewalRequest[], ttlMs: number, root: string | undefined): RenewalBatch {
   const names: string[] = [];
