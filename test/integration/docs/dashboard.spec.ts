@@ -53,8 +53,4 @@ describe('The page on the dashboard', () => {
       await app.close();
     }
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

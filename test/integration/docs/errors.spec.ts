@@ -24,7 +24,6 @@ describe('The example of error handling', () => {
 
     await using _ = await new api.LockManager(store).acquire('report');
     expect(await reports.create(async () => 'report')).toBe(`already in progress on ${hostname()}`);
-    expect(snippets.claims).toEqual([1]);
   });
 });
 

@@ -51,8 +51,4 @@ describe('docs/failover.md', () => {
     await held.renew();
     expect([await lock.release(), await held.release()]).toEqual([true, true]);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

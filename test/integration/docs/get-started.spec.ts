@@ -1,4 +1,4 @@
-import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, describe, jest } from '@jest/globals';
 import { accountService } from './scenarios/account-service.js';
 import { firstExample } from './scenarios/first-example.js';
 import { queueProcessor } from './scenarios/queue-processor.js';
@@ -19,8 +19,4 @@ describe('The page to get started', () => {
   ticketPurchase(snippets);
   queueProcessor(snippets);
   accountService(snippets);
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

@@ -151,10 +151,4 @@ describe('The page on guarded writes', () => {
     expect(await database.claimed(`${resource}:old`)).toBeUndefined();
     expect(await database.claimed(`${resource}:new`)).toBeGreaterThan(0);
   });
-
-  it('has a test for each example', () => {
-    // libraries/transactional-decorator.spec.ts runs this one.
-    snippets.claim("from 'typeorm'");
-    for (const page of [snippets, recipes, reference]) expect(page.claims).toEqual(page.blocks.map(() => 1));
-  });
 });

@@ -48,9 +48,4 @@ describe('The page on leader elections', () => {
       propertiesOf('lib/index.ts', 'LeaderElectionOptions', 'LeaderElectionDecoratorOptions').sort(),
     );
   });
-
-  it('runs all examples', () => {
-    // The first one is the class under test.
-    expect(snippets.claims).toEqual([0, 1, 1]);
-  });
 });

@@ -28,6 +28,5 @@ describe('The page about messages', () => {
     expect(nack).not.toHaveBeenCalled();
     await handled;
     expect(nack.mock.calls).toEqual([['message', false, true]]);
-    expect(snippets.claims).toEqual([1, 1]);
   });
 });

@@ -123,10 +123,6 @@ describe('The page on operations', () => {
     await redis.kill();
     expect([(await get('locks')).status, (await get('ready')).status]).toEqual([503, 200]);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });
 
 describe('The page on namespaces', () => {

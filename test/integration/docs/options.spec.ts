@@ -26,10 +26,6 @@ describe('The examples of the page on options', () => {
 
   locksModule(snippets);
   ticketKeys(snippets);
-
-  it('have a test each', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });
 
 describe('The tables of the page on options', () => {

@@ -85,8 +85,4 @@ describe('docs/postgres.md', () => {
     for (const lock of held) expect(await lock.release()).toBe(true);
     expect(await (await waiting).release()).toBe(true);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

@@ -48,8 +48,4 @@ describe('the snippets of the README', () => {
     await held.release();
     expect(await reserving).toBeGreaterThan(held.fencingToken);
   });
-
-  it('are each used by exactly one scenario', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

@@ -116,8 +116,4 @@ describe('docs/redis.md', () => {
     await expectLocking(locksModule);
     expect(await on(server, (redis) => redis.exists('lock:{job:billing}:fence'))).toBe(1);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

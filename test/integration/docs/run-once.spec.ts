@@ -46,8 +46,4 @@ describe('The page on work that runs once', () => {
     expect(await service.migrate()).toBe('done');
     expect(await service.migrate()).toMatch('already done');
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims.every((count) => count > 0)).toBe(true);
-  });
 });

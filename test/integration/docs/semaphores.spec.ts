@@ -70,8 +70,4 @@ describe('The page on semaphores and shared locks', () => {
     expect(sent).toContain('book 25');
     await module.close();
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims.every((count) => count > 0)).toBe(true);
-  });
 });

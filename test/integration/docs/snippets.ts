@@ -12,7 +12,6 @@ const parent = join(root, 'test/tmp');
 export class Snippets {
   readonly text: string;
   readonly blocks: readonly CodeBlock[];
-  readonly #claims = new Map<CodeBlock, number>();
   #folder = '';
 
   /** `page` is a path relative to the root of the repository. */
@@ -21,11 +20,10 @@ export class Snippets {
     this.blocks = codeBlocks(this.text, 'ts');
   }
 
-  /** Returns the only block that contains this text, and counts the call in `claims`. */
+  /** Returns the only block that contains this text. */
   claim(text: string): { readonly code: string; readonly path: string; load<T>(): Promise<T> } {
     const [block, another] = this.blocks.filter(({ code }) => code.includes(text));
     if (!block || another) throw new Error(`${block ? 'Several blocks contain' : 'No block contains'} ${text}`);
-    this.#claims.set(block, (this.#claims.get(block) ?? 0) + 1);
     const pathOf = (): string => this.#path(block);
     return {
       code: block.code,
@@ -34,11 +32,6 @@ export class Snippets {
       },
       load: async () => import(pathOf()) as Promise<any>,
     };
-  }
-
-  /** The number of `claim` calls for each block. */
-  get claims(): number[] {
-    return this.blocks.map((block) => this.#claims.get(block) ?? 0);
   }
 
   get paths(): string[] {

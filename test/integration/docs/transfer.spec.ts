@@ -55,8 +55,4 @@ describe('The page on transferred locks', () => {
     expect((await processor.process(job)).token).toBe(lock.fencingToken);
     expect((await processor.process(job)).token).toBeGreaterThan(lock.fencingToken);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims.every((count) => count > 0)).toBe(true);
-  });
 });

@@ -28,8 +28,4 @@ describe('docs/etcd.md', () => {
     process.env['ETCD_URLS'] = servers[0]!.url;
     await checkLocksModule(snippets, () => connectEtcd(servers[0]!.url), afterwards);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

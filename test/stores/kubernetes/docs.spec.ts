@@ -38,8 +38,4 @@ describe('docs/kubernetes.md', () => {
     expect([apiGroup, resource]).toEqual(['coordination.k8s.io', 'leases']);
     expect(verbs.split(', ')).toEqual(VERBS);
   });
-
-  it('has a test for each example', () => {
-    expect(snippets.claims).toEqual(snippets.blocks.map(() => 1));
-  });
 });

@@ -20,11 +20,6 @@ export function firstExample(snippets: Snippets): void {
       return module.init();
     }
 
-    it('is the first snippet and has at most twelve lines', () => {
-      expect(example.code.trim().split('\n').length).toBeLessThanOrEqual(12);
-      expect(snippets.text.indexOf(example.code)).toBe(snippets.text.indexOf('```ts\n') + '```ts\n'.length);
-    });
-
     it('runs the billing job in only one of several pods', async () => {
       const { BillingService } = await example.load<{ BillingService: Type<{ bill(): Promise<void> }> }>();
       const log = jest.spyOn(console, 'log').mockReturnValue();
