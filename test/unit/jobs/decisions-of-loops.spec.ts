@@ -95,6 +95,14 @@ describe('A call of a loop', () => {
     expect(started).toEqual([]);
   });
 
+  it('starts again on a later instance after an error, if it names its work with `once`', async () => {
+    const options = { once: 'january' };
+    await startLoop(ignoreError, { options, work: fail });
+    await startLoop((bill) => sleep(1000).then(() => bill('a')), { options });
+    await pass(12_000);
+    expect(started).toEqual(['a', 'a']);
+  });
+
   it('is other work than a call that shares only its first key', async () => {
     const keys = (tenant: string) => ['account', `tenant:${tenant}`];
     await startLoop(billOne, { keys });
