@@ -175,6 +175,7 @@ export const BODIES: Record<NodeVerb, string> = {
   end${WRITE_TOKEN}`,
 
   // If the lock has expired, the first attempt in the queue gets the key, unless this request continues that attempt.
+  // The claim of a reserved key begins with DEL, so that it also works while the memory of Redis is full.
   queue: `
   local previous, holder, entries = string.sub(position, 2), redis.call('GET', lock), redis.call('GET', queue) or ''
   if not holder and entries ~= '' and string.match(entries, '^(%S+)/%d+/') ~= previous then${HAND_TO_FIRST}
@@ -183,6 +184,7 @@ export const BODIES: Record<NodeVerb, string> = {
   if holder and holder ~= previous then${JOIN_QUEUE}
     return { 0, { holder, redis.call('PTTL', lock) } }
   end
+  if holder then redis.call('DEL', lock) end
   redis.call('SET', lock, owner, 'PX', lockMs)
   if from then
     local rest = string.match(entries, '^%S+ ?()', to + 1)
