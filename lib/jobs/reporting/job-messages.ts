@@ -141,7 +141,7 @@ function describeOtherCalls(runs: readonly JobRun[], incomplete: IncompleteRun, 
   const list = keys.length === 0 ? '' : ` These calls are not completed either: ${keys.join(', ')}.`;
   const isCut = hasUnnamedCalls || isUncertain || calls.length - successes.length >= MAX_LOG_ENTRIES;
   if (!isCut || (named === undefined && keys.length === 0)) return list;
-  return `${list} More calls can be incomplete, because the history keeps only the last ${MAX_LOG_ENTRIES} of each result, and none that was skipped.`;
+  return `${list} More calls can be incomplete. The history keeps only the last ${MAX_LOG_ENTRIES} calls with each result, and lacks calls that have not started.`;
 }
 
 /** The history may lack the run. */

@@ -34,9 +34,11 @@ describe('A retry of a loop', () => {
 
     tenants.broken.clear();
     world.lines.length = 0;
+    const retriedAt = Date.now();
     await retry();
     await pass(70_000);
     expect([tenants.done.toSorted((one, other) => one - other), tenants.started.length]).toEqual([range(150), 184]);
+    expect(Number((await world.operator.jobs())[0]!.lastSuccess)).toBeGreaterThanOrEqual(retriedAt);
     expect([await incomplete(), (await health()).status, world.lines]).toEqual([undefined, 'up', []]);
   });
 
