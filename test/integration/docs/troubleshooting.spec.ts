@@ -92,8 +92,8 @@ describe('The page on troubleshooting', () => {
   it('would notice that a message has changed', () => {
     expect(isInCode('Lock "…" is held by …')).toBe(true);
     expect(isInCode('Lock "…" is owned by …')).toBe(false);
-    expect(isInCode('Skipped …, because another instance has already run it')).toBe(true);
-    expect(isInCode('Skipped …, because another instance has run it')).toBe(false);
+    expect(isInCode('Skipped …, because its lock is taken')).toBe(true);
+    expect(isInCode('Skipped …, because its key is taken')).toBe(false);
   });
 
   it('explains each reason for the loss of a lock', () => {
