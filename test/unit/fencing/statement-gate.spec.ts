@@ -79,7 +79,7 @@ describe('The gate for the statements of the work', () => {
   it('calls back once for a deadlock, and notices it', async () => {
     const deadlock = Object.assign(new Error('Deadlock found'), { errno: 1213 });
     const [gate, callback] = [new StatementGate('mysql'), jest.fn()];
-    gate.asynchronous(([, answer]) => setImmediate(answer, deadlock), ['first', callback]);
+    gate.asynchronous(([, answer]) => setImmediate(() => answer(deadlock)), ['first', callback]);
     await gate.close(() => true);
     await new Promise((resolve) => setImmediate(resolve));
     expect([callback.mock.calls, gate.failure?.reason]).toEqual([[[deadlock]], 'rolled-back']);
