@@ -1,54 +1,15 @@
-import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import type { Type } from '@nestjs/common';
-import { Cron } from '@nestjs/schedule';
-import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Cron, Interval } from '@nestjs/schedule';
+import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../lib/jobs/job-identity.js';
+import { NAME, setUpInvoices, type Call, type LoopOptions } from './invoice-loop.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
-import { DAY, MINUTE } from './record-fixtures.js';
+import { DAILY, DAY, MINUTE } from './record-fixtures.js';
 
 const world = setUpApplications();
-const NAME = 'Invoices.bill';
+const { started, startLoop, status } = setUpInvoices(world);
 const CATCH_UP = { catchUp: '3d' } as const;
 const attempts = (count: number) => ({ catchUp: { within: '3d', attempts: count } }) as const;
-type Call = (tenant: string) => Promise<void>;
-let started: string[];
-
-beforeEach(() => void (started = []));
-
-interface LoopOptions {
-  readonly options?: WithLockDecoratorOptions;
-  /** The options of a second method that the loop can call. */
-  readonly mailOptions?: WithLockDecoratorOptions;
-  readonly work?: (tenant: string, signal: AbortSignal) => unknown;
-  readonly schedule?: string;
-  readonly keys?: (tenant: string) => string | string[];
-  readonly above?: readonly unknown[];
-}
-
-async function startLoop(
-  loop: (bill: Call, mail: Call) => Promise<unknown>,
-  settings: LoopOptions = {},
-  ...others: Type[]
-) {
-  const { options, mailOptions, work, schedule = MONTHLY, keys = (tenant) => tenant, above = [] } = settings;
-  const bill = (tenant: string, signal: AbortSignal) => {
-    started.push(tenant);
-    return work?.(tenant, signal);
-  };
-  const decorators = [...above, WithLock(keys, { oncePerTick: true, ...options })];
-  const Invoices = jobClass(NAME, decorators, bill, [() => undefined, LockSignal()]);
-  const Letters = jobClass('Letters.mail', [WithLock('mail:{0}', { oncePerTick: true, ...mailOptions })], (tenant) =>
-    started.push(`mail ${tenant}`),
-  );
-  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () =>
-    loop(
-      (tenant) => instance.app.get(Invoices).bill(tenant),
-      (tenant) => instance.app.get(Letters).mail(tenant),
-    ),
-  );
-  const instance = await world.start([Invoices, Letters, Tasks, ...others]);
-  return instance;
-}
 
 /** Calls the method a second time after an error. */
 function Retry(_: object, __: string, descriptor: PropertyDescriptor) {
@@ -57,7 +18,6 @@ function Retry(_: object, __: string, descriptor: PropertyDescriptor) {
   });
 }
 
-const status = async () => (await world.operator.jobs()).find(({ name }) => name === NAME)!;
 const billOne = (bill: Call) => bill('a');
 const ignoreError = (bill: Call) => bill('a').catch(() => undefined);
 const fail = () => Promise.reject(new RangeError());
@@ -92,6 +52,17 @@ describe('A call of a loop', () => {
     await pass(11_000);
     store.heal();
     await pass(100);
+    expect(started).toEqual([]);
+  });
+
+  it('does not start if the mark of its start shows that its lock is lost', async () => {
+    const { store } = await startLoop(billOne, { options: { ttl: 30 } });
+    store.fail('markDone', 'hang');
+    await pass(10_100);
+    await world.operator.forceRelease('a');
+    store.fail('acquire', 'hang');
+    store.heal('markDone');
+    await pass(1000);
     expect(started).toEqual([]);
   });
 
@@ -284,5 +255,145 @@ describe('A call that has found its key taken', () => {
     await world.operator.withLock('b', { minHold: '1h' }, () => undefined);
     await pass(15_000);
     expect([started, (await status()).incomplete?.result]).toEqual([['a'], 'missed']);
+  });
+});
+
+describe('A loop that waits for a taken key', () => {
+  it.each<[string, WithLockDecoratorOptions, string[]]>([
+    ['after a call of its own', {}, ['a', 'b']],
+    ['with `catchUp`', CATCH_UP, ['b']],
+  ])('still counts as running: %s', async (_, options, tenants) => {
+    let loops = 0;
+    const loop = async (bill: Call) => {
+      loops++;
+      for (const tenant of tenants) await bill(tenant);
+    };
+    await startLoop(loop, { options });
+    void world.operator.withLock('b', { ttl: 600 }, () => sleep(60_000));
+    await pass(50_000);
+    expect([loops, (await status()).incomplete]).toEqual([1, undefined]);
+  });
+
+  it('is completed if the holder does the work of `once`', async () => {
+    await startLoop(billOne, { options: { once: 'january' } });
+    void world.operator.withLock('a', { once: 'january' }, () => sleep(12_000));
+    await pass(20_000);
+    expect([started, (await status()).incomplete]).toEqual([[], undefined]);
+  });
+});
+
+describe("A loop with `times: 'all'`", () => {
+  const options = { catchUp: { within: '3d', times: 'all' } } as const;
+
+  it('does not wait for another instance with the same time', async () => {
+    await startLoop(billOne, { options, work: () => sleep(3000) });
+    const { store } = await startLoop((bill) => bill('b'), { options });
+    await pass(9900);
+    store.fail('readLogs', 'hang');
+    await pass(400);
+    store.heal();
+    await pass(500);
+    expect(started).toEqual(['a', 'b']);
+  });
+
+  it('starts on time after a completed loop', async () => {
+    await startLoop(billOne, { options, schedule: '0,5 0 3 1 * *' });
+    await pass(15_100);
+    expect(started).toEqual(['a', 'a']);
+  });
+});
+
+describe('The outcome of a loop', () => {
+  it('has a failed call although many calls of the previous time have failed', async () => {
+    const loop = async (bill: Call) => {
+      for (const tenant of started.length === 0 ? 'abcdefghij' : 'k') await bill(tenant).catch(() => sleep(10));
+    };
+    await startLoop(loop, { work: fail, schedule: '0,1 0 3 1 * *' });
+    await pass(15_000);
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: new Date(Number(DUE) + 1000), result: 'failed' });
+  });
+
+  it.each([
+    ['is changed by a tick without calls', {}, undefined],
+    ['is not changed by a false start', { isFalseStart: true }, 'failed'],
+    ['is not changed by a tick without a time', { time: undefined }, 'failed'],
+  ])('%s', async (_, changes, result) => {
+    const { app } = await startLoop((bill) => bill('a').then(fail));
+    await pass(12_000);
+    const tick = { time: Number(DUE), nextTime: Infinity, schedule: DAILY, caller: 'Tasks.tick', ...changes };
+    const ended = Promise.resolve({ status: 'fulfilled', value: undefined } as const);
+    app.get(LockManager).scheduledJobs.ticked({ type: 'scheduler', tick, ended });
+    await pass(1000);
+    expect((await status()).incomplete?.result).toBe(result);
+  });
+
+  it('is not reported for an interval whose work of `once` is done elsewhere', async () => {
+    const Invoices = jobClass(NAME, [WithLock('{0}', { oncePerTick: true, once: 'january' })], () => undefined);
+    const Tasks = jobClass('Tasks.tick', [Interval(5000)], () => app.get(Invoices).bill('a'));
+    const { app, store } = await world.start([Invoices, Tasks]);
+    void world.operator.withLock('a', { once: 'january' }, () => sleep(9000));
+    await pass(12_000);
+    expect([store.calls.inspect, (await status())?.lastSuccess]).toEqual([0, undefined]);
+  });
+});
+
+describe('A paused loop', () => {
+  it('makes no further call and does not fail when it learns of the pause after an outage', async () => {
+    const loop = (bill: Call) => (started.length === 0 ? bill('a') : sleep(20_000).then(() => bill('b').then(fail)));
+    const { app, store } = await startLoop(loop, { schedule: '0,5 0 3 1 * *' });
+    await pass(12_000);
+    const { lastSuccess } = await status();
+    await world.operator.pauseJob(NAME);
+    store.fail('readLogs', 'reject');
+    await pass(15_000);
+    store.heal();
+    await pass(1000);
+    await app.get(LockManager).jobs();
+    await pass(15_000);
+    const after = await status();
+    expect([started, after.lastSuccess, after.incomplete]).toEqual([['a'], lastSuccess, undefined]);
+  });
+});
+
+describe('A shutdown', () => {
+  class Database {
+    onModuleDestroy = () => sleep(1500);
+  }
+
+  it('gives no attempt back on an instance that has made no call', async () => {
+    const options = attempts(1);
+    const first = await startLoop(billOne, { options, work: hang });
+    const second = await startLoop((bill) => sleep(1000).then(() => bill('b')), { options });
+    await pass(10_500);
+    await second.stop();
+    first.crash();
+    await startLoop(billOne, { options });
+    await pass(45_000);
+    expect(started).toEqual(['a']);
+  });
+
+  it('keeps a loop from its first call, although the application is still open', async () => {
+    const { stop } = await startLoop((bill) => sleep(500).then(() => bill('a')), {}, Database);
+    await pass(10_100);
+    await stop();
+    expect(started).toEqual([]);
+  });
+
+  it('lets a loop make only the call that was already granted', async () => {
+    const { store, stop } = await startLoop((bill) => bill('a').then(() => bill('b')), {}, Database);
+    store.fail('acquire', 'late', 1);
+    await pass(10_100);
+    setTimeout(() => store.heal(), 100);
+    await stop();
+    expect(started).toEqual(['a']);
+  });
+
+  it('keeps a call from waiting for the end of an outage', async () => {
+    const loop = (bill: Call) => bill('a').then(() => bill('b'));
+    const { store, stop } = await startLoop(loop, { work: (tenant) => tenant === 'a' && sleep(200) });
+    await pass(10_100);
+    store.fail('acquire', 'reject', 1);
+    await stop();
+    expect(started).toEqual(['a']);
   });
 });

@@ -1,64 +1,18 @@
-import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
-import {
-  CurrentLock,
-  LockBusyError,
-  LockSignal,
-  ScheduledTime,
-  WithLock,
-  type Lock,
-  type WithLockDecoratorOptions,
-} from 'nestjs-fenced-lock';
+import { CurrentLock, LockBusyError, WithLock, type Lock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { toUnavailableError } from '../../../lib/common/errors.js';
 import { markName } from '../../../lib/jobs/job-identity.js';
+import { KEY, NAME, setUpBilling, type Work } from './billing-job.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 import { DAY, HOUR } from './record-fixtures.js';
 
 const world = setUpApplications();
-const NAME = 'Billing.bill';
-const KEY = 'billing';
+const { starts, errors, start, Retry, incomplete, holdKey, fail, failOnce, workUntilAborted, passUntil } =
+  setUpBilling(world);
 const LAST_MONTH = new Date('2029-12-01T03:00Z');
 const CATCH_UP = { catchUp: '3d' } as const;
 const ONE_ATTEMPT = { catchUp: { within: '3d', attempts: 1 } } as const;
-type Work = (signal: AbortSignal) => unknown;
-let starts: Date[];
-let errors: unknown[];
-
-beforeEach(() => void ([starts, errors] = [[], []]));
-
-function start(options: WithLockDecoratorOptions = {}, work: Work = () => undefined, ...above: unknown[]) {
-  const bill = (time: Date, signal: AbortSignal) => {
-    starts.push(time);
-    return work(signal);
-  };
-  const decorators = [Cron(MONTHLY, UTC), ...above, WithLock(KEY, options)];
-  return world.start(jobClass(NAME, decorators, bill, [ScheduledTime(), LockSignal()]));
-}
-
-/** Notes the error of a call, and calls the method again after 2 s. */
-function Retry(_: object, __: string, descriptor: PropertyDescriptor) {
-  descriptor.value = new Proxy(descriptor.value, {
-    apply: (...call) =>
-      (Reflect.apply(...call) as Promise<void>).catch((error: unknown) => {
-        errors.push(error);
-        return sleep(2000).then(() => Reflect.apply(...call));
-      }),
-  });
-}
-
-const incomplete = async () => (await world.operator.jobs())[0]!.incomplete;
-const holdKey = (ms: number) => void world.operator.withLock(KEY, {}, () => sleep(ms));
-const fail = () => Promise.reject(new RangeError());
-const failOnce = () => starts.length === 1 && fail();
-
-async function workUntilAborted(signal: AbortSignal) {
-  for (let step = 0; step < 10 && !signal.aborted; step++) await sleep(500);
-}
-
-async function passUntil(isReached: () => boolean | Promise<boolean>) {
-  for (let step = 0; step < 300 && !(await isReached()); step++) await pass(100);
-  expect(await isReached()).toBe(true);
-}
 
 describe('A run that obeys its signal and returns early', () => {
   it('is caught up after the loss of its lock', async () => {
@@ -277,7 +231,7 @@ describe('A request for an earlier time', () => {
   async function requestSlowly(work?: Work) {
     const { store, stop } = await start({ ttl: 30 }, (signal) => Number(starts[0]) < Number(DUE) && work?.(signal));
     await pass(15_000);
-    starts = [];
+    starts.length = 0;
     store.fail('acquire', 'hang');
     const { acquire } = store.calls;
     await world.operator.retryJob(NAME, { at: LAST_MONTH });

@@ -1,7 +1,20 @@
 import { describe, expect, it } from '@jest/globals';
-import { findIncompleteRun, findRequestedRun, findRetry } from '../../../lib/jobs/planning/incomplete-run.js';
+import {
+  canRetryLoop,
+  findIncompleteRun,
+  findRequestedRun,
+  findRetry,
+  hasUnreachedCalls,
+  toIncompleteRun,
+} from '../../../lib/jobs/planning/incomplete-run.js';
 import { mayStart, planJob } from '../../../lib/jobs/planning/job-planner.js';
-import type { JobRecord, RequestedRun } from '../../../lib/jobs/record/job-record.js';
+import {
+  scheduleIdOf,
+  type JobRecord,
+  type RecordedSchedule,
+  type RequestedRun,
+} from '../../../lib/jobs/record/job-record.js';
+import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, MINUTE, schedule, T } from './record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -106,5 +119,71 @@ describe('The report of an owed time', () => {
   it('has a failed request before a waiting one, and no running one', () => {
     expect(findRequestedRun(after([], requests('waiting', 'failed')))?.result).toBe('failed');
     expect(findRequestedRun(after([], requests('running')))).toBeUndefined();
+  });
+});
+
+describe('A retry of a loop', () => {
+  const loop = (times: TimeEntry[], changes: Partial<JobRecord> = {}) => after(times, changes, { kind: 'called' });
+  const failedCall = (executions: number, time = T) => entry('failed', { isCall: true, key: 'a', executions, time });
+  const withSchedule = (changes: Partial<RecordedSchedule>) => {
+    const current = schedule({ ...changes, nextAt: T + DAY });
+    return loop([entry('failed', { schedule: scheduleIdOf(current) })], { schedules: [current] });
+  };
+
+  it.each<[string, JobRecord, boolean]>([
+    ['within `catchUp`', loop([entry('failed')]), true],
+    ['beside an expired time', loop([entry('done', { time: T - DAY, catchUpUntil: T }), entry('failed')]), true],
+    ['after `catchUp`', loop([entry('failed', { catchUpUntil: NOW })]), false],
+    ['if `catchUp` has been removed', loop([entry('failed')], WITHOUT_CATCH_UP), false],
+    ['for another schedule', loop([entry('failed', { schedule: 'other' })]), false],
+    ['for a date', withSchedule({ text: 'once' }), false],
+    ['for an interval', withSchedule({ isInterval: true }), false],
+    ['for a job that is no loop', after([entry('failed')], {}, { kind: 'each' }), false],
+  ])('is possible only while marks protect the completed calls: %s', (_, job, isPossible) => {
+    expect(canRetryLoop(job, T, NOW)).toBe(isPossible);
+  });
+
+  it('starts the next execution of the loop, but not after the next scheduled time', () => {
+    const job = loop([entry('done', { executions: 2 }), failedCall(1)], retryAfter(2));
+    expect(plan(job).start?.repeat?.loop?.execution).toBe(3);
+    expect(planJob(job, ACTIVE, T + DAY).start).toBeUndefined();
+  });
+
+  it('starts only once for each decision', () => {
+    expect(plan(loop([entry('failed', { executions: 2 })], retryAfter(1))).start).toBeUndefined();
+  });
+
+  it('is not advised without `catchUp`', () => {
+    expect(findIncompleteRun(loop([entry('failed')], WITHOUT_CATCH_UP), NOW)?.resolveOnly).toBe(true);
+  });
+
+  it('is not started by the decision about another time', () => {
+    const decision = { ...retryAfter(1).decision, time: T - DAY };
+    expect(plan(loop([entry('failed')], { decision })).start).toBeUndefined();
+  });
+
+  it('is looked for every few seconds only if it is possible', () => {
+    expect(plan(loop([entry('failed')])).checkAt).toBeLessThan(NOW + MINUTE);
+    expect(plan(loop([entry('failed')], WITHOUT_CATCH_UP)).checkAt).toBeGreaterThan(NOW + MINUTE);
+  });
+
+  it('is not advised for an earlier time', () => {
+    const job = loop([entry('failed', { time: T - DAY }), entry('failed')]);
+    expect(job.times.map((each) => toIncompleteRun(job, each, NOW)?.resolveOnly)).toEqual([true, undefined]);
+  });
+
+  const retried = entry('done', { executions: 2 });
+  const { decision } = retryAfter(1);
+  it.each<[string, TimeEntry[], NonNullable<JobRecord['decision']>, boolean]>([
+    ['a failure is left', [retried, failedCall(1)], decision, true],
+    ['also beside another time', [failedCall(2, T - DAY), retried, failedCall(1)], decision, true],
+    ['it has failed again', [retried, failedCall(2)], decision, false],
+    ['nothing is left', [retried], decision, false],
+    ['`catchUp` has followed', [entry('done', { executions: 3 }), failedCall(1)], decision, false],
+    ['it was for another time', [retried, failedCall(1)], { ...decision, time: T - DAY }, false],
+    ['the run was resolved', [retried, failedCall(1)], { ...decision, kind: 'resolved' }, false],
+    ['the loop has no entry', [failedCall(1)], decision, false],
+  ])('has left out calls only if it has not come to a failure: %s', (_, times, decision, isLeftOut) => {
+    expect(hasUnreachedCalls(loop(times, { decision }), T)).toBe(isLeftOut);
   });
 });
