@@ -53,8 +53,8 @@ function group(name, projects) {
 /** @param {string} pattern */
 const except = (pattern) => `!${pattern}`;
 
-/** They let days pass on the manual clock. */
-const SLOW_UNIT = 'unit/jobs/{contract,job-advice,job-archive,long-runs}';
+/** They let days pass on a simulated clock, or start many applications. */
+const SLOW_UNIT = 'unit/jobs/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}';
 const MAIN_STORES = ['stores/store-contract', 'stores/postgres/contract', 'stores/fencing/*'];
 const MAIN_DOCS = 'integration/docs/{readme,guarded-writes,links}';
 const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
