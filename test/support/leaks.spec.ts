@@ -1,4 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { runInNewContext } from 'node:vm';
+import { systemRuntime } from '../../lib/common/runtime.js';
 import { eventually } from './eventually.js';
 import { expectNoTimers, referencedTimers, TimerWatch } from './leaks.js';
 
@@ -27,26 +30,23 @@ describe('TimerWatch', () => {
     clearInterval(interval);
     await expectNoTimers(watch, 'leaks.spec');
   });
-});
 
-describe('A timer that started before the watch', () => {
-  it('is omitted, and also the timers that it starts', async () => {
-    let rounds = 0;
-    let cancel: () => void = () => undefined;
-    const again = (): void => {
-      rounds++;
-      const timer = setTimeout(again, 1);
-      cancel = () => clearTimeout(timer);
-    };
-    again();
-    const watch = new TimerWatch();
-    await eventually(() => expect(rounds).toBeGreaterThan(3));
-    expect(await watch.active('leaks.spec')).toEqual([]);
-    const own = setTimeout(() => undefined, 60_000);
+  it('finds a timer of the package, but not one that it has started for another test file', async () => {
+    const ofOtherFile = runInNewContext('() => undefined') as () => void;
+    const cancelOther = systemRuntime.timers.start(ofOtherFile, 60_000);
+    expect(await watch.active('/lib/')).toEqual([]);
+    const cancelOwn = systemRuntime.timers.start(() => undefined, 60_000);
+    expect(await watch.active('/lib/')).toHaveLength(1);
+    cancelOther();
+    cancelOwn();
+  });
+
+  it('finds a timer whose callback belongs to Node', async () => {
+    const controller = new AbortController();
+    const sleeping = sleep(60_000, undefined, { signal: controller.signal });
     expect(await watch.active('leaks.spec')).toHaveLength(1);
-    clearTimeout(own);
-    cancel();
-    watch.stop();
+    controller.abort();
+    await expect(sleeping).rejects.toThrow('aborted');
   });
 });
 

@@ -1,27 +1,24 @@
-import { AsyncResource, createHook, executionAsyncId, executionAsyncResource, type AsyncHook } from 'node:async_hooks';
+import { createHook, type AsyncHook } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 
+/** Node's own modules are outside of Jest's sandbox, which has its own `Function`. */
+const NodeFunction = createHook.constructor;
+
 /**
- * Records every timer that starts after the creation of this object, including unref'd ones, which `process.getActiveResourcesInfo()` does not report. It omits timers of the test runner, and timers that
- * older timers start: an earlier test file in the same process may have left a lock that is not over yet.
+ * Records every timer that starts after the creation of this object, including unref'd ones, which
+ * `process.getActiveResourcesInfo()` does not report. It omits the timers of the test runner and of other test files: an
+ * earlier file in the same process may have left a lock that is still being renewed.
  */
 export class TimerWatch {
   private readonly alive = new Map<number, Error>();
-  /** Async resources that older timers created. */
-  private readonly foreign = new Set<number>();
-  private readonly begunAt = new AsyncResource('TimerWatch').asyncId();
   private readonly hook: AsyncHook;
 
   constructor() {
     this.hook = createHook({
-      init: (id, type) => {
-        if (this.isForeign()) this.foreign.add(id);
-        else if (type === 'Timeout') this.alive.set(id, captureStack());
+      init: (id, type, _trigger, timer) => {
+        if (type === 'Timeout' && !belongsToOtherFile(timer)) this.alive.set(id, captureStack());
       },
-      destroy: (id) => {
-        this.alive.delete(id);
-        this.foreign.delete(id);
-      },
+      destroy: (id) => void this.alive.delete(id),
     }).enable();
   }
 
@@ -39,12 +36,12 @@ export class TimerWatch {
   stop(): void {
     this.hook.disable();
   }
+}
 
-  private isForeign(): boolean {
-    const by = executionAsyncId();
-    if (this.foreign.has(by)) return true;
-    return by < this.begunAt && executionAsyncResource().constructor?.name === 'Timeout';
-  }
+/** Each test file has its own sandbox. The async context can't tell, because the package starts its timers in its own. */
+function belongsToOtherFile(timer: object): boolean {
+  const callback: unknown = Reflect.get(timer, '_onTimeout');
+  return typeof callback === 'function' && ![Function, NodeFunction].some((type) => callback instanceof type);
 }
 
 /** Fails with the stack traces if timers are still active. */
