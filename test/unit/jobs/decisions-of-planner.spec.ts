@@ -107,7 +107,7 @@ describe('The report of an owed time', () => {
   });
 
   it.each<[string, Partial<JobRecord>, true | undefined]>([
-    ['nobody asks for it', WITHOUT_CATCH_UP, true],
+    ['no retry is requested', WITHOUT_CATCH_UP, true],
     ['the job has `catchUp`', {}, undefined],
     ['an operator asks for it', { ...WITHOUT_CATCH_UP, ...retryAfter(0) }, undefined],
     ['that retry does not start', { ...WITHOUT_CATCH_UP, ...retryAfter(0), ...OBSTACLE }, undefined],
