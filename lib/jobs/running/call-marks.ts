@@ -21,7 +21,7 @@ export interface CallName {
   /** Identifies the job with the keys of the call. */
   readonly id: string;
   readonly time: number;
-  /** Counts the calls with these keys in one execution, from 1. A second call is other work. */
+  /** Counts the calls with these keys in one execution, from 1. Another try of a call has the same number. */
   readonly count: number;
   readonly execution: number;
 }

@@ -5,7 +5,7 @@ import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenc
 import { jobClass, MONTHLY, UTC, type setUpApplications } from './job-application.js';
 
 export const NAME = 'Invoices.bill';
-export type Call = (tenant: string) => Promise<void>;
+export type Call = (tenant: string, invoice?: object) => Promise<void>;
 
 export interface LoopOptions {
   readonly options?: WithLockDecoratorOptions;
@@ -39,7 +39,7 @@ export function setUpInvoices(world: ReturnType<typeof setUpApplications>) {
     );
     const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () =>
       loop(
-        (tenant) => instance.app.get(Invoices).bill(tenant),
+        (tenant, invoice) => instance.app.get(Invoices).bill(tenant, undefined, invoice),
         (tenant) => instance.app.get(Letters).mail(tenant),
       ),
     );

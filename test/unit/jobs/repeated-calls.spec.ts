@@ -1,0 +1,139 @@
+import { describe, expect, it } from '@jest/globals';
+import { NAME, setUpInvoices, type Call } from './invoice-loop.js';
+import { pass, setUpApplications, sleep } from './job-application.js';
+
+const world = setUpApplications();
+const { started, startLoop, status } = setUpInvoices(world);
+const CATCH_UP = { catchUp: '3d' } as const;
+const REPEATS_ERRORS = { catchUp: { within: '3d', retryErrors: true } } as const;
+const ignore = () => undefined;
+const result = async () => (await status()).incomplete?.result;
+
+/** Returns work that throws at these starts, counted from 1. */
+const failingAt =
+  (...starts: number[]) =>
+  () =>
+    starts.includes(started.length) && Promise.reject(new RangeError());
+
+const tryTwice = (call: () => Promise<void>) => call().catch(call).catch(ignore);
+
+async function retry() {
+  await world.operator.retryJob(NAME);
+  await pass(15_000);
+}
+
+describe('Another try of a call that has thrown', () => {
+  const billTwo = async (bill: Call) => {
+    for (const tenant of 'ab') await tryTwice(() => bill(tenant, { number: 1 }));
+  };
+
+  it.each([{}, CATCH_UP, REPEATS_ERRORS])('completes the call, also as its third try: %j', async (options) => {
+    const loop = (bill: Call) => bill('a').catch(() => tryTwice(() => bill('a')));
+    await startLoop(loop, { options, work: failingAt(1, 2) });
+    await startLoop((bill) => sleep(1000).then(() => loop(bill)), { options });
+    await pass(25_000);
+    expect([started.join(''), await result()]).toEqual(['aaa', undefined]);
+  });
+
+  it('is not repeated by a retry for another tenant', async () => {
+    await startLoop(billTwo, { options: CATCH_UP, work: failingAt(1, 3, 4) });
+    await pass(15_000);
+    await retry();
+    expect([started.join(''), await result()]).toEqual(['aabbb', undefined]);
+  });
+
+  it('is not repeated when `catchUp` repeats the error of another tenant', async () => {
+    await startLoop(billTwo, { options: REPEATS_ERRORS, work: failingAt(1, 3, 4) });
+    await pass(25_000);
+    expect([started.join(''), await result()]).toEqual(['aabbb', undefined]);
+  });
+
+  it('leaves the next call with its key the same work on all instances', async () => {
+    const loop = async (bill: Call) => {
+      for (const number of [1, 2]) await tryTwice(() => bill('a', { number })).then(() => sleep(2000));
+    };
+    const work = () => started.length === 1 && sleep(100).then(() => Promise.reject(new RangeError()));
+    await startLoop(loop, { work });
+    await startLoop((bill) => sleep(1000).then(() => loop(bill)));
+    await pass(20_000);
+    expect([started.join(''), await result()]).toEqual(['aaa', undefined]);
+  });
+
+  it('is skipped if the error was a refusal, and the holder has done the work', async () => {
+    const options = { onBusy: 'throw' } as const;
+    const billLater = (bill: Call) => sleep(2000).then(() => bill('a'));
+    await startLoop((bill) => bill('a'), { options, work: () => sleep(3000) });
+    await startLoop((bill) => billLater(bill).catch(() => billLater(bill)), { options });
+    await pass(20_000);
+    expect([started, await result()]).toEqual([['a'], undefined]);
+  });
+
+  it('starts after the loss of the lock', async () => {
+    const work = (_: string, signal: AbortSignal) =>
+      started.length === 1 && sleep(4000).then(() => signal.throwIfAborted());
+    await startLoop((bill) => tryTwice(() => bill('a')), { work });
+    await pass(10_100);
+    await world.operator.forceRelease('a');
+    await pass(10_000);
+    expect([started.join(''), await result()]).toEqual(['aa', undefined]);
+  });
+
+  it('leaves a final error reported if a shutdown interrupts it', async () => {
+    const work = () => sleep(started.length === 1 ? 0 : 300).then(() => Promise.reject(new RangeError()));
+    const loop = (bill: Call) => tryTwice(() => bill('a'));
+    const { stop } = await startLoop(loop, { options: CATCH_UP, work });
+    await pass(10_100);
+    await stop();
+    await startLoop(loop, { options: CATCH_UP });
+    await pass(45_000);
+    expect([started.join(''), await result()]).toEqual(['aa', 'failed']);
+    await retry();
+    expect([started.join(''), await result()]).toEqual(['aaa', undefined]);
+  });
+});
+
+describe('A further call with the same key', () => {
+  const billInvoices = async (bill: Call) => {
+    for (const number of [1, 2]) await bill('a', { number }).catch(ignore);
+  };
+
+  it.each([{}, CATCH_UP])('does not hide the failure of the first one: %j', async (options) => {
+    await startLoop(billInvoices, { options, work: failingAt(1) });
+    await pass(15_000);
+    expect([started.join(''), await result()]).toEqual(['aa', 'failed']);
+  });
+
+  it('does not hide the failure of other work of `once`', async () => {
+    const once = (_: string, __: unknown, { number }: { number: number }) => `invoice ${number}`;
+    await startLoop(billInvoices, { options: { once }, work: failingAt(1) });
+    await pass(15_000);
+    expect([started.join(''), await result()]).toEqual(['aa', 'failed']);
+  });
+
+  it('does not hide that failure by succeeding at its second try', async () => {
+    const loop = async (bill: Call) => {
+      await bill('a', { number: 1 }).catch(ignore);
+      await tryTwice(() => bill('a', { number: 2 }));
+    };
+    await startLoop(loop, { work: failingAt(1, 2) });
+    await pass(15_000);
+    expect([started.join(''), await result()]).toEqual(['aaa', 'failed']);
+  });
+
+  it('is not repeated by a retry, which completes the key only with the first one', async () => {
+    await startLoop(billInvoices, { options: CATCH_UP, work: failingAt(1, 3) });
+    await pass(15_000);
+    await retry();
+    expect([started.length, await result()]).toEqual([3, 'failed']);
+    await retry();
+    expect([started.length, await result()]).toEqual([4, undefined]);
+  });
+
+  it('is other work after a skip, also with the same arguments', async () => {
+    await startLoop((bill) => bill('a'), { work: () => sleep(3000) });
+    const billLater = (bill: Call) => sleep(2000).then(() => bill('a'));
+    await startLoop((bill) => billLater(bill).then(() => billLater(bill)));
+    await pass(20_000);
+    expect(started).toEqual(['a', 'a']);
+  });
+});
