@@ -1,6 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { CurrentLock, WithLock, type Lock } from 'nestjs-fenced-lock';
 import { NAME, setUpInvoices, type Call } from './invoice-loop.js';
-import { pass, setUpApplications, sleep } from './job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
 const { started, startLoop, status } = setUpInvoices(world);
@@ -68,6 +70,18 @@ describe('Another try of a call that has thrown', () => {
     expect([started, await result()]).toEqual([['a'], undefined]);
   });
 
+  it('can complete its lock itself', async () => {
+    const complete = (lock: Lock) => {
+      started.push('a');
+      return failingAt(1)() || lock.complete();
+    };
+    const Invoices = jobClass(NAME, [WithLock('a', { oncePerTick: true })], complete, [CurrentLock()]);
+    const Tasks = jobClass('Tasks.tick', [Cron(MONTHLY, UTC)], () => tryTwice(() => app.get(Invoices).bill()));
+    const { app } = await world.start([Invoices, Tasks]);
+    await pass(15_000);
+    expect([started.join(''), await result()]).toEqual(['aa', undefined]);
+  });
+
   it('starts after the loss of the lock', async () => {
     const work = (_: string, signal: AbortSignal) =>
       started.length === 1 && sleep(4000).then(() => signal.throwIfAborted());
@@ -127,6 +141,12 @@ describe('A further call with the same key', () => {
     expect([started.length, await result()]).toEqual([3, 'failed']);
     await retry();
     expect([started.length, await result()]).toEqual([4, undefined]);
+  });
+
+  it('is other work after a successful second try, also with the same arguments', async () => {
+    await startLoop((bill) => tryTwice(() => bill('a')).then(() => bill('a')), { work: failingAt(1) });
+    await pass(15_000);
+    expect(started.join('')).toBe('aaa');
   });
 
   it('is other work after a skip, also with the same arguments', async () => {
