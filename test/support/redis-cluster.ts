@@ -34,6 +34,9 @@ export class RedisCluster {
     const servers = await startRedisNodes(count, { args: settings, binary });
     const admins = servers.map(({ port }) => new Redis(port, '127.0.0.1'));
     try {
+      // Nodes with equal epochs need seconds to agree on new ones. A replica that takes over in that time can get the
+      // epoch of its dead primary, and then the other nodes never give it the slots.
+      await Promise.all(admins.map((admin, index) => admin.call('CLUSTER', 'SET-CONFIG-EPOCH', String(index + 1))));
       for (const [index, admin] of admins.entries()) {
         const [first, next] = [index, index + 1].map((place) => Math.floor((place * SLOTS) / primaries));
         if (index < primaries) await admin.call('CLUSTER', 'ADDSLOTSRANGE', String(first), String(next! - 1));
