@@ -75,7 +75,8 @@ describe('the demo of the sample', () => {
   });
 
   function expectSuccess({ code, output, results }: Run, checks = CHECKS): void {
-    expect({ code, output }).toEqual({ code: 0, output });
+    // A diff of Jest would hide most lines of the output.
+    if (code !== 0) throw new Error(`The demo ended with code ${code}:\n${output}`);
     for (const check of checks) expect(results).toMatch(new RegExp(`^${check}.* ok$`, 'm'));
     expect(results).not.toContain('FAILED');
     expect(output).toContain('409: A later request has replaced this one');
