@@ -13,6 +13,7 @@ export const RELEASES = {
   f16ca6f: 'f16ca6f1967cd9d405f3e707f92a16f3a4da7d61',
   '31cea94': '31cea9413c4742f80da37e54d39c92ec4ccd0404',
   '679b2ea': '679b2eab93550221e371a13959aae8456d04c0ff',
+  '18894c3': '18894c3e7229210cbeb855e852a7fa792e284d04',
 } as const;
 
 export type Release = keyof typeof RELEASES;
