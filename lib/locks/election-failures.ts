@@ -34,24 +34,27 @@ export class ElectionFailures {
   }
 
   /**
-   * Logs the failure of a round, unless it is the same as the last one. Returns the pause before the next round, in ms.
+   * Logs the failure of a round, unless it is the same as the last one.
    * @param startedAt when the round began, on the monotonic clock
    */
-  record(failure: string, startedAt: number): number {
+  log(failure: string, startedAt: number): void {
+    if (this.context.runtime.clock.monotonic() - startedAt > LONGEST_FAILING_ROUND_MS) this.clear();
+    if (failure === this.#logged) return;
+    this.#logged = failure;
+    this.context.log.warn(
+      `This instance tries again to become the leader for ${quote(this.key)}, with pauses of up to ${formatDuration(BACKOFF.longestMs)}. ${failure}`,
+    );
+  }
+
+  /** Counts a failed round that has ended. Returns the pause before the next one, in ms. */
+  count(startedAt: number): number {
     const { clock, random } = this.context.runtime;
     const now = clock.monotonic();
     const roundMs = now - startedAt;
-    if (roundMs > LONGEST_FAILING_ROUND_MS) this.clear();
     if (roundMs > BACKOFF.longestMs) this.#quickInRow = 0;
     const pauseMs = BACKOFF.pauseMs(this.#quickInRow++, random);
     this.#inRow++;
     this.#worksAt = now + pauseMs + Math.max(SHORTEST_WORKING_ROUND_MS, 2 * roundMs);
-    if (failure !== this.#logged) {
-      this.context.log.warn(
-        `This instance tries again to become the leader for ${quote(this.key)}, with pauses of up to ${formatDuration(BACKOFF.longestMs)}. ${failure}`,
-      );
-    }
-    this.#logged = failure;
     return pauseMs;
   }
 

@@ -39,7 +39,7 @@ export interface OnLeadershipLost {
   /**
    * Called once for each call of `onLeadershipAcquired`, also if that has failed or still runs. If the instance steps
    * down, for example at its shutdown, the next leader starts only when the returned promise has settled. After one
-   * ttl, the lock is not renewed any more.
+   * ttl, or in a shutdown after its timeout, the lock is not renewed any more.
    * @param lock The lock of the leader. Its `loss` is undefined if the instance steps down.
    */
   onLeadershipLost(lock: Lock): unknown;
@@ -129,47 +129,52 @@ export class LeaderElector implements Election {
         const heldLock = (await call.acquire()) as HeldLock;
         if (signal.aborted) return void (await heldLock.release());
         const lock = (this.#lock = new LeaderLock(heldLock));
-        const term = call.runInScope(lock, () => this.#lead(lock)).finally(() => heldLock.release());
+        const term = call.runInScope(lock, () => this.#lead(lock, startedAt)).finally(() => heldLock.release());
         // The callbacks can still run after a loss of the lock.
         this.context.shutdown.waitFor(term);
-        await term;
-        this.#failures.clear();
-        if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
+        if ((await term) === 'ended') {
+          this.#failures.clear();
+          if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
+          continue;
+        }
       } catch (error) {
-        if (signal.aborted) return;
-        await pause(runtime, this.#failures.record((error as Error).message, startedAt), signal);
+        if (!signal.aborted) this.#failures.log((error as Error).message, startedAt);
       }
+      if (!signal.aborted) await pause(runtime, this.#failures.count(startedAt), signal);
     }
   }
 
-  /** Resolves when the leadership and both callbacks have ended. Rejects if `onLeadershipAcquired` has failed. */
-  async #lead(lock: LeaderLock): Promise<void> {
-    const { runtime, log } = this.context;
+  /** Resolves when the leadership and both callbacks have ended, with `failed` if `onLeadershipAcquired` has failed. */
+  async #lead(lock: LeaderLock, startedAt: number): Promise<'ended' | 'failed'> {
+    const { runtime, log, shutdown } = this.context;
     const { signal } = lock;
     const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.callbacks[name]?.(lock);
-    let failure: Error | undefined;
+    let outcome: 'ended' | 'failed' = 'ended';
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
     const leading = call('onLeadershipAcquired').catch((error: unknown) => {
       if (lock.isInterruption(error)) return;
-      failure = toFailure('onLeadershipAcquired', error);
+      outcome = 'failed';
+      const failure = describeFailure('onLeadershipAcquired', error);
+      if (this.#stopped.signal.aborted) log.warn(failure);
+      else this.#failures.log(failure, startedAt);
       void lock.release();
     });
     if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
     let running: keyof LeaderCallbacks = 'onLeadershipLost';
     const stopTimer = runtime.timers.start(() => {
+      // A shutdown gives the leader its own timeout, and ends the lock after that.
+      if (shutdown.hasStarted) return;
       log.warn(describeUnfinishedWork(lock, running));
       lock.outer.abort('max-hold');
     }, this.#settings.ttlMs);
     await call('onLeadershipLost').catch((error: unknown) => {
-      log.warn(toFailure('onLeadershipLost', error).message);
+      log.warn(describeFailure('onLeadershipLost', error));
     });
     running = 'onLeadershipAcquired';
     // Otherwise, the work of two leaders could overlap.
     await leading;
     stopTimer();
-    if (!failure) return;
-    if (this.#stopped.signal.aborted) log.warn(failure.message);
-    else throw failure;
+    return outcome;
   }
 }
 
@@ -213,8 +218,8 @@ class LeaderLock extends ReentrantLock {
 }
 
 /** Contains the stack of the error, because nobody else logs it. */
-function toFailure(callback: keyof LeaderCallbacks, error: unknown): Error {
-  return new Error(`${callback} has failed: ${(error instanceof Error && error.stack) || String(error)}`);
+function describeFailure(callback: keyof LeaderCallbacks, error: unknown): string {
+  return `${callback} has failed: ${(error instanceof Error && error.stack) || String(error)}`;
 }
 
 function describeUnfinishedWork({ key }: Lock, callback: keyof LeaderCallbacks): string {
