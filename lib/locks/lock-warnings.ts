@@ -6,11 +6,13 @@ import {
   LockLostError,
   toNodeFailures,
 } from '../common/errors.js';
+import { formatDuration } from '../common/format-duration.js';
 import { quote } from '../common/redact.js';
 import { queueMicrotask, runInBackground } from '../common/runtime.js';
 import { isFromFuture, timeOfToken } from '../common/token-time.js';
 import { readOwner } from '../stores/support/owner.js';
 import type { HeldLock } from './holding/held-lock.js';
+import { LONG_HOLD_MS } from './holding/lease.js';
 import type { Lock } from './lock.js';
 
 /** Gets messages about events that no caller waits for, such as lost locks and failed renewals. */
@@ -103,6 +105,15 @@ export class LockWarnings {
       `Lock ${quote(key)} is still held by a call with \`reentrant: true\`, although the outer call ended more than a ttl ago. ` +
         'If that call has no more work, release the lock that `acquire` has returned to it.',
     );
+  }
+
+  heldForLong({ key }: HeldLock): void {
+    this.#add('held for long', key, (locks, count) => {
+      return (
+        `${locks} ${count === 1 ? 'has' : 'have'} been held for ${formatDuration(LONG_HOLD_MS)}. A lock is renewed until it is released, also if its work hangs or \`release()\` is missing. ` +
+        'Set `maxHold` to the longest time that the work may take. That also ends this warning.'
+      );
+    });
   }
 
   /** Warns if the store has granted a token from the future. */

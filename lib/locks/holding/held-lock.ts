@@ -34,6 +34,8 @@ export interface HeldLockListener {
   onEarlyRelease(lock: HeldLock): void;
   /** Called once, if re-entered calls still hold the lock a whole ttl after the outer call has released it. */
   onOutlived(lock: HeldLock): void;
+  /** Called once, if the lock is renewed for longer than its options suggest. */
+  onLongHold?(lock: HeldLock): void;
 }
 
 /** What all locks of a manager share. */
@@ -415,6 +417,7 @@ export class HeldLock extends Lock implements Watchable, StoredLock {
   #extendLease(sentAt: Timestamp): void {
     const { isLate } = this;
     this.renewals++;
+    if (this.#lease.becomesLongWith(sentAt)) this.context.listener.onLongHold?.(this);
     if (this.#lease.extend(sentAt)) this.context.watchdog.reschedule(this);
     this.context.listener.onRenewed(this, isLate);
     if (this.#reentry?.leftAtRenewal === this.renewals - RENEWALS_PER_TTL - 1) this.context.listener.onOutlived(this);

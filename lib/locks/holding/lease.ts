@@ -10,6 +10,8 @@ const LATE_INTERVALS = 2;
 const RETRIES_PER_TTL = 15;
 const SHORTEST_RETRY_MS = 5;
 const LONGEST_RETRY_MS = 1000;
+/** A lock that is renewed for this long may be forgotten, or its work may hang. */
+export const LONG_HOLD_MS = 1_800_000;
 
 /** When a lock was granted, until when it is valid, and when to renew it. The clock decides, not a timer. */
 export class Lease {
@@ -63,6 +65,17 @@ export class Lease {
   keepForMs(at: Timestamp): number {
     const { minHoldMs } = this.settings;
     return minHoldMs > 0 ? Math.max(0, monotonicEnd(this.heldSince, minHoldMs, at) - at.monotonic) : 0;
+  }
+
+  /**
+   * Whether this renewal is the first one after `LONG_HOLD_MS`, and nothing shows that the lock is meant to last so long.
+   * Jobs report their long runs themselves.
+   */
+  becomesLongWith(sentAt: Timestamp): boolean {
+    const longAt = this.heldSince.monotonic + LONG_HOLD_MS;
+    if (sentAt.monotonic < longAt || this.#startsAt.monotonic >= longAt) return false;
+    const { autoRenew, ttlMs, maxHoldMs, isElection, isJob } = this.settings;
+    return autoRenew && ttlMs < LONG_HOLD_MS && maxHoldMs === Number.POSITIVE_INFINITY && !isElection && !isJob;
   }
 
   scheduleRenewal(from: Timestamp): void {
