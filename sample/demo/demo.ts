@@ -82,7 +82,11 @@ export class Demo {
       [locks, databaseName, ...(breakLock ? ['THE LOCK IS BROKEN ON PURPOSE'] : [])].join(' · '),
     );
     const options: InstanceOptions = {
-      ...{ redisNodes, breakLock, database, databaseUrl, signal },
+      redisNodes,
+      breakLock,
+      database,
+      databaseUrl,
+      signal,
       memoryStore: breakLock ? new BrokenStore() : new MemoryStore(),
       bankUrl: bank.url,
       onLog: (instance, message) => report.log(instance, message),
@@ -91,7 +95,11 @@ export class Demo {
     const instances = await startInstances(['shop-1', 'shop-2', 'shop-3'], options);
     report.note(`Every lock, live: ${instances[0].url}/locks`);
     return {
-      ...{ instances, database, bank, report, signal },
+      instances,
+      database,
+      bank,
+      report,
+      signal,
       restart: async (instance) => {
         await instance.close();
         started.splice(started.indexOf(instance), 1);

@@ -70,7 +70,9 @@ function lockOptions({
     fallback: postgres({ connection: connectionTo(databaseUrl) }),
     // Shorter than the defaults, with which the move takes 3 s and the return 10 s.
     failover: {
-      ...{ lease: '600ms', failoverAfter: '500ms', returnAfter: '1s' },
+      lease: '600ms',
+      failoverAfter: '500ms',
+      returnAfter: '1s',
       onStateChange: (change) => send({ type: 'failover', change }),
     },
   };

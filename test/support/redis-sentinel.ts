@@ -42,7 +42,9 @@ export class RedisSentinel {
       await writeFile(
         file,
         [
-          ...[`port ${port}`, 'bind 127.0.0.1', `dir ${folder}`],
+          `port ${port}`,
+          'bind 127.0.0.1',
+          `dir ${folder}`,
           `sentinel monitor ${NAME} 127.0.0.1 ${primary.port} 1`,
           `sentinel down-after-milliseconds ${NAME} ${DOWN_AFTER_MS}`,
           `sentinel failover-timeout ${NAME} 3000`,

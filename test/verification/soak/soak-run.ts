@@ -38,7 +38,11 @@ export async function soak(name: StoreName, forMs: number, seed: number): Promis
   try {
     for (let index = 0; index < store.processes; index++) {
       const settings: ContenderSettings = {
-        ...{ store: store.settings, managers: store.managers, ledger: ledger!.url, keys: KEYS, ttlMs: TTL_MS },
+        store: store.settings,
+        managers: store.managers,
+        ledger: ledger!.url,
+        keys: KEYS,
+        ttlMs: TTL_MS,
         sampleMs: Math.min(LONGEST_SAMPLE_MS, forMs / SAMPLES),
         seed: seed + index + 1,
       };

@@ -20,7 +20,9 @@ describe('The soak test, in which servers crash and hang, and processes are paus
 
 describe('findGrowth', () => {
   const sample = (heapMb: number, listeners = 30, resources = 10): Sample => ({
-    ...{ heapBytes: heapMb * 1e6, listeners, resources },
+    heapBytes: heapMb * 1e6,
+    listeners,
+    resources,
   });
   const through = (value: (index: number) => Sample): string[] =>
     findGrowth(Array.from({ length: 40 }, (_, i) => value(i)));
@@ -39,7 +41,12 @@ describe('findGrowth', () => {
 
 describe('audit', () => {
   const hold = (token: number, startedAt: number, heldUntil: number): HoldRecord => ({
-    ...{ keys: ['a'], token, startedAt, grantedAt: startedAt + 1, heldUntil, updatedKeys: ['a'] },
+    keys: ['a'],
+    token,
+    startedAt,
+    grantedAt: startedAt + 1,
+    heldUntil,
+    updatedKeys: ['a'],
   });
   const audited = (holds: HoldRecord[], counter = holds.length): string[] => audit(holds, new Map([['a', counter]]));
 

@@ -75,8 +75,13 @@ export class Experiment {
     await this.ledger.open(this.counters);
     const { servers = [], serviceAccount } = this.cluster ?? {};
     const settings = (name: string, index: number): OwnSettings => ({
-      ...{ name, adapter: this.adapter.id, database: this.lab.database.url, key: this.key },
-      ...{ ttlMs: TTL_MS, clockMs: clocks[index] ?? 0, ...this.options },
+      name,
+      adapter: this.adapter.id,
+      database: this.lab.database.url,
+      key: this.key,
+      ttlMs: TTL_MS,
+      clockMs: clocks[index] ?? 0,
+      ...this.options,
       ...(serviceAccount === undefined ? {} : { serviceAccount }),
     });
     const proxies = await Promise.all(WORKERS.map(() => this.lab.openProxies(this.servers, servers)));

@@ -10,17 +10,18 @@ let token = 0;
 /** A holder that relies on the lock from its grant to its end, and then writes. */
 function hold(worker: string, grantedAt: number, endedAt: number, more: Partial<HoldRecord> = {}): HoldRecord {
   return {
-    ...{
-      worker,
-      key: KEY,
-      startedAt: grantedAt - 5,
-      grantedAt,
-      endedAt,
-      token: ++token,
-      long: false,
-      notifiedAt: null,
-    },
-    ...{ reliedOnLock: [[grantedAt, endedAt]], writes: [written(endedAt)], releaseMs: 3, releaseError: null },
+    worker,
+    key: KEY,
+    startedAt: grantedAt - 5,
+    grantedAt,
+    endedAt,
+    token: ++token,
+    long: false,
+    notifiedAt: null,
+    reliedOnLock: [[grantedAt, endedAt]],
+    writes: [written(endedAt)],
+    releaseMs: 3,
+    releaseError: null,
     ...more,
   };
 }
@@ -31,19 +32,23 @@ function written(at: number, held = true): Write {
 
 function evidence(holds: readonly HoldRecord[], more: Partial<Evidence> = {}): Evidence {
   return {
-    ...{
-      key: KEY,
-      holder: 'a',
-      baselineAt: 0,
-      faultStartedAt: 1000,
-      faultEndedAt: 2000,
-      resumedAt: null,
-      recoveredAt: 2100,
-      holds,
-    },
+    key: KEY,
+    holder: 'a',
+    baselineAt: 0,
+    faultStartedAt: 1000,
+    faultEndedAt: 2000,
+    resumedAt: null,
+    recoveredAt: 2100,
+    holds,
     grants: holds.map(({ worker, grantedAt, token: own, long }) => ({ worker, at: grantedAt, token: own, long })),
-    ...{ killed: [], log: [], values: { none: 0, write: 0, claim: 0 } },
-    ...{ failures: 0, rejections: [], crashes: [], timers: [], leftovers: { keys: [], stuck: [], withoutTtl: [] } },
+    killed: [],
+    log: [],
+    values: { none: 0, write: 0, claim: 0 },
+    failures: 0,
+    rejections: [],
+    crashes: [],
+    timers: [],
+    leftovers: { keys: [], stuck: [], withoutTtl: [] },
     ...more,
   };
 }

@@ -77,9 +77,17 @@ export class Hold {
   record(releaseError: string | null): HoldRecord {
     const { worker, key, startedAt, grantedAt } = this;
     return {
-      ...{ worker, key, startedAt, ...this.#grant, grantedAt, endedAt: this.#endedAt },
-      ...{ notifiedAt: this.#notifiedAt, reliedOnLock: this.#reliedOnLock as Span[], writes: this.#writes },
-      ...{ releaseMs: machineTime() - this.#endedAt, releaseError },
+      worker,
+      key,
+      startedAt,
+      ...this.#grant,
+      grantedAt,
+      endedAt: this.#endedAt,
+      notifiedAt: this.#notifiedAt,
+      reliedOnLock: this.#reliedOnLock as Span[],
+      writes: this.#writes,
+      releaseMs: machineTime() - this.#endedAt,
+      releaseError,
     };
   }
 

@@ -37,8 +37,14 @@ async function evidenceOf(experiment: Experiment): Promise<Evidence> {
   const errorsOf = (kind: 'rejection' | 'exception'): string[] =>
     workers.flatMap((worker) => worker.uncaughtErrors.filter((one) => one.kind === kind).map(({ message }) => message));
   return {
-    ...{ key, baselineAt, faultStartedAt, faultEndedAt, leftovers, holder: experiment.holder.name },
-    ...{ resumedAt: experiment.resumedAt ?? null, recoveredAt: experiment.recoveredAt ?? null },
+    key,
+    baselineAt,
+    faultStartedAt,
+    faultEndedAt,
+    leftovers,
+    holder: experiment.holder.name,
+    resumedAt: experiment.resumedAt ?? null,
+    recoveredAt: experiment.recoveredAt ?? null,
     holds: workers.flatMap(({ holds }) => holds),
     grants: workers.flatMap(({ name, grants }) => grants.map((grant) => ({ worker: name, ...grant }))),
     killed: workers.flatMap(({ name, killedAt }) => (killedAt === undefined ? [] : [{ worker: name, at: killedAt }])),

@@ -57,11 +57,16 @@ export function setupsOf({ address }: Topology, fault: FaultName, others: OtherS
     return [
       { name: 'default', kinds: ALL, isExclusive: false, open: () => onRedis('default', redis(), 0) },
       {
-        ...{ name: '`replicas: 1`', kinds: ALL, isExclusive: true, stopsWithoutReplica: true },
+        name: '`replicas: 1`',
+        kinds: ALL,
+        isExclusive: true,
+        stopsWithoutReplica: true,
         open: () => onRedis('replicas', redis(), 1),
       },
       {
-        ...{ name: '`replicas: 1` and `fallback`', kinds: WITHOUT_READERS, isExclusive: true },
+        name: '`replicas: 1` and `fallback`',
+        kinds: WITHOUT_READERS,
+        isExclusive: true,
         open: () => withFallback(redis(), 1, { connection: others.postgres, timeout: '10s' }),
       },
     ];
@@ -69,7 +74,9 @@ export function setupsOf({ address }: Topology, fault: FaultName, others: OtherS
   const connection = 'pooler' in address ? address.pooler : address.postgres;
   const options = (role: 'holder' | 'competitor') => ({ connection, ...POSTGRES_TIMEOUTS[role] });
   const inTransactions: Setup = {
-    ...{ name: 'transaction mode', kinds: WITHOUT_READERS, isExclusive: true },
+    name: 'transaction mode',
+    kinds: WITHOUT_READERS,
+    isExclusive: true,
     open: (role) => connectPostgres({ ...options(role), mode: 'transaction' }, context('transaction')),
   };
   if ('pooler' in address) return [inTransactions];
@@ -82,7 +89,9 @@ export function setupsOf({ address }: Topology, fault: FaultName, others: OtherS
     },
     inTransactions,
     {
-      ...{ name: 'as the `fallback`', kinds: WITHOUT_READERS, isExclusive: true },
+      name: 'as the `fallback`',
+      kinds: WITHOUT_READERS,
+      isExclusive: true,
       open: (role) => withFallback(others.unreachableRedis, 0, options(role)),
     },
   ];

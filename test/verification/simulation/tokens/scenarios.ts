@@ -100,13 +100,16 @@ export const MUTATIONS: readonly Scenario[] = [
   ...onNodes('raiseFence that keeps the higher token', 1500, { ...repeatedRequests, Node: MaximumTokenNode }, [3]),
   ...onNodes('tokens from a counter, with data loss', 100, { ...dataLoss, skewMs: 1, Node: CounterNode }),
   ...onNodes('data loss with more clock skew than allowed', 100, {
-    ...{ ...dataLoss, skewMs: 400 },
+    ...dataLoss,
+    skewMs: 400,
     falseGuarantees: { tokensRiseAfterMs: 4 },
   }),
   ...onNodes('deleted fences and tokens from client clocks', 100, { ...shortRetention, Node: ClientClockNode }),
   ...onNodes('fences deleted before the clock has passed them', 100, { ...shortRetention, Node: EarlyFenceExpiryNode }),
   ...onNodes('data loss without quarantine', 100, {
-    ...{ ...leases, dataLoss: true, skewMs: 5 },
+    ...leases,
+    dataLoss: true,
+    skewMs: 5,
     falseGuarantees: { mutualExclusion: true },
   }),
 ];

@@ -26,22 +26,26 @@ function forEachProxy(
 }
 
 const KILLED: NodeFault = {
-  ...{ id: 'killed', title: 'killed, and restarts without data' },
+  id: 'killed',
+  title: 'killed, and restarts without data',
   begin: (_, nodes) => all((server) => server.kill(), nodes),
   end: (_, nodes) => all((server) => server.restart(), nodes),
 };
 const HUNG: NodeFault = {
-  ...{ id: 'hung', title: 'hanging' },
+  id: 'hung',
+  title: 'hanging',
   begin: (_, nodes) => nodes.forEach((server) => server.freeze()),
   end: async (_, nodes) => nodes.forEach((server) => server.thaw()),
 };
 const DROPPING: NodeFault = {
-  ...{ id: 'dropping', title: 'behind a network that drops all packets' },
+  id: 'dropping',
+  title: 'behind a network that drops all packets',
   begin: (experiment, nodes) => forEachProxy(experiment, nodes, (proxy) => proxy.blackhole()),
   end: (experiment) => experiment.repairNetwork(),
 };
 const SLOW: NodeFault = {
-  ...{ id: 'slow', title: `slow by ${SLOW_MS} ms` },
+  id: 'slow',
+  title: `slow by ${SLOW_MS} ms`,
   begin: (experiment, nodes) => forEachProxy(experiment, nodes, (proxy) => proxy.delay(SLOW_MS)),
   end: (experiment) => experiment.repairNetwork(),
 };
