@@ -55,7 +55,13 @@ const except = (pattern) => `!${pattern}`;
 
 /** They let days pass on a simulated clock, or start many applications. */
 const SLOW_UNIT = 'unit/jobs/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}';
-const MAIN_STORES = ['stores/store-contract', 'stores/postgres/contract', 'stores/fencing/*'];
+const MAIN_STORES = [
+  'stores/store-contract',
+  'stores/fencing/*',
+  'stores/locks/key-collector',
+  'stores/postgres/{contract,loss}',
+  'stores/redis/{node/lock-scripts,pubsub/queue}',
+];
 const MAIN_DOCS = 'integration/docs/{readme,guarded-writes,links}';
 const CONSENSUS = 'stores/{etcd,kubernetes,zookeeper}/**/*';
 const NEST = 'integration/nest/*';
