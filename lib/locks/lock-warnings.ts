@@ -66,11 +66,12 @@ export class LockWarnings {
     });
   }
 
+  /** Advises no release by force. The store may still carry out this one, and the forced one would hit the next holder. */
   notReleased({ key, freeAt }: HeldLock, error: unknown): void {
     const failures = describeFailures(toNodeFailures(error));
     const until = formatEnd(freeAt);
     this.#add(`not released ${until} ${failures}`, key, (locks) => {
-      return `${locks} could not be released: ${failures} Each key can stay taken until ${until}. To free it earlier, run \`npx nestjs-fenced-lock release <key>${this.commandFlags}\`.`;
+      return `${locks} could not be released: ${failures} Each key can stay taken until ${until}, and then becomes free by itself.`;
     });
   }
 
