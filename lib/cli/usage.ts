@@ -53,7 +53,7 @@ Lock store, as in forRoot():
   --sentinel <name>      the Redis URLs are Sentinels of the primary with this name.
   --fallback             use the Redis nodes, and DATABASE_URL as their fallback.
   --namespace <name>     the namespace of the application, if it has one.
-  --node-timeout <time>  timeout for each node. Default 50ms, 1s with one node.
+  --node-timeout <time>  timeout for each node. Default 1s.
 
 Options of ls:
   --prefix <text>        list only keys that start with this text.

@@ -56,8 +56,7 @@ export interface DistributedLockModuleOptions {
   readonly defaults?: LockDefaults;
   /**
    * How long a node may take to respond before a request to it counts as failed. Lower values detect a failed node
-   * sooner, but also fail nodes that are only slow. Default with one node: 1 s. Default with three or more: three times
-   * the measured round trip of the node, from 50 ms to 1 s. Never more than a third of the ttl.
+   * sooner, but also fail nodes that are only slow. Default: 1 s. Never more than a third of the ttl.
    */
   readonly nodeTimeout?: Duration;
   /**

@@ -33,7 +33,7 @@ import { BatchRenewal, RenewRequest } from './quorum/renew-request.js';
 import { WaitingWriters } from './quorum/waiting-writers.js';
 
 export interface RedlockSettings {
-  /** How long a node without a `timeoutMs` of its own may take to reply, in ms. Never more than a third of the ttl. */
+  /** How long a node may take to reply, in ms. Never more than a third of the ttl. */
   readonly nodeTimeoutMs: number;
   /** How long a node that started without data grants nothing, in ms. The store only warns about longer ttls. */
   readonly quarantineMs: number;
@@ -97,7 +97,7 @@ export class RedlockStore implements PrimaryStore {
         const request: NodeRequest = { verb: 'leave', key, owner, ttlMs: 0, minToken: 0 };
         const handler = { ...IGNORE_REPLY, onReply: () => handOffs.forget(owner) };
         // If this request is lost and the owner gets a hand-off later, `onUnwanted` sends it again.
-        node.send(request, this.#group.timeoutMs(node, 'leave', 0), handler, true);
+        node.send(request, this.#group.timeoutMs('leave', 0), handler, true);
       };
       handOffs.onUnwanted = this.leaveQueue;
     }
@@ -225,7 +225,7 @@ export class RedlockStore implements PrimaryStore {
 
   async checkHealth(): Promise<StoreHealth> {
     const { nodes, quorum } = this.#group;
-    const checks = nodes.map((node) => checkNode(node, this.#group.timeoutMs(node, 'ping', 0), this.runtime.clock));
+    const checks = nodes.map((node) => checkNode(node, this.#group.timeoutMs('ping', 0), this.runtime.clock));
     return toStoreHealth(await Promise.all(checks), quorum);
   }
 

@@ -69,7 +69,7 @@ describe('The tables of the page on options', () => {
     }
 
     const cell = (option: string, nodes: number): string => {
-      const [several = '', one = ''] = ofModule.get(option)!.split(/, | with one node/);
+      const [several = '', one = several] = ofModule.get(option)!.split(/, | with one node/);
       return code(nodes === 1 ? one : several);
     };
 

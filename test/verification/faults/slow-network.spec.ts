@@ -35,6 +35,15 @@ describe('Three nodes on a slow network, with default options,', () => {
     for (const proxy of proxies) proxy.delay(150);
     await eventually(() => manager.withLock(lab.key(), () => undefined));
   });
+
+  it('wait for a node that stalls for 300 ms while another one is down', async () => {
+    const proxies = await lab.proxy(...servers);
+    const manager = await managerOf(proxies);
+    proxies[2]!.blackhole();
+    proxies[0]!.delay(150);
+    const lock = await manager.acquire(lab.key());
+    expect(await lock.release()).toBe(true);
+  });
 });
 
 it('The error for a node that does not reply in time contains the timeout and its option', async () => {

@@ -174,8 +174,6 @@ export interface LockNode {
   readonly name: string;
   /** Whether the node is disconnected or hanging. */
   readonly isDown?: boolean;
-  /** How long the node may take to answer, in ms, if that is derived from its round trip. */
-  readonly timeoutMs?: number | undefined;
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */

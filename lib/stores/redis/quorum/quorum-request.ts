@@ -18,16 +18,15 @@ export class NodeGroup {
 
   constructor(
     readonly nodes: readonly LockNode[],
-    /** For nodes without a `timeoutMs` of their own. */
     private readonly nodeTimeoutMs: number,
     readonly clock: Pick<Clock, 'wall'>,
   ) {
     this.quorum = Math.floor(nodes.length / 2) + 1;
   }
 
-  /** Returns how long the node may take to reply, in ms: at most a third of the ttl, if the request sets one. */
-  timeoutMs(node: LockNode, verb: NodeVerb, ttlMs: number): number {
-    const nodeTimeoutMs = node.timeoutMs ?? this.nodeTimeoutMs;
+  /** Returns how long a node may take to reply, in ms: at most a third of the ttl, if the request sets one. */
+  timeoutMs(verb: NodeVerb, ttlMs: number): number {
+    const { nodeTimeoutMs } = this;
     const setsTtl = ttlMs > 0 && verb !== 'release' && verb !== 'markDone';
     return setsTtl ? Math.min(nodeTimeoutMs, ttlMs / TIMEOUTS_PER_TTL) : nodeTimeoutMs;
   }
@@ -45,7 +44,7 @@ export class NodeGroup {
 
   /** Sends a request to one node, unless it is down, and ignores the reply. */
   sendWithoutReply(node: LockNode, verb: NodeVerb, key: string, owner: string, ttlMs = 0, minToken = 0): void {
-    node.send({ verb, key, owner, ttlMs, minToken }, this.timeoutMs(node, verb, ttlMs), IGNORE_REPLY, true);
+    node.send({ verb, key, owner, ttlMs, minToken }, this.timeoutMs(verb, ttlMs), IGNORE_REPLY, true);
   }
 }
 
@@ -78,7 +77,7 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
     this.pending = nodes.length;
     const { verb, ttlMs } = this.request;
     const failIfHanging = this.group.maySkipDownNodes(verb);
-    for (const node of nodes) node.send(this.request, this.group.timeoutMs(node, verb, ttlMs), this, failIfHanging);
+    for (const node of nodes) node.send(this.request, this.group.timeoutMs(verb, ttlMs), this, failIfHanging);
     return outcome;
   }
 

@@ -57,7 +57,7 @@ export class BatchRenewal implements BatchRenewalHandler {
     const batch = toRenewalBatch(this.locks, ttlMs, this.root);
     const failIfHanging = this.group.maySkipDownNodes('renew');
     for (const node of this.group.nodes) {
-      node.renewMany!(batch, this.group.timeoutMs(node, 'renew', ttlMs), this, failIfHanging);
+      node.renewMany!(batch, this.group.timeoutMs('renew', ttlMs), this, failIfHanging);
     }
   }
 

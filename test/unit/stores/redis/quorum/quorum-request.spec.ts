@@ -24,9 +24,7 @@ describe('NodeGroup', () => {
 
   it('limits a timeout to a third of the ttl, but not to a third of the time that completed work is remembered', () => {
     const group = groupOf(false);
-    const timeouts = (['renew', 'release', 'markDone'] as const).map((verb) =>
-      group.timeoutMs(group.nodes[0]!, verb, 30),
-    );
+    const timeouts = (['renew', 'release', 'markDone'] as const).map((verb) => group.timeoutMs(verb, 30));
     expect(timeouts).toEqual([10, 50, 50]);
   });
 
