@@ -3,13 +3,16 @@ import { allTrue } from '../../common/promises.js';
 import { answerRenewal, type LockStore, type RenewalRequest, type SharedLocks } from '../../stores/lock-store.js';
 
 /** What the store needs to know about a held lock. */
-export interface StoredLock extends RenewalRequest {
+export interface StoredLock extends Pick<RenewalRequest, 'key' | 'owner' | 'hasEnded'> {
   readonly keys: readonly [string, ...string[]];
   /** The owner of each key, if several attempts acquired them. */
   readonly owners: readonly string[] | undefined;
   readonly ttlMs: number;
   readonly mode: 'exclusive' | 'shared';
 }
+
+/** A held lock that takes the answers to its renewals. */
+export type RenewedLock = StoredLock & RenewalRequest;
 
 /** Returns the methods for locks with this `mode`. The lock manager has checked that the store supports it. */
 export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>): LockStore | SharedLocks {
@@ -19,7 +22,7 @@ export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>)
 /** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
 export class StoreClient {
   /** While a batch is collected: the locks to renew, by ttl. */
-  #batch: Map<number, StoredLock[]> | undefined;
+  #batch: Map<number, RenewedLock[]> | undefined;
 
   constructor(private readonly store: LockStore) {}
 
@@ -40,7 +43,7 @@ export class StoreClient {
   }
 
   /** The store answers by calling `renewalAnswered` or `renewalFailed` of the lock. */
-  renew(lock: StoredLock): void {
+  renew(lock: RenewedLock): void {
     const { keys, ttlMs, mode } = lock;
     if (!this.#batch || !this.store.renewMany || keys.length > 1 || mode === 'shared') return this.#renewSingle(lock);
     const sameTtl = this.#batch.get(ttlMs);
@@ -56,7 +59,7 @@ export class StoreClient {
   }
 
   #collect(send: () => void): void {
-    const batch = (this.#batch = new Map<number, StoredLock[]>());
+    const batch = (this.#batch = new Map<number, RenewedLock[]>());
     try {
       send();
     } finally {
@@ -68,7 +71,7 @@ export class StoreClient {
     }
   }
 
-  #renewSingle(lock: StoredLock): void {
+  #renewSingle(lock: RenewedLock): void {
     const methods = methodsFor(this.store, lock);
     answerRenewal(
       lock,
