@@ -79,6 +79,16 @@ export class EtcdClient {
     return id;
   }
 
+  /** Returns the time that a lease has left, rounded down, and the term of the leader that counts it. */
+  async readLease(key: string, id: number): Promise<{ readonly leftMs: number; readonly term: number }> {
+    const read = (reply: Message): { leftMs: number; term: number } => {
+      // An expired lease has no duration, and -1 as its time.
+      const leftMs = reply.number(4) === 0 ? 0 : reply.number(3) * 1000;
+      return { leftMs, term: reply.message(1).number(4) };
+    };
+    return (await this.#send(key, 'Lease/LeaseTimeToLive', encode({ 1: id }), read)).reply;
+  }
+
   /**
    * Calls `onDelete` when the entry with this name is deleted at this revision or later, and `onEnd` if the server stops
    * watching it. Returns the function that ends the watch.

@@ -10,7 +10,7 @@ import { UndoQueue } from '../support/undo-queue.js';
 import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
 import { FenceKeeper, toDigits } from './fence-keeper.js';
 import type { KeyNames } from './key-names.js';
-import type { Leases } from './leases.js';
+import type { LeaseMoment, Leases } from './leases.js';
 import { branch, hasValue, isAbove, isAbsent, isEmpty, isUnchanged, put, range, remove } from './requests.js';
 import type { Condition, KeyValue, Operation } from './requests.js';
 import { readFirst, TURN_MS, WaitQueue } from './wait-queue.js';
@@ -22,6 +22,8 @@ interface LockRecord {
   readonly token: number;
   /** The owner has released the key, which stays taken until this time, in ms since 1970. */
   readonly keptUntil?: number;
+  /** The same time, as etcd counts it. Earlier releases don't write it. */
+  readonly leaseAtEnd?: LeaseMoment;
 }
 
 /** A key that this process has locked, or released and kept. */
@@ -81,7 +83,7 @@ export class EtcdStore implements LockStore {
     const waiter = entry && this.#queue.find(key);
     const seen = await waiter?.look();
     if (seen === 'wait') return { acquired: false, retryAfterMs: TURN_MS };
-    if (typeof seen === 'object') return this.#toRefusal(seen);
+    if (typeof seen === 'object' && !(await this.#isLeftOver(key, seen))) return this.#toRefusal(seen);
     // A call that wants to wait, but is not in the queue yet, must not overtake the others.
     const conditions = entry && !waiter ? [isEmpty(this.names.queue(key))] : [];
     const attempt = (): Promise<AcquireResult> => this.#attempt(key, owner, ttlMs, conditions);
@@ -115,6 +117,10 @@ export class EtcdStore implements LockStore {
         this.#tokens.granted(token);
         this.#setOwn({ key, owner, token, value, revision: found?.revision ?? revision, end, isKept: false });
         return { acquired: true, fencingToken: token };
+      }
+      if (found?.key === lock && (await this.#isLeftOver(key, found))) {
+        await this.#remove(key, found.value);
+        continue;
       }
       if (found?.key !== fence) return found ? this.#toRefusal(found) : { acquired: false };
       token = Number(found.value) + 1;
@@ -155,19 +161,38 @@ export class EtcdStore implements LockStore {
     const own = this.#findOwned(key, owner);
     if (!own) return false;
     this.#forget(own);
-    if (keepForMs <= 0) return this.#remove(key, own.value);
+    if (keepForMs <= 0) return this.#repeatOnFailure(() => this.#remove(key, own.value));
     const end = this.#startDeadline(keepForMs);
-    const value = toText({ owner, token: own.token, keptUntil: Math.ceil(this.runtime.clock.wall() + keepForMs) });
+    return this.#repeatOnFailure(() => this.#keep(own, end));
+  }
+
+  /** Replaces a lock by an entry that keeps its key taken until `end`. Returns whether the lock existed. */
+  async #keep(own: OwnLock, end: Deadline): Promise<boolean> {
+    const { key, owner, token } = own;
     const lock = this.names.lock(key);
-    const lease = await this.leases.lasting(keepForMs, key);
-    const { succeeded, isRepeated } = await this.leases.write(
-      key,
-      [hasValue(lock, own.value)],
-      [put(lock, value, lease)],
-    );
+    const keptUntil = Math.floor(this.runtime.clock.wall() + end.remaining);
+    const leaseAtEnd = await this.leases.momentOf(end, key);
+    const value = toText({ owner, token, keptUntil, leaseAtEnd });
+    const write = put(lock, value, leaseAtEnd.id);
+    const { succeeded, isRepeated } = await this.leases.write(key, [hasValue(lock, own.value)], [write]);
     if (!succeeded && !isRepeated) return false;
-    this.#setOwn({ ...own, value, end, isKept: true });
+    // After a late answer, this process can have locked the key again.
+    if (!this.#ownLocks.has(key)) this.#setOwn({ ...own, value, end, isKept: true });
     return true;
+  }
+
+  /**
+   * Returns the outcome of the first try to end a lock, and continues in the background if that fails. The end of the ttl
+   * is no reason to stop, because etcd restarts all leases after an outage.
+   */
+  #repeatOnFailure(send: () => Promise<boolean>): Promise<boolean> {
+    const sendAgain = (): Promise<unknown> =>
+      send().catch((error: LockUnavailableError) => {
+        if (!isPermanent(error)) throw error;
+      });
+    const outcome = send();
+    outcome.catch(() => this.#undos.add(sendAgain, this.#startDeadline(Number.POSITIVE_INFINITY)));
+    return outcome;
   }
 
   /** The previous owner can be in another process. */
@@ -243,7 +268,7 @@ export class EtcdStore implements LockStore {
     const [lock, fence, done] = ranges.map(([found]) => found);
     const work = this.#recall<string>(done);
     return {
-      ...this.#toState(key, lock, fence),
+      ...(await this.#toState(key, lock, fence)),
       ...(work === undefined ? {} : { lastDone: work }),
       waiters: ranges[3]!.length,
     };
@@ -262,8 +287,11 @@ export class EtcdStore implements LockStore {
     const locks = page.ranges[0]!.slice(0, size).map((lock) => ({ key: lock.key.slice(root.length), lock }));
     const fences = locks.map(({ key }) => range(this.names.fence(key)));
     const { ranges } = await this.#client.run('', [], fences);
-    const keys = locks.map(({ key, lock }, index) => ({ key, ...this.#toState(key, lock, ranges[index]![0]) }));
-    return page.ranges[0]!.length > size ? { keys, cursor: keys.at(-1)!.key } : { keys };
+    const states = await Promise.all(
+      locks.map(async ({ key, lock }, index) => ({ key, ...(await this.#toState(key, lock, ranges[index]![0])) })),
+    );
+    const keys = states.filter(({ locked }) => locked);
+    return page.ranges[0]!.length > size ? { keys, cursor: locks.at(-1)!.key } : { keys };
   }
 
   async forceRelease(key: string, owner?: string): Promise<boolean> {
@@ -334,8 +362,7 @@ export class EtcdStore implements LockStore {
   #setOwn(lock: Omit<OwnLock, 'cancelTimer' | 'removal'>): void {
     this.#ownLocks.get(lock.key)?.cancelTimer();
     const onEnd = (): void => {
-      // If that fails, the lock expires with its lease.
-      own.removal = this.#remove(own.key, own.value).catch(() => undefined);
+      own.removal = this.#repeatOnFailure(() => this.#remove(own.key, own.value)).catch(() => undefined);
       void own.removal.then(() => this.#forget(own));
     };
     const own: OwnLock = { ...lock, cancelTimer: this.runtime.timers.start(onEnd, lock.end.remaining) };
@@ -356,15 +383,23 @@ export class EtcdStore implements LockStore {
     return new Deadline(this.runtime.clock, now(this.runtime.clock), ms);
   }
 
+  /** Whether a released key was kept for long enough. Its entry still exists if the process that released it is gone. */
+  async #isLeftOver(key: string, lock: KeyValue): Promise<boolean> {
+    const { keptUntil, leaseAtEnd } = toRecord(lock);
+    if (keptUntil === undefined || keptUntil > this.runtime.clock.wall()) return false;
+    // The clock of this process may be ahead.
+    return !leaseAtEnd || !(await this.leases.isBefore(leaseAtEnd, key));
+  }
+
   #toRefusal(lock: KeyValue): AcquireResult {
     const { owner, keptUntil } = toRecord(lock);
     const kept = keptUntil === undefined ? {} : ({ released: true, retryAfterMs: this.#msUntil(keptUntil) } as const);
     return { acquired: false, owner, ...kept };
   }
 
-  #toState(key: string, lock: KeyValue | undefined, fence: KeyValue | undefined): LockState {
+  async #toState(key: string, lock: KeyValue | undefined, fence: KeyValue | undefined): Promise<LockState> {
     const known = fence ? { fencingToken: Number(fence.value) } : {};
-    if (!lock) return { locked: false, ...known };
+    if (!lock || (await this.#isLeftOver(key, lock))) return { locked: false, ...known };
     const { owner, keptUntil } = toRecord(lock);
     const own = this.#ownLocks.get(key);
     const remaining = own?.value === lock.value ? { remainingMs: Math.ceil(own.end.remaining) } : {};

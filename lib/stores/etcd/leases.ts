@@ -4,6 +4,8 @@ import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js'
 
 const SHORTEST_S = 2;
 const STEP = 1.1;
+/** etcd reports the time of a lease in whole seconds. */
+const ROUNDING_MS = 1000;
 const LARGEST_ID = 2 ** 53 - 1;
 /**
  * With authentication, etcd 3.5.30 checks the rights for all entries of a lease whenever it gets another one. With
@@ -16,6 +18,14 @@ interface SharedLease {
   readonly end: Deadline;
   /** An entry that is written again counts once, so that a busy key needs no further leases. */
   readonly entries: Set<string>;
+}
+
+/** A point in time that other processes can recognize without their clocks: when a lease has at most `leftMs` left. */
+export interface LeaseMoment {
+  readonly id: number;
+  readonly leftMs: number;
+  /** The term of the leader of the cluster. The next leader restarts all leases. */
+  readonly term: number;
 }
 
 /**
@@ -53,6 +63,19 @@ export class Leases {
     this.#leases.set(seconds, { id, end, entries: new Set([entry]) });
     id.catch(() => this.#leases.clear());
     return id;
+  }
+
+  /** Returns `end` as a moment of a lease that lasts until then. */
+  async momentOf(end: Deadline, key: string): Promise<LeaseMoment> {
+    const id = await this.lasting(Math.max(1, end.remaining), key);
+    const { leftMs, term } = await this.client.readLease(key, id);
+    return { id, leftMs: Math.ceil(leftMs + ROUNDING_MS - end.remaining), term };
+  }
+
+  /** Whether etcd shows that the moment is still to come. It can't show that for the last 2 s, or after an election. */
+  async isBefore(moment: LeaseMoment, key: string): Promise<boolean> {
+    const { leftMs, term } = await this.client.readLease(key, moment.id);
+    return term === moment.term && leftMs > moment.leftMs;
   }
 
   /** Runs a transaction that puts entries under these leases. */

@@ -1,12 +1,15 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { EtcdClient } from '../../../lib/stores/etcd/etcd-client.js';
 import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
 import { Leases } from '../../../lib/stores/etcd/leases.js';
 import { put } from '../../../lib/stores/etcd/requests.js';
 import { eventually } from '../../support/eventually.js';
-import { checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
+import { checkKeptKeys, checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { EtcdLab } from './etcd-lab.js';
+
+const HOUR_MS = 3_600_000;
 
 let lab: EtcdLab;
 beforeAll(async () => void (lab = await EtcdLab.start(1)));
@@ -99,6 +102,84 @@ describe('EtcdStore, if an answer is lost,', () => {
     await eventually(() => expect(store.inspect(key)).rejects.toThrow('ECONNREFUSED'));
     await proxy.pass();
     await eventually(async () => expect(await other.acquire(key, 'b', TTL_MS)).toMatchObject({ acquired: true }));
+  });
+});
+
+describe('EtcdStore, if a lock ends during an outage,', () => {
+  async function holdAndDisconnect(ttlMs: number) {
+    const key = lab.key();
+    const proxy = await lab.proxy();
+    const runtime = { ...systemRuntime, timers: { start: jest.fn(systemRuntime.timers.start) } };
+    const [store, other] = [await lab.open({ endpoints: proxy.url('http') }, runtime), await lab.open()];
+    await store.acquire(key, 'a', ttlMs);
+    const endTtl = runtime.timers.start.mock.lastCall![0];
+    proxy.cut();
+    return { key, proxy, store, other, endTtl };
+  }
+
+  it.each([0, 1])('frees the key after the outage, with a keepForMs of %i', async (keepForMs) => {
+    const { key, proxy, store, other } = await holdAndDisconnect(HOUR_MS);
+    await expect(store.release(key, 'a', keepForMs)).rejects.toThrow('is unavailable');
+    await proxy.pass();
+    await eventually(() => grant(other, key, 'b'));
+  });
+
+  it('keeps the key for the rest of its `minHold` instead of its ttl', async () => {
+    const { key, proxy, store, other } = await holdAndDisconnect(HOUR_MS);
+    await expect(store.release(key, 'a', TTL_MS)).rejects.toThrow('is unavailable');
+    await proxy.pass();
+    await eventually(async () => expect(await other.inspect(key)).toMatchObject({ locked: true, released: true }));
+    expect((await other.inspect(key)).remainingMs).toBeLessThanOrEqual(TTL_MS);
+  });
+
+  it('deletes a lock whose ttl has ended, because etcd may restart its lease', async () => {
+    const { key, proxy, store, other, endTtl } = await holdAndDisconnect(HOUR_MS);
+    endTtl();
+    await expect(store.inspect(key)).rejects.toThrow('is unavailable');
+    await proxy.pass();
+    await eventually(() => grant(other, key, 'b'));
+  });
+});
+
+describe('EtcdStore, if the process that has released a key with `minHold` is gone,', () => {
+  /** Returns the key, and a store for which the `minHold` of an hour is over. */
+  async function keepAndLeave() {
+    const key = lab.key();
+    const gone = await lab.open();
+    await grant(gone, key, 'a');
+    await gone.release(key, 'a', HOUR_MS);
+    await gone.close();
+    const clock = { ...systemRuntime.clock, wall: () => Date.now() + HOUR_MS };
+    return { key, ahead: await lab.open({}, { ...systemRuntime, clock }) };
+  }
+
+  it('frees the key on time', () =>
+    checkKeptKeys(
+      () => lab.open(),
+      () => lab.key(),
+    ));
+
+  it('neither lists the key after that time, nor refuses a call that waits for it', async () => {
+    const key = lab.key();
+    const [gone, next] = [await lab.open(), await lab.open()];
+    await grant(gone, key, 'a');
+    await gone.release(key, 'a', 200);
+    await gone.close();
+    lab.onEnd(next.onRelease(key, () => undefined));
+    await sleep(250);
+    expect(await next.list({ prefix: key, limit: 10 })).toEqual({ keys: [] });
+    await grant(next, key, 'b', {});
+  });
+
+  it('refuses an instance whose clock is ahead', async () => {
+    const { key, ahead } = await keepAndLeave();
+    expect(await ahead.acquire(key, 'b', TTL_MS)).toMatchObject({ acquired: false, released: true });
+  });
+
+  it('goes by the clock after an election, which restarts all leases', async () => {
+    const { key, ahead } = await keepAndLeave();
+    await lab.servers[0]!.restart();
+    await eventually(() => grant(ahead, key, 'b'));
   });
 });
 

@@ -3,7 +3,7 @@ import { cleanUp } from '../../../lib/stores/zookeeper/cleanup.js';
 import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { create, getChildren, getData, remove, setData } from '../../../lib/stores/zookeeper/requests.js';
 import { eventually } from '../../support/eventually.js';
-import { checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
+import { checkKeptKeys, checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
 
 const HOUR_MS = 3_600_000;
@@ -12,6 +12,12 @@ let lab: ZooKeeperLab;
 beforeAll(async () => void (lab = await ZooKeeperLab.start(1)));
 afterEach(() => lab.endTest());
 afterAll(() => lab?.stop());
+
+it('frees a key at the end of its `minHold`, although the process that has released it is gone', () =>
+  checkKeptKeys(
+    () => lab.open(),
+    () => lab.key(),
+  ));
 
 describe('The tokens of ZooKeeperStore', () => {
   it('follow the clock in µs, or the last token of the key if that is higher', () =>
