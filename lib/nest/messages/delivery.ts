@@ -19,7 +19,7 @@ import type { Acknowledgment, Envelope } from '../internals/transports/transport
 /** The pause grows only on queues that count deliveries, because those give a message up after some number of them. */
 const REQUEUE_BACKOFF = new Backoff(500, 30_000);
 
-/** A filter may settle a message after a pause. But one that only logs would stop its consumer for good. */
+/** A filter may settle a message after a pause. But one that only logs, which looks the same, would stop its consumer. */
 const FILTER_TIMEOUT_MS = 120_000;
 
 const logger = new Logger('WithLock');
@@ -40,6 +40,8 @@ export interface DeliveryContext {
   hasUsedLock: boolean;
   /** Those that have asked for a lock, and have not ended. */
   readonly deliveriesWithLock: Set<Delivery>;
+  /** The refusals, by handler and kind of error, whose filter has shown that it leaves messages unsettled. */
+  readonly passiveFilters: Set<string>;
   warnOnce(message: string): void;
   /** Keeps the server open until the delivery has ended. */
   keepOpenFor(ended: Promise<void>): void;
@@ -84,6 +86,12 @@ export class Delivery {
   /** Whether a handler has begun before the refusal, or has run beside a refused one. */
   get #hasBegun(): boolean {
     return this.#refusals.has(this.#name) || this.#refusals.size + this.#skippedHandlers.size < this.route.handlerCount;
+  }
+
+  /** A handler can have one filter that retries busy keys, and another that only logs outages. */
+  get #filterName(): string {
+    const kinds = [...this.#refusals.values()].map((error) => (error instanceof LockError ? error.name : 'other'));
+    return `${this.#name}: ${kinds.join()}`;
   }
 
   /** Call this when the handler, or code that it calls, asks for a lock. */
@@ -166,12 +174,14 @@ export class Delivery {
   }
 
   async #waitForFilter(acknowledgment: Acknowledgment): Promise<void> {
-    if (this.#refusals.size === 0) return;
+    const { passiveFilters } = this.context;
+    if (this.#refusals.size === 0 || passiveFilters.has(this.#filterName)) return;
     await waitAtMost(systemRuntime, FILTER_TIMEOUT_MS, acknowledgment.settled);
     if (acknowledgment.settlement) return;
+    passiveFilters.add(this.#filterName);
     this.context.warnOnce(
       `An exception filter has taken a lock error of ${this.#name}, but has not settled the message within 2 minutes, ` +
-        'so the package settles it. Acknowledge or reject the message in the filter, or return `throwError(() => error)`.',
+        'so the package settles it, and the next ones without this wait. Acknowledge or reject the message in the filter, or return `throwError(() => error)`.',
     );
   }
 
@@ -204,12 +214,14 @@ export class Delivery {
           'Its earlier steps will run again. Make them safe to repeat, or move the lock in front of them.',
       );
     }
-    acknowledgment.requeue(() =>
+    acknowledgment.requeue(() => {
+      // The filter was only slow.
+      this.context.passiveFilters.delete(this.#filterName);
       this.context.warnOnce(
         `The application has acknowledged an event for ${this.#name} that had already gone back to its queue after a refused lock. ` +
           'If it has also sent a copy, the work runs twice. Retry only in a filter with `@Catch(LockBusyError, LockUnavailableError)` that returns `EMPTY`.',
-      ),
-    );
+      );
+    });
   }
 
   /** Nest or the filter logs all other errors. */

@@ -19,6 +19,7 @@ const logger = new Logger('WithLock');
 export class MessageServer implements DeliveryContext {
   readonly droppedEvents = new DroppedEvents();
   readonly deliveriesWithLock = new Set<Delivery>();
+  readonly passiveFilters = new Set<string>();
   isClosing = false;
   hasUsedLock = false;
   readonly #transport: Transport;

@@ -213,6 +213,22 @@ export function describeAcknowledgments(url: () => string): void {
       expect(warnings).toEqual([expect.stringContaining('has not settled the message')]);
     });
 
+    it('waits only once for a filter that never settles, until that acknowledges an event after all', async () => {
+      const { emit, filter } = await start();
+      const timers = jest.spyOn(systemRuntime.timers, 'start');
+      onTestFinished(() => timers.mockRestore());
+      const waits = () => timers.mock.calls.filter(([, delayMs]) => delayMs === 120_000);
+      filter.result = EMPTY;
+      emit('kept', 'taken');
+      await eventually(() => expect(waits()).toHaveLength(1));
+      waits()[0]![0]();
+      await eventually(() => expect(filter.kept.length).toBeGreaterThan(2));
+      expect(waits()).toHaveLength(1);
+      filter.acknowledgeFirst();
+      await eventually(() => expect(waits()).toHaveLength(2));
+      waits()[1]![0]();
+    });
+
     it('gets an event again if the filter passes an error on, and warns of a late acknowledgment', async () => {
       const { emit, filter, taken, handled, warnings, expectLeft } = await start();
       filter.result = throwError(() => 'busy');
