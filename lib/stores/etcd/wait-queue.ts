@@ -100,7 +100,7 @@ class Waiter {
     const { client, names } = this.context;
     const { ranges } = await client.run(this.key, [], [range(names.lock(this.key)), readFirst(names, this.key)]);
     const [lock, first] = ranges.map(([found]) => found);
-    // If the key stays free for the same call, that is dead.
+    // If the key is still free and the same waiter is still first, treat that waiter as crashed.
     const isDead = first !== undefined && first.key === this.#skipped;
     this.#skipped = lock ? undefined : first?.key;
     return lock ?? (this.isFirst || !first || isDead ? 'try' : 'wait');

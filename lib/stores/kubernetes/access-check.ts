@@ -5,7 +5,7 @@ import { QuotaError } from './api-error.js';
 import type { LeaseClient } from './lease-client.js';
 import { FREE, type KeyLease } from './lease-object.js';
 
-/** No object has it, so a request with it ends in a conflict once the server has checked the rights. */
+/** A version that never matches. The request checks permissions and changes nothing. */
 const NO_VERSION = { uid: 'none', resourceVersion: '1' };
 
 /** Finds out whether locks would work. Unlike a review of the rights, a dry run also meets quotas and policies. */

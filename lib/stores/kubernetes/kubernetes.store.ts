@@ -386,7 +386,9 @@ export class KubernetesStore implements LockStore {
     const fencingToken = token > 0 ? { fencingToken: token } : {};
     if (remainingMs === 0) return { locked: false, ...fencingToken };
     return {
-      ...{ locked: true, remainingMs, ...fencingToken },
+      locked: true,
+      remainingMs,
+      ...fencingToken,
       ...(owner === undefined ? {} : { owner }),
       ...(isReleased ? { released: true } : {}),
     };

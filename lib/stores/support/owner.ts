@@ -109,7 +109,9 @@ export function readOwner(owner: string): (LockHolder & LockUse) | undefined {
   const [, pod, pid, time, leader, slots, ticket] = OWNER.exec(owner) ?? [];
   if (pod === undefined || pid === undefined || time === undefined) return undefined;
   return {
-    ...{ pod, pid: Number(pid), since: new Date(Number.parseInt(time, RADIX)) },
+    pod,
+    pid: Number(pid),
+    since: new Date(Number.parseInt(time, RADIX)),
     ...(leader ? { leader: true } : {}),
     ...(slots ? { slots: Number(slots) } : {}),
     ...(ticket ? { inTransfer: true } : {}),

@@ -227,7 +227,8 @@ export class ZooKeeperStore implements LockStore {
     const { time } = this.#session;
     const kept = { ...record, keptUntil: time + keepForMs };
     const requests = [
-      ...[remove(path), remove(takenPath(id.lock))],
+      remove(path),
+      remove(takenPath(id.lock)),
       ...(keepForMs > 0 ? [setData(id.lock, encodeRecord(kept, time))] : []),
     ];
     let tries = 0;
@@ -318,7 +319,10 @@ export class ZooKeeperStore implements LockStore {
     if (!refusal) return { locked: false, ...known };
     const { released, retryAfterMs = this.#held.findOwned(node, owner)?.lease.remaining } = refusal;
     return {
-      ...{ locked: true, ...known, owner, waiters: waiters.length },
+      locked: true,
+      ...known,
+      owner,
+      waiters: waiters.length,
       ...(retryAfterMs === undefined ? {} : { remainingMs: Math.ceil(retryAfterMs) }),
       ...(released ? { released } : {}),
     };

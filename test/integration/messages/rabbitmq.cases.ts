@@ -129,7 +129,11 @@ export function describeAcknowledgments(url: () => string): void {
     const refusals: unknown[] = [];
     app.get(LockManager).on('busy', (event) => refusals.push(event));
     return {
-      ...{ app, warnings, refusals, handled: app.get(Orders).handled, filter: app.get(Keeper) },
+      app,
+      warnings,
+      refusals,
+      handled: app.get(Orders).handled,
+      filter: app.get(Keeper),
       publish: (packet: object) =>
         channel.sendToQueue(queue, Buffer.from(JSON.stringify(packet)), { replyTo: 'nobody' }),
       taken: await new LockManager(store).acquire('order:taken'),

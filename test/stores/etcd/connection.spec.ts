@@ -118,6 +118,8 @@ describe('EtcdStore with authentication', () => {
     await checkLocking(store, 'key');
     await new Promise((resolve) => setTimeout(resolve, 2500));
     await checkLocking(store, 'key');
+    await store.acquire('kept', 'a', 60_000);
+    expect(await store.release('kept', 'a', 60_000)).toBe(true);
     await store.close();
   });
 
