@@ -1,9 +1,31 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installInCache } from './server-cache.mjs';
 
 const INSTALL = ['install', '--yes', '--no-install-recommends'];
+
+/**
+ * Asks apt which versions it would install. Any user can do this.
+ * @param {string[]} packages
+ * @returns {Map<string, string | undefined>} versions such as `6.0.16`, by the name of the package
+ */
+export function readOfferedVersions(packages) {
+  const folder = mkdtempSync(join(tmpdir(), 'apt-'));
+  try {
+    // For root, apt downloads as another user.
+    chmodSync(folder, 0o755);
+    const options = update(createOwnLists(folder));
+    const versionOf = (/** @type {string} */ name) => {
+      const { stdout } = spawnSync('apt-cache', [...options, 'show', '--no-all-versions', name], { encoding: 'utf8' });
+      return /^Version: (?:\d+:)?([\d.]+)/m.exec(stdout ?? '')?.[1];
+    };
+    return new Map(packages.map((name) => [name, versionOf(name)]));
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
 
 /**
  * Installs system packages without starting their services. Only root can do this.
@@ -14,7 +36,7 @@ export function installOnSystem(packages) {
   const hasPolicy = existsSync(policy);
   if (!hasPolicy) writeFileSync(policy, '#!/bin/sh\nexit 101\n', { mode: 0o755 });
   try {
-    updateAndRun([...INSTALL, ...packages], ['DPkg::Lock::Timeout=120']);
+    run('apt-get', [...update(['DPkg::Lock::Timeout=120']), ...INSTALL, ...packages]);
   } finally {
     if (!hasPolicy) rmSync(policy, { force: true });
   }
@@ -44,21 +66,32 @@ export function unpackInCache(name, packages, programs) {
 }
 
 /**
- * Uses package lists of its own, because those of the system may be old, and only root can update them.
  * @param {string[]} packages
  * @param {string} folder
  * @returns {string[]} the paths of the archives
  */
 function download(packages, folder) {
+  const options = update(createOwnLists(folder));
+  // Without --reinstall, an installed redis-tools would be left out, and redis-server is only a link to a file of it.
+  run('apt-get', [...options, ...INSTALL, '--download-only', '--reinstall', ...packages]);
+  return pathsIn(join(folder, 'archives')).filter((path) => path.endsWith('.deb'));
+}
+
+/**
+ * The package lists of the system may be old, and only root can update them.
+ * @param {string} folder
+ * @returns {string[]} the settings that make apt keep its lists and archives in this folder
+ */
+function createOwnLists(folder) {
   const lists = join(folder, 'lists');
   const archives = join(folder, 'archives');
   for (const each of [lists, archives]) mkdirSync(join(each, 'partial'), { recursive: true });
-  // Without --reinstall, an installed redis-tools would be left out, and redis-server is only a link to a file of it.
-  updateAndRun(
-    [...INSTALL, '--download-only', '--reinstall', ...packages],
-    [`Dir::State::lists=${lists}`, `Dir::Cache=${folder}`, `Dir::Cache::archives=${archives}`, 'Debug::NoLocking=1'],
-  );
-  return pathsIn(archives).filter((path) => path.endsWith('.deb'));
+  return [
+    `Dir::State::lists=${lists}`,
+    `Dir::Cache=${folder}`,
+    `Dir::Cache::archives=${archives}`,
+    'Debug::NoLocking=1',
+  ];
 }
 
 /**
@@ -76,12 +109,16 @@ function launcherScript(root, program) {
   return `#!/bin/sh\nexport LD_LIBRARY_PATH=${quote(searchPath)}\nexec ${quote(path)} "$@"\n`;
 }
 
-/** @param {string[]} args @param {string[]} settings */
-function updateAndRun(args, settings) {
+/**
+ * Updates the package lists.
+ * @param {string[]} settings
+ * @returns {string[]} the options for further commands with these settings
+ */
+function update(settings) {
   const options = ['-qq', ...['Acquire::Retries=3', ...settings].flatMap((setting) => ['-o', setting])];
   // The update fails if any source is broken, even one that these packages don't come from.
   spawnSync('apt-get', [...options, 'update'], { stdio: ['ignore', 'inherit', 'inherit'] });
-  run('apt-get', [...options, ...args]);
+  return options;
 }
 
 /** @param {string} command @param {string[]} args */

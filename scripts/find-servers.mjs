@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { findInCache } from './server-cache.mjs';
+import { isAtLeast, OLDEST_POSTGRES, OLDEST_REDIS, readVersion } from './server-versions.mjs';
 import { checkProgramIsListed } from './test-programs.mjs';
 
 const homebrew = ['/opt/homebrew', '/usr/local', '/home/linuxbrew/.linuxbrew'];
@@ -10,13 +11,14 @@ const debianLibraries = '/usr/share/java';
 /** The first one names the others that it needs, except for a logger, and for what it needs with TLS. */
 const debianZooKeeper = ['zookeeper.jar', 'slf4j-simple.jar', 'netty-codec.jar', 'netty-resolver.jar'];
 
-/** @returns {string | undefined} the path of a redis-server binary */
+/** @returns {string | undefined} the path of a redis-server binary of a supported version */
 export function findRedisServer() {
   checkProgramIsListed('redis');
   const path = process.env.REDIS_SERVER_BIN;
-  if (path) return requireUsable(path, isExecutable(path), 'REDIS_SERVER_BIN', 'an executable file');
-  const cached = findInCache('redis');
-  return findProgram('redis-server') ?? (cached && join(cached, 'redis-server'));
+  const expected = `an executable file of Redis ${OLDEST_REDIS} or later`;
+  if (path) return requireUsable(path, isSupportedRedis(path), 'REDIS_SERVER_BIN', expected);
+  const folders = [...programFolders(), ...cachedFolders('redis')];
+  return folders.map((folder) => join(folder, 'redis-server')).find(isSupportedRedis);
 }
 
 /** @returns {string | undefined} the path of a pgbouncer binary */
@@ -108,27 +110,39 @@ export function findFaketime() {
   return folders.map((folder) => join(folder, 'faketime', 'libfaketime.so.1')).find((file) => existsSync(file));
 }
 
-/** @returns {string | undefined} the folder that holds initdb and postgres */
+/** @returns {string | undefined} the folder that holds initdb and postgres of a supported version */
 export function findPostgresBin() {
   checkProgramIsListed('postgres');
   const path = process.env.POSTGRES_BIN;
-  if (path) return requireUsable(path, hasPostgres(path), 'POSTGRES_BIN', 'a folder with initdb and postgres');
+  const expected = `a folder with initdb and postgres of PostgreSQL ${OLDEST_POSTGRES} or later`;
+  if (path) return requireUsable(path, hasSupportedPostgres(path), 'POSTGRES_BIN', expected);
   const folders = [
     ...newestFirst('/usr/lib/postgresql', /^\d+$/),
     ...pathFolders(),
     ...homebrew.flatMap((root) => newestFirst(join(root, 'opt'), /^postgresql@\d+$/)),
+    ...cachedFolders('postgres'),
   ];
-  return folders.find(hasPostgres) ?? findInCache('postgres');
+  return folders.find(hasSupportedPostgres);
 }
 
-/** Also searches folders that may be missing in PATH: Debian installs some servers to sbin. */
 export function findProgram(name) {
-  const folders = [
+  return programFolders()
+    .map((folder) => join(folder, name))
+    .find(isExecutable);
+}
+
+/** Includes folders that may be missing in PATH: Debian installs some servers to sbin. */
+function programFolders() {
+  return [
     ...pathFolders(),
     ...['/usr/bin', '/usr/sbin', '/usr/local/bin', '/usr/local/sbin'],
     ...homebrew.map((root) => join(root, 'bin')),
   ];
-  return folders.map((folder) => join(folder, name)).find(isExecutable);
+}
+
+/** The setup gives each source its own name in the cache, so that an old server doesn't take the place of a newer one. */
+function cachedFolders(name) {
+  return [name, `${name}-conda-forge`].flatMap((each) => findInCache(each) ?? []);
 }
 
 /** @throws Error if an environment variable names something unusable. */
@@ -157,8 +171,12 @@ function entries(folder) {
   }
 }
 
-function hasPostgres(folder) {
-  return isExecutable(join(folder, 'initdb')) && isExecutable(join(folder, 'postgres'));
+function isSupportedRedis(file) {
+  return isExecutable(file) && isAtLeast(readVersion(file), OLDEST_REDIS);
+}
+
+function hasSupportedPostgres(folder) {
+  return isExecutable(join(folder, 'initdb')) && isAtLeast(readVersion(join(folder, 'postgres')), OLDEST_POSTGRES);
 }
 
 function hasZooKeeper(folder) {

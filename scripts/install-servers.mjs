@@ -1,5 +1,5 @@
 import { installFromCondaForge } from './conda-forge.mjs';
-import { installOnSystem, unpackInCache } from './debian-packages.mjs';
+import { installOnSystem, readOfferedVersions, unpackInCache } from './debian-packages.mjs';
 import {
   findChromium,
   findEtcd,
@@ -15,11 +15,13 @@ import {
   findRedisServer,
   findZooKeeper,
 } from './find-servers.mjs';
+import { isAtLeast, OLDEST_POSTGRES, OLDEST_REDIS } from './server-versions.mjs';
 
 /**
  * @typedef {object} Server
  * @property {() => unknown} find
- * @property {string} debian its packages, separated by spaces
+ * @property {string} debian its packages, separated by spaces. The first one has the version of the server.
+ * @property {{ version: string, repository: string }} [oldest] the oldest supported version, and where newer packages are
  * @property {string} homebrew
  * @property {string} variable
  * @property {{ programs: string[], conda?: string }} [withoutRoot] what to install in the cache of servers
@@ -32,6 +34,7 @@ const servers = {
     find: findRedisServer,
     withoutRoot: { programs: ['redis-server'], conda: 'redis-server=8' },
     debian: 'redis-server redis-tools',
+    oldest: { version: OLDEST_REDIS, repository: 'https://redis.io/downloads/' },
     homebrew: 'redis',
     variable: 'REDIS_SERVER_BIN=/path/to/redis-server',
   },
@@ -39,6 +42,7 @@ const servers = {
     find: findPostgresBin,
     withoutRoot: { programs: ['initdb', 'postgres'], conda: 'postgresql=18' },
     debian: 'postgresql',
+    oldest: { version: OLDEST_POSTGRES, repository: 'https://www.postgresql.org/download/' },
     homebrew: 'postgresql@17',
     variable: 'POSTGRES_BIN=/folder/with/initdb/and/postgres',
   },
@@ -108,7 +112,7 @@ const servers = {
 };
 
 /**
- * Installs the servers that are missing: as system packages with `onSystem` if the user is root, and otherwise in the
+ * Installs the servers that are missing or too old: as system packages with `onSystem` if the user is root, and otherwise in the
  * cache of servers.
  * @param {readonly string[]} names
  * @param {{ onSystem: boolean }} options
@@ -118,21 +122,44 @@ export async function ensureServers(names, { onSystem }) {
   const wanted = [...new Set(names)].map(serverOf);
   const missing = () => wanted.filter(({ find }) => !find());
   const hasApt = findProgram('apt-get') !== undefined;
+  const outdated = hasApt ? findOutdatedPackages(missing()) : new Map();
 
-  const packages = missing().flatMap(({ debian, isOnlyCached }) => (isOnlyCached ? [] : debian.split(' ')));
+  const packages = missing()
+    .filter(({ name, isOnlyCached }) => !isOnlyCached && !outdated.has(name))
+    .flatMap(({ debian }) => debian.split(' '));
   if (packages.length > 0 && hasApt && onSystem && process.getuid?.() === 0) {
     await attempt(`installing ${packages.join(' ')} with apt-get`, () => installOnSystem(packages));
   }
   for (const { name, find, debian, withoutRoot } of missing()) {
     if (!withoutRoot) continue;
     const { programs, conda } = withoutRoot;
-    if (hasApt)
+    if (hasApt && !outdated.has(name))
       await attempt(`downloading ${debian} with apt-get`, () => unpackInCache(name, debian.split(' '), programs));
     if (conda && !find() && findProgram('micromamba')) {
-      await attempt(`installing ${conda} from conda-forge`, () => installFromCondaForge(conda, name));
+      await attempt(`installing ${conda} from conda-forge`, () => installFromCondaForge(conda, `${name}-conda-forge`));
     }
   }
-  if (missing().length > 0) throw new Error(missing().map(instructionsFor).join('\n\n'));
+  const instructions = missing().map((server) => instructionsFor(server, outdated.get(server.name)));
+  if (instructions.length > 0) throw new Error(instructions.join('\n\n'));
+}
+
+/**
+ * Finds the servers that apt has only in a version that is too old, so that they are not installed in vain.
+ * @param {readonly (Server & { name: string })[]} missing
+ * @returns {Map<string, string>} that version, by the name of the server
+ */
+function findOutdatedPackages(missing) {
+  const outdated = new Map();
+  const checked = missing.flatMap(({ name, debian, oldest }) =>
+    oldest ? { name, mainPackage: debian.replace(/ .*/, ''), oldest } : [],
+  );
+  if (checked.length === 0) return outdated;
+  const offered = readOfferedVersions(checked.map(({ mainPackage }) => mainPackage));
+  for (const { name, mainPackage, oldest } of checked) {
+    const version = offered.get(mainPackage);
+    if (version !== undefined && !isAtLeast(version, oldest.version)) outdated.set(name, version);
+  }
+  return outdated;
 }
 
 /** @param {string} name */
@@ -156,10 +183,22 @@ async function attempt(description, install) {
   }
 }
 
-/** @param {Server & { name: string }} server */
-function instructionsFor({ name, debian, homebrew, variable }) {
+/**
+ * @param {Server & { name: string }} server
+ * @param {string} [outdatedVersion] the version that apt has, if it is too old
+ */
+function instructionsFor({ name, debian, homebrew, variable, oldest }, outdatedVersion) {
+  const needed = oldest ? `${name} ${oldest.version} or later` : name;
+  if (oldest && outdatedVersion) {
+    return [
+      `${needed} is missing, and apt has only version ${outdatedVersion}. To get a newer one,`,
+      '  install micromamba (https://mamba.readthedocs.io), and run this command again,',
+      `  or install the server from ${oldest.repository},`,
+      `  or set its path: ${variable}`,
+    ].join('\n');
+  }
   return [
-    `${name} is missing and could not be installed automatically. Install it with`,
+    `${needed} is missing and could not be installed automatically. Install it with`,
     `  Linux (Debian, Ubuntu): sudo apt-get update && sudo apt-get install -y ${debian}`,
     `  macOS:                  brew install ${homebrew}`,
     `or set its path: ${variable}`,
