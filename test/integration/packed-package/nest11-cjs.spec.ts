@@ -9,6 +9,9 @@ describe('a CommonJS application with Nest 11', () => {
 
   testNestApplication(app, { node10: 'commonjs', bundler: 'esnext' });
 
+  it('shares classes between the CommonJS entry points, and loads optional packages on demand', () =>
+    app.node('--no-experimental-require-module', 'commonjs.cjs'));
+
   it('runs as a single file built by webpack', async () => {
     await app.tool('node_modules/@nestjs/cli/bin/nest.js', 'build', '--builder', 'webpack');
     await app.node('dist-webpack/main.js');
