@@ -41,6 +41,7 @@ jobs:
           - { node: 20, redis: 'redis:7', postgres: 15, long: true }
           - { node: 22, redis: 'redis:8', postgres: 16 }
           - { node: 24, redis: 'valkey/valkey:8', postgres: 17 }
+          - { node: 26, redis: 'valkey/valkey:9', postgres: 18 }
     env:
       REDIS_SERVER_BIN: /opt/redis/server
       POSTGRES_BIN: /usr/lib/postgresql/${{ matrix.postgres }}/bin
