@@ -3,7 +3,7 @@ import { Injectable, Module, Scope, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
-import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
+import { LockingTestingModule, withLocks } from 'nestjs-fenced-lock/testing';
 
 @Injectable()
 class Invoices {
@@ -64,6 +64,16 @@ describe('With useMocker, a locked method', () => {
   ])('fails with a fix that works, if the mock has %s', async (_, mock) => {
     await expect(send(mock)).rejects.toThrow(FIX);
     expect(await send(mock, [LockingTestingModule.forRoot()])).toBe('sent');
+  });
+
+  it('names `withLocks`, which replaces the mock', async () => {
+    const module = await Test.createTestingModule({ providers: [Invoices] })
+      .useMocker(() => ({}))
+      .compile();
+    const invoices = module.get(Invoices);
+    await expect(invoices.send()).rejects.toThrow(/is a mock.*call withLocks\(instance\)/);
+    expect(await withLocks(invoices).send()).toBe('sent');
+    await module.close();
   });
 
   it('uses a mock that has an implementation', async () => {
