@@ -34,7 +34,7 @@ const GrpcStatus = {
 const BUSY = 'This is in use by another request. Try again later.';
 const DONE = 'This has already been done.';
 const OUTDATED = 'A later request has replaced this one. Reload the data before you try again.';
-const RESUMED = 'This was already continued elsewhere, or too much time has passed.';
+const RESUMED = 'This operation was already resumed, or it has expired.';
 const UNAVAILABLE = 'The service cannot do this at the moment. Try again later.';
 
 export function toResponse(exception: LockError): ErrorResponse {
