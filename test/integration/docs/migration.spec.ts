@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
-import { Test, type TestingModule } from '@nestjs/testing';
+import { Test } from '@nestjs/testing';
 import { LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { cleanup } from './cleanup.js';
@@ -10,13 +9,12 @@ const snippets = new Snippets('docs/migration.md');
 
 describe('The page on migrating from another package', () => {
   const afterwards = cleanup();
-  let app: TestingModule;
 
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
-  async function start(...providers: Type[]) {
-    app = await Test.createTestingModule({ imports: [LockingTestingModule.forRoot()], providers }).compile();
+  async function start() {
+    const app = await Test.createTestingModule({ imports: [LockingTestingModule.forRoot()] }).compile();
     afterwards(() => app.close());
     return { locks: app.get(LockManager), others: app.get(TestLocks) };
   }
@@ -55,25 +53,6 @@ describe('The page on migrating from another package', () => {
 
     expect(await writeReport(locks, () => others.loseLock('report').then(() => --left > 0))).toBe(false);
     expect(left).toBe(2);
-  });
-
-  it('replaces murlock in a payment that locks the same key', async () => {
-    const { PaymentService } = await snippets
-      .claim('class PaymentService')
-      .load<{ PaymentService: Type<{ pay(order: { id: string }): Promise<string> }> }>();
-    const { others } = await start(PaymentService);
-    const service = app.get(PaymentService);
-    expect(await others.takenDuring(() => service.pay({ id: '7' }))).toEqual(['PaymentService:pay:7']);
-    await expect(service.pay({} as never)).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
-  });
-
-  it('replaces the decorators of @nestjs/locks in an export that gets a fencing token', async () => {
-    const { InvoiceExport } = await snippets
-      .claim('class InvoiceExport')
-      .load<{ InvoiceExport: Type<{ export(): Promise<number> }> }>();
-    const { locks } = await start(InvoiceExport);
-    const earlier = await locks.withLock('invoices:export', async (lock) => lock.fencingToken);
-    expect(await app.get(InvoiceExport).export()).toBeGreaterThan(earlier);
   });
 
   it('has a test for each example', () => {

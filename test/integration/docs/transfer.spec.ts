@@ -45,13 +45,13 @@ describe('The page on transferred locks', () => {
     interface Processor {
       process(job: object): Promise<{ token: number }>;
     }
-    const { RepeatableExportsProcessor } = await snippets
-      .claim('class RepeatableExportsProcessor')
-      .load<{ RepeatableExportsProcessor: new (locks: LockManager) => Processor }>();
+    const { ExportsProcessor } = await snippets
+      .claim('class ExportsProcessor')
+      .load<{ ExportsProcessor: new (locks: LockManager) => Processor }>();
     const locks = new LockManager(new MemoryStore());
     const lock = await locks.acquire('export:7');
     const job = { data: { account: 7, ticket: await lock.transfer({ within: '10m' }) } };
-    const processor = new RepeatableExportsProcessor(locks);
+    const processor = new ExportsProcessor(locks);
     expect((await processor.process(job)).token).toBe(lock.fencingToken);
     expect((await processor.process(job)).token).toBeGreaterThan(lock.fencingToken);
   });
