@@ -11,8 +11,16 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 export async function bundlePage() {
   const { outputFiles, metafile } = await build({
     entryPoints: ['lib/dashboard/page/main.tsx'],
-    ...{ absWorkingDir: root, outdir: 'dist', write: false, metafile: true },
-    ...{ bundle: true, minify: true, format: 'iife', target: 'es2022', legalComments: 'none', logLevel: 'warning' },
+    absWorkingDir: root,
+    outdir: 'dist',
+    write: false,
+    metafile: true,
+    bundle: true,
+    minify: true,
+    format: 'iife',
+    target: 'es2022',
+    legalComments: 'none',
+    logLevel: 'warning',
   });
   /** @param {string} extension */
   const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension))?.text ?? '';

@@ -192,7 +192,8 @@ async function openRedis(
   const disconnect = (): void => nodes.filter(isRedisClient).forEach((client) => client.disconnect());
   try {
     const store = await connectRedis({
-      ...{ nodes, ...context },
+      nodes,
+      ...context,
       ...(args.nodeTimeout === undefined ? {} : { nodeTimeout: args.nodeTimeout }),
       ...(args.quarantine === undefined ? {} : { quarantine: args.quarantine }),
       ...(args.replicas === undefined ? {} : { replicas: args.replicas }),

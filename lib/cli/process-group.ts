@@ -108,7 +108,9 @@ function startErrorCode({ code }: NodeJS.ErrnoException): number {
 function startGuard(graceMs: number): { watch(pid: number): void; done(): void } {
   const seconds = String(Math.ceil(graceMs / 1000));
   const shell = spawn('/bin/sh', ['-c', GUARD_SCRIPT, 'guard', seconds], {
-    ...{ stdio: ['pipe', 'ignore', 'ignore'], detached: true, cwd: '/' },
+    stdio: ['pipe', 'ignore', 'ignore'],
+    detached: true,
+    cwd: '/',
   });
   shell.unref();
   shell.on('error', () => undefined); // Without a shell, the command runs without a guard.

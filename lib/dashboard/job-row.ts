@@ -10,7 +10,8 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   return {
-    ...{ name, schedule },
+    name,
+    schedule,
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
@@ -34,7 +35,8 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
       .map(({ scheduledAt: _, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
     ...(runs.length >= MAX_LOG_ENTRIES && { isHistoryCut: true }),
     missed: missed.map(({ result, scheduledAt, until }) => ({
-      ...{ result, scheduledAt: scheduledAt.getTime() },
+      result,
+      scheduledAt: scheduledAt.getTime(),
       ...(until ? { until: until.getTime() } : {}),
     })),
   };

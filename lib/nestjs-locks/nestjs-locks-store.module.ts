@@ -108,7 +108,10 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
   const { nodes, namespace, nodeTimeout, quarantine } = options;
   if (namespace !== undefined) checkNamespace(namespace);
   return connectRedis({
-    ...{ nodes, namespace, ttlMs: toDefaultSettings({}).ttlMs, log: (message: string) => logger.warn(message) },
+    nodes,
+    namespace,
+    ttlMs: toDefaultSettings({}).ttlMs,
+    log: (message: string) => logger.warn(message),
     ...(nodeTimeout === undefined ? {} : { nodeTimeout }),
     ...(quarantine === undefined ? {} : { quarantine }),
   });

@@ -101,7 +101,8 @@ export class LockMetrics {
       description: 'Time from the acquisition of a lock to its release or loss',
     });
     const share = meter.createHistogram('lock.hold_to_ttl', {
-      ...{ unit: '1', description: 'Time that a lock is held, divided by its ttl' },
+      unit: '1',
+      description: 'Time that a lock is held, divided by its ttl',
       advice: { explicitBucketBoundaries: HOLD_TO_TTL_BUCKETS },
     });
     const onEnd = (event: HeldLockEvent): void => {
@@ -119,12 +120,14 @@ export class LockMetrics {
       this.#losses.add(1, this.#attributes(event, { 'lock.reason': event.reason }));
     });
     const overruns = meter.createCounter('lock.overruns', {
-      ...{ unit: '{lock}', description: 'Locks without renewal whose work took longer than their ttl' },
+      unit: '{lock}',
+      description: 'Locks without renewal whose work took longer than their ttl',
     });
     on('overrun', (event) => overruns.add(1, this.#attributes(event)));
     const renewals = meter.createCounter('lock.renewals', { unit: '{renewal}', description: 'Renewed locks' });
     this.#lateRenewals = meter.createCounter('lock.late_renewals', {
-      ...{ unit: '{renewal}', description: 'Renewals that came so late that the lock was nearly lost' },
+      unit: '{renewal}',
+      description: 'Renewals that came so late that the lock was nearly lost',
     });
     on('renewed', (event) => {
       renewals.add(1, this.#attributes(event));
@@ -159,29 +162,34 @@ export class LockMetrics {
 
     this.#observeElections(meter);
     this.#observeJobs(meter, 'lock.job.last_success', {
-      ...{ unit: 's', description: 'When the last successful run of a scheduled job has ended, in seconds since 1970' },
+      unit: 's',
+      description: 'When the last successful run of a scheduled job has ended, in seconds since 1970',
       valueOf: ({ lastSuccess }) => lastSuccess && lastSuccess.getTime() / MS_PER_SECOND,
     });
     this.#observeJobs(meter, 'lock.job.overdue', {
-      ...{ unit: '1', description: '1 if no run of a scheduled job has succeeded for two periods, otherwise 0' },
+      unit: '1',
+      description: '1 if no run of a scheduled job has succeeded for two periods, otherwise 0',
       valueOf: ({ overdue }) => Number(overdue),
       whenGone: 0,
       showsCatchUp: true,
     });
     this.#observeJobs(meter, 'lock.job.incomplete', {
-      ...{ unit: '1', description: '1 if a person has to act on the latest run of a scheduled job, otherwise 0' },
+      unit: '1',
+      description: '1 if a person has to act on the latest run of a scheduled job, otherwise 0',
       valueOf: ({ incomplete, needsAction }) => Number(incomplete !== undefined && needsAction),
       whenGone: 0,
       showsCatchUp: true,
     });
     this.#observeJobs(meter, 'lock.job.hanging', {
-      ...{ unit: '1', description: '1 if a run of a scheduled job takes far longer than earlier ones, otherwise 0' },
+      unit: '1',
+      description: '1 if a run of a scheduled job takes far longer than earlier ones, otherwise 0',
       valueOf: ({ hanging }) => Number(hanging !== undefined),
       whenGone: 0,
       showsCatchUp: true,
     });
     this.#observeJobs(meter, 'lock.job.run_age', {
-      ...{ unit: 's', description: 'How long the current run of a scheduled job has taken so far, or 0 if none runs' },
+      unit: 's',
+      description: 'How long the current run of a scheduled job has taken so far, or 0 if none runs',
       valueOf: ({ runningMs }) => runningMs / MS_PER_SECOND,
       whenGone: 0,
     });

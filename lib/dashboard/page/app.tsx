@@ -75,14 +75,20 @@ export function App({ path }: { readonly path: string }) {
         <JobsCard jobs={state.jobs} now={now} onRequest={state.server?.release ? setJobRequest : undefined} />
         <div class="columns">
           <LocksCard
-            {...{ state, keys, now, seenAt, activeKey, activeRow }}
+            state={state}
+            keys={keys}
+            now={now}
+            seenAt={seenAt}
+            activeKey={activeKey}
+            activeRow={activeRow}
             say={announcer.say}
             onActivate={setActiveKey}
             onOpen={open}
           />
           {opened && (
             <LockDetails
-              {...{ now, seenAt }}
+              now={now}
+              seenAt={seenAt}
               keyName={opened.key}
               held={keys.get(opened.key)}
               pastHolds={holdsOf(opened.key, state.pastHolds)}

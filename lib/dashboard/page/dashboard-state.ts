@@ -48,7 +48,14 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
   const { health = state.health, server = state.server, statistics = state.statistics } = update;
   const { truncated, readAt, readError, jobsError } = update;
   return {
-    ...{ locks, server, health, statistics, truncated, readAt, readError, jobsError },
+    locks,
+    server,
+    health,
+    statistics,
+    truncated,
+    readAt,
+    readError,
+    jobsError,
     jobs: update.jobs ?? updateJobs(state.jobs, update),
     pastHolds: updatePastHolds(state.pastHolds, update),
     latencies: update.health ? addLatencies(state.latencies, update.health) : state.latencies,

@@ -36,7 +36,9 @@ export function JobDialog({ request, url, onClose }: JobDialogProps) {
   const { action, effect, outcome } = TEXTS[request.action];
   return (
     <ConfirmDialog
-      {...{ url, action, onClose }}
+      url={url}
+      action={action}
+      onClose={onClose}
       title={`${action}?`}
       body={request}
       progress="Sending …"

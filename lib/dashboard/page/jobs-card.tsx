@@ -45,7 +45,7 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
           </tr>
         </thead>
         {shown.map((job) => (
-          <JobItem key={job.name} {...{ job, now, onRequest }} />
+          <JobItem key={job.name} job={job} now={now} onRequest={onRequest} />
         ))}
       </table>
       {sorted.length > shown.length && (

@@ -23,7 +23,10 @@ export interface LocksCardProps {
 /** The table of locks, with a search and a filter. */
 export function LocksCard({ state, keys, seenAt, say, ...table }: LocksCardProps) {
   const [selection, setSelection] = useState<LockSelection>({
-    ...{ query: '', filter: 'all', sortedBy: KEY_COLUMN, isDescending: false },
+    query: '',
+    filter: 'all',
+    sortedBy: KEY_COLUMN,
+    isDescending: false,
   });
   const { query, filter, sortedBy, isDescending } = selection;
   const selected = useMemo(

@@ -25,7 +25,8 @@ export interface ReleaseDialogProps {
 export function ReleaseDialog({ lock, url, onClose }: ReleaseDialogProps) {
   return (
     <ConfirmDialog
-      {...{ url, onClose }}
+      url={url}
+      onClose={onClose}
       title="Release this lock by force?"
       action="Release"
       body={{ key: lock.key, holderId: lock.holderId }}

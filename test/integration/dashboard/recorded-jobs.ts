@@ -21,7 +21,9 @@ interface RecordedJob {
 const JOBS: readonly RecordedJob[] = [
   { name: 'InvoicesService.send', schedule: '0 * * * *', periodMinutes: 60, lastRun: 5 },
   {
-    ...{ name: 'RatesService.update', schedule: '*/5 * * * *', periodMinutes: 5 },
+    name: 'RatesService.update',
+    schedule: '*/5 * * * *',
+    periodMinutes: 5,
     results: { 4: 'failed', 9: 'missed', 10: 'missed', 11: 'lost' },
   },
   { name: 'ReportsService.create', schedule: '0 3 * * *', periodMinutes: 1440, results: { 0: 'running' } },
@@ -39,8 +41,12 @@ export async function recordJobs(locks: LockManager): Promise<void> {
     const record = (type: JobEventType, scheduledAt: number, period: number, durationMs?: number): void => {
       const at = scheduledAt + (durationMs ?? 0);
       const run = {
-        ...{ token: PERIODS - period, key: '', pod: PODS[period % PODS.length]!, pid: 1 },
-        ...{ scheduledAt, startedAt: scheduledAt },
+        token: PERIODS - period,
+        key: '',
+        pod: PODS[period % PODS.length]!,
+        pid: 1,
+        scheduledAt,
+        startedAt: scheduledAt,
         ...(durationMs === undefined ? {} : { durationMs }),
         ...(type === 'failed' ? { error: 'TimeoutError' } : {}),
       };

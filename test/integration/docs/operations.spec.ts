@@ -47,7 +47,9 @@ describe('The page on operations', () => {
       return { add: ignore, record: ignore, addCallback: ignore, removeCallback: ignore };
     };
     const meter: Meter = {
-      ...{ createCounter: instrument, createHistogram: instrument, createUpDownCounter: instrument },
+      createCounter: instrument,
+      createHistogram: instrument,
+      createUpDownCounter: instrument,
       createObservableGauge: instrument,
     };
     new LockMetrics(new LockManager(new MemoryStore()), meter).stop();

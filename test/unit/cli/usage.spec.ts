@@ -17,14 +17,19 @@ function refusal(act: () => unknown): string {
 describe('parseArguments', () => {
   it('parses the options of each command', () => {
     expect(parse('ls --prefix job: --json --node redis://a --node redis://b')).toMatchObject({
-      ...{ command: 'ls', prefix: 'job:', json: true, nodes: ['redis://a', 'redis://b'] },
+      command: 'ls',
+      prefix: 'job:',
+      json: true,
+      nodes: ['redis://a', 'redis://b'],
     });
     expect(parse('inspect job:a')).toMatchObject({ command: 'inspect', key: 'job:a', json: false });
     expect(parse('release job:a -y --fallback')).toMatchObject({ command: 'release', yes: true, fallback: true });
     expect(parse('jobs')).toMatchObject({ command: 'jobs', key: '', json: false, forget: false });
     expect(parse('jobs Jobs.report --forget')).toMatchObject({ key: 'Jobs.report', forget: true });
     expect(parse('run job:a --ttl 30 --wait 10s --min-hold .5 -- tool --ttl 5 -- x')).toMatchObject({
-      ...{ command: 'run', key: 'job:a', lockOptions: { ttl: 30, wait: '10s', minHold: 0.5 } },
+      command: 'run',
+      key: 'job:a',
+      lockOptions: { ttl: 30, wait: '10s', minHold: 0.5 },
       program: ['tool', '--ttl', '5', '--', 'x'],
     });
   });
@@ -86,7 +91,11 @@ describe('readStoreAddress', () => {
 
   it('accepts the Kubernetes cluster of the pod, but nothing else with it', () => {
     expect(readStoreAddress(args('ls --node kubernetes'), env)).toEqual({
-      ...{ nodes: ['kubernetes'], kubernetes: {}, database: undefined, isDefault: false, variables: [] },
+      nodes: ['kubernetes'],
+      kubernetes: {},
+      database: undefined,
+      isDefault: false,
+      variables: [],
     });
     for (const more of ['--node redis://x', '--fallback']) {
       expect(refusal(() => readStoreAddress(args(`ls --node kubernetes ${more}`), env))).toMatch(
@@ -101,7 +110,9 @@ describe('readStoreAddress', () => {
     expect(readStoreAddress(args('ls'), { REDIS_URL: 'redis://a:1' })).toMatchObject(onlyRedis);
     expect(readStoreAddress(args('ls'), urls)).toMatchObject({ nodes: [], database: 'postgres://db' });
     expect(readStoreAddress(args('ls --fallback'), urls)).toMatchObject({
-      ...{ nodes: ['redis://a:1'], database: 'postgres://db', variables: ['REDIS_URL', 'DATABASE_URL'] },
+      nodes: ['redis://a:1'],
+      database: 'postgres://db',
+      variables: ['REDIS_URL', 'DATABASE_URL'],
     });
     expect(readStoreAddress(args('ls'), { ...env, ...urls }).variables).toEqual(['REDIS_NODES']);
   });

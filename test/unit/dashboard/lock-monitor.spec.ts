@@ -91,7 +91,11 @@ describe('LockMonitor', () => {
     monitor.addViewer(program.asResponse, 'client', 'all');
     const [{ server, changed, statistics }] = pages[1]!.updates;
     expect(program.updates[0]).toMatchObject({
-      ...{ server, changed, statistics, about: server, readMs: 0 },
+      server,
+      changed,
+      statistics,
+      about: server,
+      readMs: 0,
       set: [{ key: 'a', id: changed[0].holderId, endsAt: changed[0].expiresAt, kept: true }],
       figures: { waits: statistics.waitHistogram, slots: statistics.intervals, labels: [], losses: [], lost: 0 },
     });

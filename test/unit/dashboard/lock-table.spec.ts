@@ -156,8 +156,15 @@ describe('LockTable', () => {
     read(0, [lock('a'), lock('b', { owner: 'someone else', pod: undefined as never, pid: undefined as never })]);
     const [a, b] = table.changesSince(undefined).changed;
     expect(a).toEqual({
-      ...{ key: 'a', holderId: expect.stringMatching(/^.{8}$/), pod: 'pod', pid: 1, since: START },
-      ...{ expiresAt: START + 30_000, leaseMs: 30_000, token: 7, waiters: 0 },
+      key: 'a',
+      holderId: expect.stringMatching(/^.{8}$/),
+      pod: 'pod',
+      pid: 1,
+      since: START,
+      expiresAt: START + 30_000,
+      leaseMs: 30_000,
+      token: 7,
+      waiters: 0,
     });
     expect(b).toMatchObject({ pod: 'someone else' });
     expect(a!.holderId).not.toBe(b!.holderId);

@@ -124,7 +124,8 @@ describe('recordLockEvents', () => {
       },
     };
     const end = recordLockEvents(locks, {
-      ...{ statistics, history },
+      statistics,
+      history,
       clock: world.runtime.clock,
       holder: { pod: '', pid: 1 },
       onStoreChange: () => undefined,

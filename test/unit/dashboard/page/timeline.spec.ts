@@ -6,7 +6,12 @@ const NOW = 1_800_000_000_000;
 const layout = (pastHolds: readonly PastHold[], ...locks: LockRow[]) =>
   layoutTimeline({ pastHolds, locks, now: NOW, seenAt: NOW });
 const hold = (pod: string, from: number, to: number, end: PastHold['end'] = 'ended'): PastHold => ({
-  ...{ key: 'a', pod, token: from, end, from: NOW - from, to: NOW - to },
+  key: 'a',
+  pod,
+  token: from,
+  end,
+  from: NOW - from,
+  to: NOW - to,
 });
 
 describe('The timeline of a key', () => {

@@ -12,11 +12,18 @@ const options = {
 await build({ ...options, entryPoints: ['dist/main.js'], format: 'esm', minify: true, outfile: 'bundle/main.mjs' });
 await build({
   ...options,
-  ...{ entryPoints: ['without-peers.cjs'], format: 'cjs', minify: true, keepNames: true },
+  entryPoints: ['without-peers.cjs'],
+  format: 'cjs',
+  minify: true,
+  keepNames: true,
   outfile: 'bundle/without-peers.cjs',
 });
 await build({
   ...options,
-  ...{ entryPoints: ['dashboard.cjs'], format: 'cjs', minify: true, keepNames: true, target: 'es2017' },
+  entryPoints: ['dashboard.cjs'],
+  format: 'cjs',
+  minify: true,
+  keepNames: true,
+  target: 'es2017',
   outfile: 'bundle/dashboard.cjs',
 });
