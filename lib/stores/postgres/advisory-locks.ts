@@ -6,7 +6,8 @@ import { ForceReleaseListener, LISTEN_FOR_FORCE_RELEASES } from './force-release
 import { KeyedMutex, settled } from '../support/keyed-mutex.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { ReleaseNotifications } from './release-notifications.js';
-import { NotSentError, type ClientFactory, type Row } from './session/pg-client.js';
+import { IdleLimit } from './session/idle-limit.js';
+import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './session/pg-client.js';
 import { ReconnectingSession, type SessionListener } from './session/reconnecting-session.js';
 import type { Session, Statement } from './session/session.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
@@ -54,6 +55,8 @@ export class AdvisoryLocks implements SessionListener {
   readonly connection: ReconnectingSession;
   readonly held: HeldKeys<HeldAdvisoryLock>;
   readonly releases = new ReleaseNotifications();
+  /** That of the present session. */
+  idleLimit: IdleLimit | undefined = undefined;
   #stateListener: (() => void) | undefined;
   readers: Readers | undefined = undefined;
   readonly attempts = new KeyedMutex<AttemptOutcome>((outcome) => 'row' in outcome && !outcome.row['token']);
@@ -86,13 +89,15 @@ export class AdvisoryLocks implements SessionListener {
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number, attempt: Attempt): Promise<AttemptOutcome> {
     const { statement, values = [], postgresOnly = false } = attempt;
     const session = this.connection.sessionFor(key);
-    this.connection.raiseIdleLimit(session, ttlMs);
     try {
       const parameters = [id.lock, readableKey(key), owner, ...values];
       const [row = {}] = await session.query(statement, parameters, { neededMs: ttlMs });
       // The answer and the end of the connection can arrive in one packet.
       if (session.lostReason) throw session.lostReason;
-      if (row['token']) this.held.add({ key, id, owner, postgresOnly }, ttlMs);
+      if (!row['token']) return { row };
+      const held = this.held.add({ key, id, owner, postgresOnly }, ttlMs);
+      const raised = this.idleLimit?.cover(held, ttlMs);
+      if (raised) await this.#onSession(key, () => raised);
       return { row };
     } catch (error) {
       if (!(error instanceof NotSentError)) this.#undo(session, id.lock, postgresOnly, error as Error);
@@ -102,17 +107,17 @@ export class AdvisoryLocks implements SessionListener {
 
   /** Renews a lock once the server has answered `send`. Returns false if the lock has ended in the meantime. */
   async renew(held: HeldAdvisoryLock, ttlMs: number, send: (session: Session) => Promise<unknown>): Promise<boolean> {
-    const { key, id, owner } = held;
-    await this.extendSession(key, ttlMs, send);
+    const { id, owner } = held;
+    await this.extendSession(held, ttlMs, send);
     if (this.held.findOwned(id.lock, owner) !== held) return false;
     this.held.renew(held, ttlMs);
     return true;
   }
 
   /** Resolves when the server has answered `send`. It then keeps the session for a lease of this ttl. */
-  async extendSession(key: string, ttlMs: number, send: (session: Session) => Promise<unknown>): Promise<void> {
-    await this.#onSession(key, (session) => {
-      this.connection.raiseIdleLimit(session, ttlMs);
+  async extendSession(held: HeldKey, ttlMs: number, send: (session: Session) => Promise<unknown>): Promise<void> {
+    await this.#onSession(held.key, (session) => {
+      void this.idleLimit?.cover(held, ttlMs);
       return send(session);
     });
   }
@@ -128,6 +133,7 @@ export class AdvisoryLocks implements SessionListener {
         : this.query(key, RELEASE, [id.lock, id.waiters, held.postgresOnly]);
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
+    this.idleLimit?.lockEnded(held);
     const [row] = await released.catch((error: Error) => {
       this.#undo(session, id.lock, held.postgresOnly, error);
       throw error;
@@ -142,12 +148,15 @@ export class AdvisoryLocks implements SessionListener {
 
   /** Releases a lock after a statement failed, which may or may not have taken or released it. */
   #undo(session: Session, lock: AdvisoryId, postgresOnly: boolean, error: Error): void {
-    // A mark that stays would keep Redis from taking over again, so the session is closed.
-    if (postgresOnly) session.abort(error);
+    // A mark that stays would keep Redis from taking over again, so the session is closed. No statement waits for a
+    // table or a row after it has set or removed a mark.
+    if (postgresOnly && !isLockTimeout(error)) session.abort(error);
     else session.query(UNDO_ACQUIRE, [lock]).catch((reason: Error) => session.abort(reason));
   }
 
   sessionOpened(session: Session): void {
+    const { settings, idleLimitMs, runtime } = this.connection;
+    this.idleLimit = new IdleLimit(session, settings, idleLimitMs, runtime.timers);
     session.onNotification = (channel, lock) => {
       if (channel === this.connection.names.releases) return this.releases.wake(lock);
       if (channel === this.connection.names.stateChanges) return this.#stateListener?.();
@@ -171,6 +180,7 @@ export class AdvisoryLocks implements SessionListener {
   }
 
   sessionLost(): void {
+    this.idleLimit?.sessionLost();
     this.releases.sessionLost();
     this.readers?.sessionLost();
     for (const held of this.held.removeAll()) notifyLost(held);
@@ -191,7 +201,7 @@ export class AdvisoryLocks implements SessionListener {
     const renewed = this.renew(held, ttlMs, async (session) => {
       const wasMarked = held.postgresOnly;
       isMarked = await mark(session, wasMarked).catch((error: Error) => {
-        session.abort(error); // whether the lock is marked now is unknown
+        if (!isLockTimeout(error)) session.abort(error); // whether the lock is marked now is unknown
         throw error;
       });
       if (!isMarked || wasMarked) return;

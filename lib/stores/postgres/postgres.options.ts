@@ -22,7 +22,7 @@ export interface PostgresOptions {
   readonly timeout?: Duration;
   /**
    * How long a process may be frozen or disconnected before the server ends its session and releases its locks. Default
-   * 30 s, and at least the longest ttl in use.
+   * 30 s, and at least the ttl of the module and of each lock that is held.
    */
   readonly sessionTimeout?: Duration;
   /**

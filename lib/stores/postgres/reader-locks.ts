@@ -4,7 +4,7 @@ import { WAITING_WRITER_MS, type AcquireResult, type SharedLocks } from '../lock
 import type { AdvisoryLocks, AttemptOutcome, Readers } from './advisory-locks.js';
 import { FIND_END } from './force-release.js';
 import { toResult } from './query-results.js';
-import { NotSentError } from './session/pg-client.js';
+import { isLockTimeout, NotSentError } from './session/pg-client.js';
 import type { Session } from './session/session.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
 import {
@@ -100,15 +100,17 @@ export class ReaderLocks implements SharedLocks, Readers {
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number): Promise<AttemptOutcome> {
     const { connection } = this.locks;
     const session = connection.sessionFor(key);
-    connection.raiseIdleLimit(session, ttlMs);
     try {
       const [row = {}] = await session.query(ACQUIRE_SHARED, [id.lock, readableKey(key)], { neededMs: ttlMs });
       // The answer and the end of the connection can arrive in one packet.
       if (session.lostReason) throw session.lostReason;
-      if (row['token']) this.#add(key, id, owner, ttlMs, Number(row['token']));
+      if (!row['token']) return { row };
+      const held = this.#add(key, id, owner, ttlMs, Number(row['token']));
+      await this.locks.idleLimit?.cover(held, ttlMs);
+      if (session.lostReason) throw session.lostReason;
       return { row };
     } catch (error) {
-      if (!(error instanceof NotSentError)) this.#undo(session, id.lock, error as Error);
+      if (!(error instanceof NotSentError) && !isLockTimeout(error)) this.#undo(session, id.lock, error as Error);
       throw connection.toUnavailable(key, error);
     }
   }
@@ -123,7 +125,7 @@ export class ReaderLocks implements SharedLocks, Readers {
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     const held = this.#find(key, owner);
     if (!held) return false;
-    await this.locks.extendSession(key, ttlMs, (session) => session.ping());
+    await this.locks.extendSession(held, ttlMs, (session) => session.ping());
     if (this.#find(key, owner) !== held) return false;
     this.#held.renew(held, ttlMs);
     return true;
@@ -199,9 +201,10 @@ export class ReaderLocks implements SharedLocks, Readers {
     await Promise.all(ended.map((held) => this.#release(held)));
   }
 
-  #add(key: string, id: LockId, owner: string, ttlMs: number, grantedAt: number): void {
+  #add(key: string, id: LockId, owner: string, ttlMs: number, grantedAt: number): HeldReader {
     const held = this.#held.add({ key, id: this.#idOf(key, owner), owner, grantedAt }, ttlMs);
     this.#byLock.set(id.lock, (this.#byLock.get(id.lock) ?? new Set()).add(held));
+    return held;
   }
 
   async #release(held: HeldReader): Promise<void> {
@@ -209,6 +212,7 @@ export class ReaderLocks implements SharedLocks, Readers {
     const { lock, waiters } = this.locks.connection.idOf(key);
     const session = this.locks.connection.sessionFor(key);
     this.#held.remove(held);
+    this.locks.idleLimit?.lockEnded(held);
     const readers = this.#byLock.get(lock);
     readers?.delete(held);
     const isLast = !readers?.size;

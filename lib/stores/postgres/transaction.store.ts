@@ -64,9 +64,9 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
 
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number): Promise<AcquireResult> {
     this.#connection.sessionFor(key); // throws while there is none: the server has not been checked
-    const transaction = await this.#connection.runFor(key, () =>
-      this.#pool.begin(id.lock, idleLimitMs(this.#connection.settings, ttlMs)),
-    );
+    const { settings } = this.#connection;
+    const limits = { idleMs: idleLimitMs(settings, ttlMs), timeoutMs: settings.timeoutMs };
+    const transaction = await this.#connection.runFor(key, () => this.#pool.begin(id.lock, limits));
     if (!transaction) return { acquired: false };
     const row = await this.#connection.runFor(key, () => this.#writeToken(transaction, key, id, owner));
     if (row['token']) this.#addHeld(transaction, key, id, owner, ttlMs);
@@ -102,7 +102,7 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     const held = this.#held.findOwned(lock, owner);
     const transaction = held && this.#transactions.get(held);
     if (!transaction) return false;
-    transaction.raiseIdleLimit(idleLimitMs(this.#connection.settings, ttlMs));
+    await transaction.raiseIdleLimit(idleLimitMs(this.#connection.settings, ttlMs));
     await this.#connection.runFor(key, () => transaction.session.ping());
     if (this.#held.findOwned(lock, owner) !== held) return false;
     this.#held.renew(held, ttlMs);

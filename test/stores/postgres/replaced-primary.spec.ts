@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import pg from 'pg';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
@@ -58,6 +59,20 @@ describe.each(['session', 'transaction'] as const)('The %s mode on a primary tha
     const pair = await startPair('synchronous');
     const store = await open(pair, WITHOUT_HEARTBEAT);
     const lock = await hold(store, 'k');
+    expect(await store.renew('k', 'o', TTL_MS)).toBe(true);
+    pair.link.blackhole();
+    await expect(store.renew('k', 'o', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    expect(lock.isLost).toBe(true);
+  });
+
+  it('renews its locks while their table is locked, but only if the synchronous standby confirms it', async () => {
+    const pair = await startPair('synchronous');
+    const store = await open(pair, WITHOUT_HEARTBEAT);
+    const lock = await hold(store, 'k');
+    const migration = new pg.Client(pair.url).on('error', () => undefined);
+    await migration.connect();
+    onTestFinished(() => migration.end());
+    await migration.query('begin; lock table distributed_lock_fence');
     expect(await store.renew('k', 'o', TTL_MS)).toBe(true);
     pair.link.blackhole();
     await expect(store.renew('k', 'o', TTL_MS)).rejects.toThrow(LockUnavailableError);

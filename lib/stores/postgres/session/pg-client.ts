@@ -35,6 +35,11 @@ export interface PgClient {
 /** The statement was not sent, so it had no effect. */
 export class NotSentError extends Error {}
 
+/** Whether the server has ended a statement that waited too long for a table or a row. The session is still healthy. */
+export function isLockTimeout(error: unknown): boolean {
+  return (error as { readonly code?: unknown } | undefined)?.code === '55P03';
+}
+
 export type ClientFactory = () => PgClient;
 
 export const TEXT_ONLY = { getTypeParser: () => (text: string) => text };

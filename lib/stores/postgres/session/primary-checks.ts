@@ -1,7 +1,7 @@
 import { pause } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import type { PostgresSettings } from '../postgres.options.js';
-import type { Row } from './pg-client.js';
+import { isLockTimeout, type Row } from './pg-client.js';
 import { IS_READ_ONLY, type Session, type Statement } from './session.js';
 
 /*
@@ -18,10 +18,19 @@ const PROMOTION_MARGIN_MS = 1000;
 /**
  * A commit waits for the synchronous standby only if it has written something. A row lock is such a write. It changes no
  * row, and this kind doesn't block a grant. The table has a row for each held lock, so it is never empty when it matters.
+ * The statement doesn't wait for a locked table, because the next primary expects a commit with each heartbeat.
  */
 const COMMIT_A_WRITE: Statement = {
-  name: 'lock_commit_a_write',
-  text: (names) => `select from ${names.fences} order by id limit 1 for key share skip locked`,
+  urgent: true,
+  text: (names) => `
+select set_config('lock_timeout', '1', true);
+select from ${names.fences} order by id limit 1 for key share skip locked`,
+};
+
+/** A write that needs no table. It is only the second choice, because tools for change data capture receive it. */
+const COMMIT_A_MESSAGE: Statement = {
+  urgent: true,
+  text: `select pg_logical_emit_message(true, 'nestjs-fenced-lock', 'heartbeat')`,
 };
 
 const FIND_READ_ONLY: Statement = { text: `select ${IS_READ_ONLY} as read_only` };
@@ -59,7 +68,12 @@ export function requirePrimary(session: Session, commit: Commit = (statement) =>
     if (ping['synchronous'] !== 't') return;
     await commit(COMMIT_A_WRITE).catch((error: Error & { readonly code?: string }) => {
       // A missing table or right says nothing about a failover, and attempts report it.
-      if (!error.code?.startsWith('42')) throw error;
+      if (error.code?.startsWith('42')) return undefined;
+      if (!isLockTimeout(error)) throw error;
+      return commit(COMMIT_A_MESSAGE).catch((reason: Error) => {
+        session.abort(reason);
+        throw reason;
+      });
     });
   });
 }

@@ -12,10 +12,10 @@ import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
 import { lockId, sqlNames, type LockId, type SqlNames } from '../sql/schema.js';
 import { findAccessProblems, findObstacle } from './access-checks.js';
 import { LockTableFullError } from './lock-budget.js';
-import { NotSentError, type ClientFactory, type Row } from './pg-client.js';
+import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './pg-client.js';
 import { TransactionPoolError } from './pooler-check.js';
 import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
-import { newerTableRemedy, setIdleLimit, setUpSession } from './session-setup.js';
+import { newerTableRemedy, setUpSession } from './session-setup.js';
 import { Session, type SessionSettings, type Statement } from './session.js';
 import { findStandbyRisk } from './standby-settings.js';
 import { TableRestorer } from './table-restorer.js';
@@ -47,8 +47,8 @@ export class ReconnectingSession {
   readonly #cleanup: FenceCleanup;
   readonly #tables: TableRestorer;
   readonly runtime: Runtime;
-  /** For how long the server keeps an idle session. */
-  #idleLimitMs: number;
+  /** For how long the server keeps an idle session, unless a held lock needs more. */
+  readonly idleLimitMs: number;
   #session: Session | undefined;
   #opening: Session | undefined;
   #downReason = new Error('not connected yet');
@@ -85,7 +85,7 @@ export class ReconnectingSession {
     const store = { name: this.name, namespace: context.namespace };
     this.#tables = new TableRestorer(() => this.newSession(), store, this.runtime.clock, context.log);
     this.#cleanup = new FenceCleanup(this.runtime, settings.mode === 'transaction');
-    this.#idleLimitMs = idleLimitMs(settings, context.ttlMs);
+    this.idleLimitMs = idleLimitMs(settings, context.ttlMs);
   }
 
   idOf(key: string): LockId {
@@ -149,6 +149,12 @@ export class ReconnectingSession {
       return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
     }
     const causes = [{ node: this.name, reason }];
+    if (isLockTimeout(error)) {
+      const message =
+        `Lock ${quote(key)} is unavailable: ${this.name}: ${reason}. Another session has locked a table of this ` +
+        'module, as a migration or VACUUM FULL does. Try again when it has finished.';
+      return new LockUnavailableError(key, causes, message);
+    }
     if (!(error instanceof NotSentError)) return new LockUnavailableError(key, causes);
     const remedy =
       error instanceof LockTableFullError
@@ -161,14 +167,6 @@ export class ReconnectingSession {
   /** Returns a session that is not connected yet. */
   newSession(): Session {
     return new Session(this.createClient(), this.#sessionSettings, this.runtime);
-  }
-
-  /** Makes the server keep the session of a frozen process until a lease of this ttl has ended. */
-  raiseIdleLimit(session: Session, ttlMs: number): void {
-    const limitMs = idleLimitMs(this.settings, ttlMs);
-    if (limitMs <= this.#idleLimitMs) return;
-    this.#idleLimitMs = limitMs;
-    session.query(setIdleLimit(limitMs)).catch((error: Error) => session.abort(error));
   }
 
   /** Checks that the server answers, and would grant a lock. Never rejects. */
@@ -242,7 +240,7 @@ export class ReconnectingSession {
     const setup = { name, settings, runtime, namespace: this.context.namespace };
     if (settings.mode === 'transaction') return setUpSession(session, setup);
     const newSession = (): Session => this.newSession();
-    const holdsLocks = { idleLimitMs: this.#idleLimitMs, newSession };
+    const holdsLocks = { idleLimitMs: this.idleLimitMs, newSession };
     return setUpSession(session, { ...setup, holdsLocks });
   }
 

@@ -60,7 +60,8 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
     if (holdsLocks) {
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;
-      await session.query({ text: `${isolation}; ${setIdleLimit(holdsLocks.idleLimitMs).text}` });
+      const limits = `${setIdleLimit(holdsLocks.idleLimitMs).text}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
+      await session.query({ text: `${isolation}; ${limits}` });
     }
     if (info['tables'] !== 't') {
       if (!createTables) throw missingTables(name, namespace, 'they are missing, and `createTables` is false');
@@ -80,8 +81,18 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
  * Sets how long the process may be frozen or disconnected before the server ends its session. A session is not idle
  * while the server sends it more notifications than a frozen process can buffer, and then `tcp_user_timeout` ends it.
  */
-export function setIdleLimit(ms: number): { readonly text: string } {
-  return { text: `set idle_session_timeout = ${ms}; set tcp_user_timeout = ${ms}` };
+export function setIdleLimit(ms: number): Statement & { readonly text: string } {
+  return { text: `set idle_session_timeout = ${ms}; set tcp_user_timeout = ${ms}`, urgent: true };
+}
+
+/**
+ * Returns SQL that lets a statement that waits for a table or a row fail shortly before `timeoutMs`, after which the
+ * session would count as broken. A shorter `lock_timeout` of the role or the connection stays.
+ */
+export function limitLockWaits(timeoutMs: number, scope: 'session' | 'transaction'): string {
+  const limitMs = Math.min(Math.ceil(timeoutMs * 0.9), 2 ** 31 - 1);
+  const presentMs = `nullif(extract(epoch from current_setting('lock_timeout')::interval) * 1000, 0)`;
+  return `select set_config('lock_timeout', least(${presentMs}, ${limitMs})::int::text, ${scope === 'transaction'})`;
 }
 
 /** @throws LockOptionsError for a version that is too old, Error for a standby. */

@@ -13,6 +13,8 @@ export interface Statement {
   readonly text: string | ((names: SqlNames) => string);
   /** For statements that no held lock depends on. They are sent last, or rejected if that takes over `timeoutMs`. */
   readonly lowPriority?: true;
+  /** For statements that renewals depend on. They are sent first, because each other one may wait for a locked table. */
+  readonly urgent?: true;
   /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */
   readonly lockTable?: 'takes' | 'frees';
   /** The same for several calls: each parameter is an array, and the result has one row for each call, in order. */
@@ -58,6 +60,7 @@ export const IS_READ_ONLY =
 
 const PING: Statement = {
   name: 'lock_ping',
+  urgent: true,
   text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
   ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
 };
@@ -67,15 +70,18 @@ const CONNECT_LIMIT_MS = 5000;
 const RECHECK_DELAY_MS = 1;
 /** The error for a parameter with a character that the encoding of the database lacks. */
 const UNTRANSLATABLE_CHARACTER = '22P05';
+/** The error for a query that has waited behind a statement that failed within a transaction. */
+const IN_FAILED_TRANSACTION = '25P02';
 
 /**
- * One connection to the server. It sends one query at a time, in order, except that queries of low priority wait for
- * all others. If the server does not answer in time, the session is lost for good: a slow server can't be told from a
- * broken network, and the locks on the session can't be relied on.
+ * One connection to the server. It sends one query at a time, in order, except that urgent queries go first, and those
+ * of low priority last. If the server does not answer in time, the session is lost for good: a slow server can't be
+ * told from a broken network, and the locks on the session can't be relied on.
  *
  * Successive calls of a statement with `many` are one query, which is sent at the end of the tick.
  */
 export class Session {
+  readonly #urgentQueue: PendingQuery[] = [];
   readonly #queue: PendingQuery[] = [];
   readonly #lowPriorityQueue: PendingQuery[] = [];
   readonly #lowPriorityPace = new QueuePace();
@@ -180,7 +186,8 @@ export class Session {
     else destroyClient(this.client);
   }
 
-  #queueOf({ lowPriority }: Statement): PendingQuery[] {
+  #queueOf({ lowPriority, urgent }: Statement): PendingQuery[] {
+    if (urgent) return this.#urgentQueue;
     return lowPriority ? this.#lowPriorityQueue : this.#queue;
   }
 
@@ -236,9 +243,8 @@ export class Session {
     this.client.off('end', this.#onEnd);
     this.client.off('notification', this.#onNotification);
     this.onLost?.(reason);
-    const pending = [...(this.#current ? [this.#current] : []), ...this.#queue, ...this.#lowPriorityQueue];
-    this.#queue.length = 0;
-    this.#lowPriorityQueue.length = 0;
+    const queued = [this.#urgentQueue, this.#queue, this.#lowPriorityQueue].flatMap((queue) => queue.splice(0));
+    const pending = this.#current ? [this.#current, ...queued] : queued;
     this.#current = undefined;
     for (const { reject } of pending) reject(reason);
     return true;
@@ -259,9 +265,9 @@ export class Session {
   }
 
   #sendNext(): void {
-    if (this.#current || this.#queue.length + this.#lowPriorityQueue.length === 0) return;
+    if (this.#current || this.#urgentQueue.length + this.#queue.length + this.#lowPriorityQueue.length === 0) return;
     const now = this.runtime.clock.monotonic();
-    const query = this.#queue.shift() ?? this.#nextOfLowPriority(now);
+    const query = this.#urgentQueue.shift() ?? this.#queue.shift() ?? this.#nextOfLowPriority(now);
     if (!query) return;
     this.#current = query;
     this.#lastSentAt = now;
@@ -301,7 +307,10 @@ export class Session {
     this.#lastPingAt = this.runtime.clock.monotonic();
     await Promise.resolve(); // so that other calls of this tick can share the query
     this.#nextPing = undefined;
-    const ping = await this.#queryPing(PING);
+    const ping = await this.#queryPing(PING).catch((error: Error & { readonly code?: string }) => {
+      if (error.code !== IN_FAILED_TRANSACTION) throw error;
+      return this.#queryPing(PING); // the rollback has been sent in the meantime
+    });
     if (this.#expectedPid === undefined || ping['pid'] === this.#expectedPid) return this.#checkPing?.(ping);
     const reason = new Error(
       'another backend process answers than before, so there is a transaction-pooling proxy in front of the server',

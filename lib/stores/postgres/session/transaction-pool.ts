@@ -1,13 +1,22 @@
 import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
+import { limitLockWaits } from './session-setup.js';
 import type { Session, Statement } from './session.js';
 
+/** The settings of a transaction that holds a lock. */
+interface Limits {
+  /** For how long the server keeps the transaction of a frozen or disconnected process. */
+  readonly idleMs: number;
+  /** How long the server may take to answer. */
+  readonly timeoutMs: number;
+}
+
 /** Begins a transaction that holds a lock, in one query: before that, a proxy may send each to another backend. */
-function beginWithLock(lock: AdvisoryId, idleLimitMs: number, readsPromotion: boolean): Statement {
+function beginWithLock(lock: AdvisoryId, limits: Limits, readsPromotion: boolean): Statement {
   const lastCommit = readsPromotion ? `, ${LAST_REPLICATED_COMMIT} as last_commit` : '';
   return {
-    text: `begin isolation level read committed; ${setIdleLimit(idleLimitMs).text};
+    text: `begin isolation level read committed; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${lastCommit}`,
   };
 }
@@ -16,16 +25,16 @@ select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${la
  * Commits, and continues with a new transaction that holds the same lock. A lock of the session covers the moment in
  * between. It is one query that ends inside a transaction, so a proxy can't give the backend to another client.
  */
-function commitWithLock(lock: AdvisoryId, idleLimitMs: number): Statement {
+function commitWithLock(lock: AdvisoryId, limits: Limits): Statement {
   return {
-    text: `select pg_try_advisory_lock(${lock}); commit and chain; ${setIdleLimit(idleLimitMs).text};
+    text: `select pg_try_advisory_lock(${lock}); commit and chain; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}); select pg_advisory_unlock(${lock}); savepoint held;
 select pg_backend_pid() as pid`,
   };
 }
 
-function setIdleLimit(ms: number): { readonly text: string } {
-  return { text: `set local idle_in_transaction_session_timeout = ${ms}` };
+function setLimits({ idleMs, timeoutMs }: Limits): string {
+  return `set local idle_in_transaction_session_timeout = ${idleMs}; ${limitLockWaits(timeoutMs, 'transaction')}`;
 }
 
 const COMMIT: Statement = { text: 'commit' };
@@ -47,20 +56,20 @@ export class TransactionPool {
   ) {}
 
   /** Returns undefined if another session holds the lock. Throws an Error if all connections hold one. */
-  async begin(lock: AdvisoryId, idleLimitMs: number): Promise<LockTransaction | undefined> {
+  async begin(lock: AdvisoryId, limits: Limits): Promise<LockTransaction | undefined> {
     const idle = this.#idle.pop();
     try {
-      if (idle) return await this.#beginOn(idle, lock, idleLimitMs);
+      if (idle) return await this.#beginOn(idle, lock, limits);
     } catch {
       // The connection may have been dropped while this process was frozen, or lead to a new primary. Any other error occurs again.
     }
-    return this.#beginOn(await this.#connect(), lock, idleLimitMs);
+    return this.#beginOn(await this.#connect(), lock, limits);
   }
 
-  async #beginOn(session: Session, lock: AdvisoryId, idleLimitMs: number): Promise<LockTransaction | undefined> {
+  async #beginOn(session: Session, lock: AdvisoryId, limits: Limits): Promise<LockTransaction | undefined> {
     try {
       const awaited = this.#awaitedPromotions.get(session);
-      const [row] = await session.query(beginWithLock(lock, idleLimitMs, awaited !== undefined));
+      const [row] = await session.query(beginWithLock(lock, limits, awaited !== undefined));
       // A connection to a pooler outlives its backend. Only a new one waits for the holders on the old primary.
       if (row?.['last_commit'] !== awaited) {
         await session.query(COMMIT);
@@ -68,9 +77,7 @@ export class TransactionPool {
       }
       if (row?.['locked'] === 't') {
         session.expectBackend(row['pid'] ?? '');
-        const transaction = new LockTransaction(session, lock, row['pid'] ?? '', idleLimitMs, () =>
-          this.#return(session),
-        );
+        const transaction = new LockTransaction(session, lock, row['pid'] ?? '', limits, () => this.#return(session));
         this.#transactions.set(session, transaction);
         return transaction;
       }
@@ -138,17 +145,21 @@ export class LockTransaction {
     readonly session: Session,
     private readonly lock: AdvisoryId,
     private readonly pid: string,
-    private idleLimitMs: number,
+    private limits: Limits,
     private readonly returnToPool: () => void,
   ) {
     requirePrimary(session, (statement) => this.run(statement, []));
   }
 
   /** Makes the server keep the idle transaction for at least this long. */
-  raiseIdleLimit(idleLimitMs: number): void {
-    if (idleLimitMs <= this.idleLimitMs) return;
-    this.idleLimitMs = idleLimitMs;
-    this.session.query(setIdleLimit(idleLimitMs)).catch((error: Error) => this.session.abort(error));
+  async raiseIdleLimit(idleMs: number): Promise<void> {
+    if (idleMs <= this.limits.idleMs) return;
+    const limits = { ...this.limits, idleMs };
+    await this.#inOrder(async () => {
+      if (idleMs <= this.limits.idleMs) return;
+      await this.session.query({ text: setLimits(limits) }).catch((error: Error) => this.session.abort(error));
+      this.limits = limits;
+    });
   }
 
   /**
@@ -160,7 +171,7 @@ export class LockTransaction {
       const { session } = this;
       const rows = await session.query(statement, values).catch(async (error: Error) => {
         // The first statement has no savepoint, so its error ends the attempt.
-        const text = `rollback to savepoint held; ${setIdleLimit(this.idleLimitMs).text}`;
+        const text = `rollback to savepoint held; ${setLimits(this.limits)}`;
         await session.query({ text }).catch(() => session.abort(error));
         throw error;
       });
@@ -183,7 +194,7 @@ export class LockTransaction {
   async #commitWithLock(): Promise<void> {
     const { session, lock } = this;
     try {
-      const [row] = await session.query(commitWithLock(lock, this.idleLimitMs));
+      const [row] = await session.query(commitWithLock(lock, this.limits));
       if (row?.['pid'] !== this.pid) throw new Error('the proxy has changed the backend within a transaction');
     } catch (error) {
       // The lock has ended, so the holder must know at once. That of the session must not stay on a pooled backend.

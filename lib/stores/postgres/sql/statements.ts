@@ -74,6 +74,7 @@ const WAITING_WRITER = '($1::bigint # 1)';
 /**
  * Like `ACQUIRE`, for a reader, unless an exclusive attempt waits for readers. The row of the key is only added if it is
  * missing, so that readers don't wait for each other. `for share` waits for a release that is keeping the key.
+ * The session takes its lock after all such waits. Until then the transaction has it, so a timeout leaves nothing behind.
  * $1: id of the lock, $2: readable key. Granted if the row has a token, which is the time of the grant.
  */
 export const ACQUIRE_SHARED: Statement = {
@@ -83,20 +84,22 @@ export const ACQUIRE_SHARED: Statement = {
   text: (names) => `
 with permitted as materialized (select pg_try_advisory_xact_lock_shared(${WAITING_WRITER}) as permitted),
 attempt as materialized (
-  select permitted, case when permitted then pg_try_advisory_lock_shared($1::bigint) else false end as locked
+  select permitted, case when permitted then pg_try_advisory_xact_lock_shared($1::bigint) else false end as locked
   from permitted
 ),
 added as (
   insert into ${names.fences} (id, key, token) select $1::bigint, $2::text, ${CLOCK_US} from attempt where locked
-  on conflict (id) do nothing
+  on conflict (id) do nothing returning id
 ),
 kept as materialized (
   select ${KEPT_MS} as ms from ${names.fences} where id = $1::bigint and (select locked from attempt) for share
 ),
-result as materialized (select permitted, locked, (select ms from kept where ms > 0) as kept_ms from attempt)
+result as materialized (
+  select permitted, locked, (select ms from kept where ms > 0) as kept_ms, (select id from added) as added from attempt
+)
 select not permitted as shared, kept_ms,
-  case when locked and kept_ms is null then ${CLOCK_US} end as token,
-  case when locked and kept_ms is not null then pg_advisory_unlock_shared($1::bigint) end as unlocked
+  case when not locked or kept_ms is not null then null
+    when pg_try_advisory_lock_shared($1::bigint) then ${CLOCK_US} end as token
 from result`,
 };
 

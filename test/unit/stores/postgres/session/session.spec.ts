@@ -57,18 +57,18 @@ describe('Session', () => {
     await answers[1];
   });
 
-  it('sends statements of low priority when no other statement waits', async () => {
+  it('sends a ping first, and statements of low priority when no other statement waits', async () => {
     const answers = [
       session.query({ text: 'a', lowPriority: true }),
       session.query({ text: 'b', lowPriority: true }),
       session.query({ text: 'c' }),
       session.ping(),
     ];
-    for (const one of [answers[0], answers[2], answers[3], answers[1]]) {
+    for (const one of [answers[0], answers[3], answers[2], answers[1]]) {
       client.answer();
       await one;
     }
-    expect(client.sent).toEqual(['a', 'c', expect.stringContaining('pg_backend_pid'), 'b']);
+    expect(client.sent).toEqual(['a', expect.stringContaining('pg_backend_pid'), 'c', 'b']);
   });
 
   it('accepts any number of low-priority statements at once, and later only those that would not wait longer than the timeout', async () => {
