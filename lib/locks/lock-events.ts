@@ -175,7 +175,6 @@ export class LockEventReporter implements StoreObserver {
   }
 
   granted(lock: HeldLock, waitedMs: number): void {
-    lock.isReported = true;
     this.emitter.emit('granted', () => ({ ...this.#callEvent(lock), fencingToken: lock.token, waitedMs }));
   }
 

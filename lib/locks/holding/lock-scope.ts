@@ -27,7 +27,7 @@ const links = new AsyncLocalStorage<Link>();
 
 /** Runs `callback` in the scope. This includes everything that `callback` calls or starts, until it ends. */
 export async function runInLockScope<T>(scope: LockScope, callback: () => Promise<T> | T): Promise<T> {
-  scope.lock.hasScope = true;
+  scope.lock.enterScope();
   const link: Link = { scope, outer: links.getStore() };
   // Otherwise work that plans its own next round would keep the links of all earlier rounds.
   for (let each: Link | undefined = link; each; each = each.outer) {

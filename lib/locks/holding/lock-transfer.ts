@@ -113,8 +113,7 @@ export async function transferLock(
     return isOwner;
   });
   isAwaited = false;
-  lock.isTransferred = ticket !== '';
-  if (lock.isTransferred) return ticket;
+  if (ticket !== '') return ticket;
   if (lock.loss) throw lock.loss;
   const causes = toNodeFailures(failure);
   const message = `Lock ${quote(key)} could not be transferred, and is not held any more: ${describeFailures(causes)}`;

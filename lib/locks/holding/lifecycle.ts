@@ -1,0 +1,231 @@
+import { now, type Timestamp } from '../../common/deadline.js';
+import type { LockLostError, LossReason } from '../../common/errors.js';
+import { runInBackground } from '../../common/runtime.js';
+import type { HoldingContext } from './holding-context.js';
+import type { Lease } from './lease.js';
+import { Renewal, type LockEnder, type RenewableLock } from './renewal.js';
+import { Timeout } from './watchdog.js';
+
+/**
+ * The life of a lock. Times are on the monotonic clock.
+ *
+ * ```text
+ * held ──interrupt──▶ interrupted ──the work checks its lock──▶ lost
+ * held, interrupted ──lose──▶ lost
+ * held, interrupted, lost ──release──▶ released ──the ticket exists──▶ transferred
+ * ```
+ */
+type LockState =
+  | { readonly name: 'held' | 'interrupted'; readonly loss?: undefined; readonly endedAt?: undefined }
+  | { readonly name: 'lost'; readonly loss: LockLostError; readonly endedAt: number }
+  | Released;
+
+interface Released {
+  readonly name: 'released' | 'transferred';
+  /** Set if the lock was lost before, or if the store has answered that it was. */
+  readonly loss: LockLostError | undefined;
+  /** When the release began, or when the loss before it was noticed. */
+  readonly endedAt: number;
+  /** When the key expires if the store never gets the release. */
+  readonly expiresAt: number;
+  /** Whether the lock was held until its release. */
+  readonly result: Promise<boolean>;
+}
+
+const HELD: LockState = { name: 'held' };
+const INTERRUPTED: LockState = { name: 'interrupted' };
+
+/** What the life of a lock needs from its handle. */
+export interface LivingLock extends RenewableLock {
+  readonly isReported: boolean;
+  toLostError(reason: LossReason): LockLostError;
+}
+
+/** The call that has received a lock. */
+export interface LockReceiver {
+  /** Called once, when the lock is released or lost. After an abort by a shutdown, only the release counts. */
+  lockSettled(): void;
+}
+
+/** Sends the request that ends a lock. Resolves with whether the store still had the lock. */
+export type ReleaseSender = (keepForMs: number) => Promise<boolean>;
+
+/** The state of a lock from its grant to its release or loss, and all changes of that state. */
+export class Lifecycle<Held extends LivingLock> implements LockEnder {
+  readonly renewal: Renewal<Held>;
+  #state = HELD;
+  #abortController: AbortController | undefined = undefined;
+  #receiver: LockReceiver | undefined = undefined;
+  #stopWatchingLoss: (() => void) | undefined = undefined;
+
+  constructor(
+    private readonly lock: Held,
+    private readonly lease: Lease,
+    private readonly context: HoldingContext<Held>,
+  ) {
+    this.renewal = new Renewal(lock, lease, this, context);
+  }
+
+  start(at: Timestamp): void {
+    const { client, listener, watchdog } = this.context;
+    watchdog.watch(this.renewal, at);
+    listener.onGranted(this.lock);
+    this.#stopWatchingLoss = client.onLoss?.(this.lock, (reason = 'disconnected') =>
+      runInBackground(() => this.abort(reason)),
+    );
+  }
+
+  /**
+   * Asks the work to stop for a shutdown. The lock is lost as soon as the work can know that: at once through its
+   * signal, or else with its next check. Work that returns without knowing is complete, and a loss would repeat it.
+   */
+  interrupt(): void {
+    if (this.#state === HELD) this.#state = INTERRUPTED;
+    if (this.#abortController) this.abort('shutdown');
+  }
+
+  /** Call this before the work learns the state. Work that is told to stop may return early, so it is not complete. */
+  deliverInterruption(): void {
+    if (this.#state === INTERRUPTED) this.abort('shutdown');
+  }
+
+  withdrawInterruption(): void {
+    if (this.#state === INTERRUPTED) this.#state = HELD;
+  }
+
+  /** Ends the lock now, whatever the store says. */
+  abort(reason: LossReason): void {
+    if (!this.endIfExpired(now(this.context.clock))) this.lose(reason);
+  }
+
+  /** Reports the loss of a lock whose lease has expired. Returns whether the lock is lost or released. */
+  endIfExpired(at: Timestamp): boolean {
+    if (this.hasEnded) return true;
+    const reason = this.endReason(at);
+    if (reason) this.lose(reason);
+    return reason !== undefined;
+  }
+
+  /** The lock must not have ended. */
+  lose(reason: LossReason): void {
+    const { clock, listener } = this.context;
+    const loss = this.lock.toLostError(reason);
+    this.#state = { name: 'lost', loss, endedAt: clock.monotonic() };
+    this.stopWatching();
+    listener.onEnded(this.lock, loss);
+    this.#abortController?.abort(loss);
+    if (reason !== 'shutdown') this.settle();
+  }
+
+  /** No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release. */
+  release(send?: ReleaseSender): Promise<boolean> {
+    const { lock, lease, context } = this;
+    const at = now(context.clock);
+    const wasHeld = !this.endIfExpired(at);
+    // This comes second, because a listener of that loss may release the lock.
+    if ('result' in this.#state) return this.#state.result;
+    // A lost lock is released as well, because a minority of nodes may still have it.
+    const keepForMs = wasHeld && lock.isReported ? lease.keepForMs(at) : 0;
+    const request = send ? send(keepForMs) : context.client.release(lock, keepForMs);
+    const expiresAt = at.monotonic + lock.ttlMs;
+    const result = this.awaitRelease(request, expiresAt, at);
+    const { loss, endedAt = at.monotonic } = this.#state;
+    this.#state = { name: 'released', loss, endedAt, expiresAt, result };
+    this.stopWatching();
+    return result;
+  }
+
+  markTransferred(): void {
+    this.#state = { ...(this.#state as Released), name: 'transferred' };
+  }
+
+  settleWith(receiver: LockReceiver): void {
+    this.#receiver = receiver;
+    if (this.hasEnded) this.settle();
+  }
+
+  /** Returns the signal, which is created on demand, because most work never reads it. */
+  openSignal(): AbortSignal {
+    if (!this.#abortController) {
+      this.deliverInterruption();
+      this.#abortController = new AbortController();
+      const { loss } = this;
+      if (loss) this.#abortController.abort(loss);
+    }
+    return this.#abortController.signal;
+  }
+
+  /** Aborts the signal, but keeps the lock. */
+  abortSignal(reason: LockLostError): void {
+    (this.#abortController ??= new AbortController()).abort(reason);
+  }
+
+  get state(): LockState {
+    return this.#state;
+  }
+
+  get hasEnded(): boolean {
+    return this.#state.endedAt !== undefined;
+  }
+
+  get isValid(): boolean {
+    return !this.hasEnded && this.endReason(now(this.context.clock)) === undefined;
+  }
+
+  get remainingMs(): number {
+    const at = now(this.context.clock);
+    if (this.hasEnded || this.endReason(at)) return 0;
+    return Math.min(this.lease.expiresAt(at) - at.monotonic, this.context.client.sessionRemainingMs);
+  }
+
+  /** Also returns an error if the lease has expired, but no timer has noticed that yet. */
+  get loss(): LockLostError | undefined {
+    const reason = this.hasEnded ? undefined : this.endReason(now(this.context.clock));
+    return reason ? this.lock.toLostError(reason) : this.#state.loss;
+  }
+
+  /** Why the lock is no longer valid, or undefined while it is. */
+  private endReason(at: Timestamp): LossReason | undefined {
+    return this.lease.endReason(at) ?? (this.context.client.sessionRemainingMs > 0 ? undefined : 'disconnected');
+  }
+
+  private awaitRelease(request: Promise<boolean>, expiresAt: number, at: Timestamp): Promise<boolean> {
+    return new Promise((resolve) => {
+      let isPending = true;
+      const finish = (isOwner: boolean, error?: unknown): void => {
+        if (!isPending) return;
+        isPending = false;
+        timeout.cancel();
+        resolve(this.finishRelease(isOwner, error));
+      };
+      const onTimeout = (): void => finish(false, new Error('no answer in time'));
+      const timeout = new Timeout(this.context.watchdog, expiresAt, onTimeout, at);
+      request.then(finish, (error: unknown) => finish(false, error ?? 'unknown'));
+    });
+  }
+
+  private finishRelease(isOwner: boolean, error: unknown): boolean {
+    const { lock } = this;
+    const { listener } = this.context;
+    const released = this.#state as Released;
+    // The loss of a lost lock has already been reported.
+    const wasHeld = released.loss === undefined;
+    if (wasHeld) {
+      if (error !== undefined) listener.onRequestFailed(lock, 'release', error);
+      else if (!isOwner) this.#state = { ...released, loss: lock.toLostError('taken') };
+      listener.onEnded(lock, this.#state.loss);
+    }
+    this.settle();
+    return wasHeld && isOwner;
+  }
+
+  private stopWatching(): void {
+    this.context.watchdog.unwatch(this.renewal);
+    this.#stopWatchingLoss?.();
+  }
+
+  private settle(): void {
+    this.#receiver?.lockSettled();
+    this.#receiver = undefined;
+  }
+}
