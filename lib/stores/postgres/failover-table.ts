@@ -1,6 +1,7 @@
 import type { FailoverRecord, InstanceReport, SilentInstance } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
+import { limitLockWaits } from './session/session-setup.js';
 import type { Session, Statement } from './session/session.js';
 import { COLUMNS, createRowSql, HEADROOM_US, highestKnownToken, isBehind, MAX_LEAD_US } from './sql/failover-row.js';
 import type { AdvisoryId, SqlNames } from './sql/schema.js';
@@ -123,7 +124,7 @@ ${readState(names)}`;
 }
 
 /** How long a confirmation may wait for other statements. It is repeated, and must not look like a lost connection. */
-const CONFIRMATION_LOCK_TIMEOUT_MS = 1000;
+const CONFIRMATION_TIMEOUT_MS = 1000;
 /** The epoch of DRAINING that each session has confirmed. */
 const confirmedEpochs = new WeakMap<Session, number>();
 
@@ -142,7 +143,7 @@ function confirmDrainedSql(names: SqlNames, epoch: number, confirmation: string,
     )
   )`;
   return `
-select set_config('lock_timeout', '${CONFIRMATION_LOCK_TIMEOUT_MS}', true);
+${limitLockWaits(CONFIRMATION_TIMEOUT_MS, 'transaction')};
 lock table ${names.instances} in share row exclusive mode;
 ${confirmation}
 ${updateState(names, epoch, `state = 'POSTGRES', reason = ${textLiteral(reason)}`, '', allConfirmed)}
