@@ -194,7 +194,7 @@ const LOSSES: Record<LossReason, readonly [event: string, remedy: string]> = {
   expired: [
     'its lease ran out before it was renewed',
     'Stop the work and guard its writes with the fencing token. If this happens again, raise `ttl`: the process was blocked or paused, the store did not ' +
-      'respond, or work without `autoRenew` took longer.',
+      'respond, or work without `autoRenew` took longer. To keep a key locked after its work, set `minHold` and release the lock.',
   ],
   taken: [
     'the store no longer has it for this holder',
