@@ -54,7 +54,7 @@ function group(name, projects) {
 const except = (pattern) => `!${pattern}`;
 
 /** They let days pass on a simulated clock, or start many applications. */
-const SLOW_UNIT = 'unit/jobs/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}';
+const SLOW_UNIT = 'unit/jobs/**/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}';
 const MAIN_STORES = [
   'stores/store-contract',
   'stores/fencing/*',
