@@ -137,20 +137,29 @@ export function warnOfSharedKeys(modules: Iterable<NestModule>, manager: string 
     }
   }
   for (const [key, methods] of methodsByKey) {
-    if (methods.size === 1 || [...methods.values()].every(canShareKey)) continue;
+    const isKept = [...methods.values()].some(keepsKey);
+    const skipped = [...methods].filter(([, method]) => isKept || !handlesBusyKey(method)).map(([name]) => name);
+    if (methods.size === 1 || skipped.length === 0) continue;
+    const problem =
+      skipped.length === methods.size
+        ? `The scheduled methods ${skipped.join(' and ')} share the lock key ${JSON.stringify(key)}. While one of them runs, the others are skipped. `
+        : `Several scheduled methods share the lock key ${JSON.stringify(key)}. While one of them runs, a run of ${skipped.join(' or ')} is skipped. `;
     logger.warn(
-      `The scheduled methods ${[...methods.keys()].join(' and ')} share the lock key ${JSON.stringify(key)}. While one of them runs, the others are skipped. ` +
+      problem +
         "If they may run at the same time, give each method its own key. Classes that inherit a method can use 'sync:{this.constructor.name}'. " +
         "If they must not, give each a `wait` that outlasts the others, or `onBusy: 'skip'`. An `@Interval` method keeps the key until its next run, so change it to `@Cron`.",
     );
   }
 }
 
-/** Whether the options of a scheduled method say what happens if its key is taken, and it leaves the key to others. */
-function canShareKey(method: LockedMethod): boolean {
-  const { wait, minHold } = method.options;
-  const keepsKey = roleOf(method).kind === 'interval' && minHold === undefined;
-  return !keepsKey && (wait !== undefined || method.onBusy !== undefined);
+/** Whether the options of a scheduled method say what happens if its key is taken. */
+function handlesBusyKey({ options, onBusy }: LockedMethod): boolean {
+  return options.wait !== undefined || onBusy !== undefined;
+}
+
+/** Whether a scheduled method keeps its key until its next run, so that no `wait` of another method helps. */
+function keepsKey(method: LockedMethod): boolean {
+  return roleOf(method).kind === 'interval' && method.options.minHold === undefined;
 }
 
 /** Returns the providers of classes with `@LeaderElection` and this manager. */

@@ -230,7 +230,11 @@ describe('An application that does not enable shutdown hooks', () => {
   let app: INestApplicationContext;
 
   /** Whether the application logs a hint once it runs. */
-  async function hint(store: LockStore, signals: NodeJS.SignalsListener[]): Promise<string | undefined> {
+  async function hint(
+    store: LockStore,
+    signals: NodeJS.SignalsListener[],
+    { afterMs = 61_000, isListening = false } = {},
+  ): Promise<string | undefined> {
     // The test runner listens to signals, too.
     const listeners = process.listeners('SIGTERM');
     process.removeAllListeners('SIGTERM');
@@ -249,11 +253,13 @@ describe('An application that does not enable shutdown hooks', () => {
     });
     const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
     try {
-      app = await Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })] }).compile();
+      const module = await Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })] }).compile();
+      const server = isListening ? module.createNestApplication() : undefined;
+      app = server ?? module;
       // Nest 10 logs a warning of its own if the compilation is slow.
       warned.mockClear();
-      await app.init();
-      jest.advanceTimersByTime(1000);
+      await (server ? server.listen(0, '127.0.0.1') : app.init());
+      jest.advanceTimersByTime(afterMs);
       return warned.mock.calls[0]?.[0] as string | undefined;
     } finally {
       jest.useRealTimers();
@@ -269,6 +275,14 @@ describe('An application that does not enable shutdown hooks', () => {
 
   it('logs a warning, because its locks are not released', async () => {
     await expect(hint(lasting, [])).resolves.toContain('Call app.enableShutdownHooks() in main.ts');
+  });
+
+  it('logs that warning after a second if it listens', async () => {
+    await expect(hint(lasting, [], { afterMs: 1000, isListening: true })).resolves.toContain('enableShutdownHooks()');
+  });
+
+  it('logs no warning while it may be a short script', async () => {
+    await expect(hint(lasting, [], { afterMs: 59_000 })).resolves.toBeUndefined();
   });
 
   it.each([

@@ -340,6 +340,21 @@ describe('The warning about shared keys of scheduled methods', () => {
     await expect(warningsOf(Rates, Poller)).resolves.toEqual([expect.stringContaining('share the lock key')]);
   });
 
+  it('names only the methods that are skipped, and not one that waits', async () => {
+    class Stock {
+      @Cron('0 3 * * *')
+      @WithLock('stock', { wait: '1m' })
+      async rebuild(): Promise<void> {}
+
+      @Cron('* * * * *')
+      @WithLock('stock')
+      async update(): Promise<void> {}
+    }
+    const [warning] = await warningsOf(Stock);
+    expect(warning).toContain('a run of Stock.update is skipped');
+    expect(warning).not.toContain('rebuild');
+  });
+
   it('is not logged for a single class, or for a class that overrides the method', async () => {
     await expect(warningsOf(SyncCustomers, SyncInvoices)).resolves.toEqual([]);
   });
