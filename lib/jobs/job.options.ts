@@ -23,8 +23,8 @@ export interface JobOptions {
   /**
    * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
    * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
-   * with `@Cron`. Set it to true for a method that a scheduled job without a lock calls. It then runs once for each key.
-   * With false, each instance runs the method whenever the key is free at the scheduled time.
+   * with `@Cron`. If a scheduled job has no lock of its own, set it to true for a method that the job calls once for each
+   * key. With false, each instance runs the method whenever the key is free at the scheduled time.
    */
   readonly oncePerTick?: boolean;
   /**

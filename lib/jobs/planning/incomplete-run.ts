@@ -215,7 +215,7 @@ export function hasUnreachedCalls(record: JobRecord, time: number): boolean {
   const loop = findTime(record, time);
   if (decision?.kind !== 'retry' || decision.time !== time || loop?.type !== 'loop') return false;
   const open = times.filter((entry) => entry.time === time && entry.state !== 'done');
-  // If `catchUp` has followed an interrupted retry, that execution has not repeated any failure.
+  // A later execution proves nothing, because an earlier release does not continue an interrupted retry.
   const retry = decision.afterToken + 1;
   return loop.executions === retry && open.length > 0 && open.every(({ executions }) => executions < retry);
 }
@@ -225,12 +225,34 @@ function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
   const [current] = record.schedules;
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
-  if (hasFailure(entry) && retryTimeOf(entry) === undefined) return false;
-  // The executions of a call are those of its loop.
-  const run = (entry.type === 'call' && findTime(record, time)) || entry;
-  if (run.executions - handoversOf(run) >= (current.catchUpAttempts ?? DEFAULT_ATTEMPTS)) return false;
-  const outlastsWindow = run.executions > 0 && current.catchUpAttempts !== undefined;
+  if (hasFinalError(record, entry, now) || !hasAttemptsLeft(record, entry)) return false;
+  const outlastsWindow = runOf(record, entry).executions > 0 && current.catchUpAttempts !== undefined;
   return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);
+}
+
+/** Whether `catchUp` would repeat this entry if it had more `attempts`. */
+export function isOutOfAttempts(record: JobRecord, entry: TimeEntry, now: number): boolean {
+  return hasCatchUp(record) && !hasFinalError(record, entry, now) && !hasAttemptsLeft(record, entry);
+}
+
+function hasAttemptsLeft(record: JobRecord, entry: TimeEntry): boolean {
+  const run = runOf(record, entry);
+  return run.executions - handoversOf(run) < (record.schedules[0]!.catchUpAttempts ?? DEFAULT_ATTEMPTS);
+}
+
+/** An operator's retry overrides the errors before it, until an execution has come to its end. */
+function hasFinalError(record: JobRecord, entry: TimeEntry, now: number): boolean {
+  if (!hasFailure(entry) || retryTimeOf(entry) !== undefined) return false;
+  const { decision } = record;
+  const run = runOf(record, entry);
+  const isRetry =
+    decision?.kind === 'retry' && decision.time === entry.time && decision.afterToken < lastExecutionOf(record, entry);
+  return !(isRetry && run.state === 'lost' && isIncomplete(record, run, now));
+}
+
+/** The executions of a call are those of its loop. */
+function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
+  return (entry.type === 'call' && findTime(record, entry.time)) || entry;
 }
 
 export function findAbandonedRun({ abandoned }: JobRecord): IncompleteRun | undefined {

@@ -3,7 +3,7 @@ import { findTime, type JobRecord } from './job-record.js';
 import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
 import { FURTHER_CALLS } from './record-merge.js';
 import { measured } from './run-durations.js';
-import { handoversOf, isFinalFailure, type CallEntry, type LoopEntry } from './time-entry.js';
+import { handoversOf, isFinalFailure, type CallEntry, type EndState, type LoopEntry } from './time-entry.js';
 
 /** One execution of a loop. All instances that run it for the same tick share the number. */
 export interface LoopExecution {
@@ -28,7 +28,7 @@ export function loopRenewed(record: JobRecord, loop: LoopExecution, recentMs: nu
 export function loopEnded(
   record: JobRecord,
   loop: LoopExecution,
-  { state, retryAt }: { readonly state: 'done' | 'failed'; readonly retryAt?: number | undefined },
+  { state, retryAt }: { readonly state: EndState; readonly retryAt?: number | undefined },
   now: number,
 ): JobRecord {
   if (isLoopDone(record, loop)) return record;
@@ -79,16 +79,19 @@ export function failureRepeated(
 }
 
 /**
- * A retry has come through the whole loop. A failure without a key ends only if each call has succeeded.
+ * A retry, or an execution with second tries, has come through the whole loop. A failure without a key ends only if each
+ * call has succeeded.
  * @param completed says for each key of the loop whether all of its calls have succeeded
  */
-export function failuresRetried(
+export function failuresEnded(
   record: JobRecord,
   loop: LoopExecution,
   completed: ReadonlyMap<string, boolean>,
   now: number,
 ): JobRecord {
-  const failures = findFailedCalls(record, loop.time);
+  const failures = record.times
+    .filter((entry) => entry.type === 'call')
+    .filter(({ time, state }) => time === loop.time && state !== 'done');
   const keys = failures.flatMap(({ key }) => (key === undefined || key === FURTHER_CALLS ? [] : key));
   const isAllCompleted = completed.size > 0 && [...keys, ...completed.keys()].every((key) => completed.get(key));
   return failures

@@ -1,6 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
-import { canRetry, hasCatchUp, hasUnreachedCalls, latestEntry } from '../planning/incomplete-run.js';
+import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
 import { isPaused, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
@@ -18,6 +18,10 @@ export interface Attention {
   readonly hasCatchUp: boolean;
   readonly canRetry: boolean;
   readonly isLoop: boolean;
+  /** Only the number of `attempts` keeps `catchUp` from repeating the latest run. */
+  readonly isOutOfAttempts: boolean;
+  /** Shows which calls of a loop are still open. */
+  readonly record: JobRecord;
   /** The record of a loop has incomplete calls whose keys the history may lack. */
   readonly hasUnnamedCalls: boolean;
   /** A retry of a loop has not repeated the failures that are left. */
@@ -58,6 +62,8 @@ export function toAttention(
     hasCatchUp: hasCatchUp(record),
     canRetry: canRetry(record),
     isLoop,
+    isOutOfAttempts: latest?.time === openTime && isOutOfAttempts(record, latest, now),
+    record,
     hasUnnamedCalls: record.times.some(
       (entry) => entry.type === 'call' && entry.time === openTime && entry.state !== 'done' && !isNamed(entry.key),
     ),

@@ -5,9 +5,10 @@ import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
-import { MOST_REQUESTS } from '../record/job-record.js';
+import { findTime, MOST_REQUESTS } from '../record/job-record.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
+import { findOpenCalls } from './open-calls.js';
 
 /* The reports about jobs in the log, on the command line and on the dashboard. */
 
@@ -54,17 +55,17 @@ const OBSTACLES = {
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
 export function explainIncomplete(job: ReportedJob): string {
-  const { incomplete, runs, hasJob, keyResult, hasUnnamedCalls = false } = job;
+  const { incomplete, hasJob, keyResult, hasUnnamedCalls = false } = job;
   const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
-  const cause = explainCause(job, incomplete!) + describeOtherCalls(runs, incomplete!, hasUnnamedCalls);
+  const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
   if (job.hasUnreachedCalls)
     return `${cause} The retry has left out calls that the job does not make any more, or that an earlier release of nestjs-fenced-lock has made.`;
   if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
     return `${cause} ${describeKeyCondition(keyResult)}`;
-  if (retry === 'catchUp' && result === 'failed')
+  if (retry === 'catchUp' && result === 'failed' && !isLoopInterrupted(job))
     return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
   if (retry === 'catchUp' && otherSchedule)
     return `${cause} An instance that has the job starts it (\`catchUp\`), unless one with the other schedule (${otherSchedule}) is still running. It can take a minute to find that out.`;
@@ -72,7 +73,13 @@ export function explainIncomplete(job: ReportedJob): string {
     return `${cause} An instance that has the job starts it when its key is free (${retry === 'catchUp' ? '`catchUp`' : 'on request'}).`;
   if (otherSchedule)
     return `${cause} The job has also had another schedule (${otherSchedule}). If both schedules get a run for the same period, as a retry can cause, the work is done twice.`;
-  return attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
+  return job.isOutOfAttempts && attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
+}
+
+/** Then `catchUp` starts the loop again at once, although a call has failed. */
+function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
+  const entry = record && findTime(record, Number(incomplete!.scheduledAt));
+  return entry?.type === 'loop' && entry.state === 'lost';
 }
 
 /** Returns sentences that each begin with a space. */
@@ -85,7 +92,10 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (blockedBy) return ` To give this run up, run \`${command} --resolve\`.`;
   if (isUnattended(job))
     return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
-  if (retry) return job.hasJob ? '' : ` ${removal}`;
+  if (retry && job.hasJob) return '';
+  // The command line can't tell whether an instance is about to repeat the run, which `--forget` would drop.
+  if (retry)
+    return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
   if (job.isFrequent && !job.overdue && !requested) return ' The job runs again within minutes.';
   const isOff = job.nextAt === undefined;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
@@ -106,19 +116,19 @@ const MISS_CAUSES = {
   unavailable: 'the lock store was unavailable',
 };
 
-function explainCause({ runs, isLoop }: ReportedJob, incomplete: IncompleteRun): string {
+function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
   const { result, attempts, requested, cause } = incomplete;
   if (requested && attempts === 0) return 'an operator has asked for it.';
   if (result === 'missed' && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
-  const { pod, pid, error, key } = findRun(runs, incomplete) ?? {};
+  const { pod, pid, error, key } = findRun(job, incomplete) ?? {};
   // A loop that throws between its calls has no run in the history.
-  if (result === 'failed' && isLoop && pod === undefined)
-    return 'it has failed, or the job that calls it has thrown before its last call. The log of the instances has the error.';
+  if (result === 'failed' && job.isLoop && pod === undefined)
+    return 'one of its calls has failed, or the job that calls it has thrown before its last call.';
   const subject = key === undefined ? 'it' : `its call with the key ${quote(key)}`;
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
   return {
-    failed: `${subject} has failed${place}. The log of that process has the error${error === undefined || error === 'Error' ? '' : ` (${error})`}.`,
+    failed: `${subject} has failed${place}. ${describeError(job, error)}`,
     lost: `${subject} was interrupted${place}, by a crash, a shutdown or the loss of its lock.`,
     skipped: 'it was skipped, because the previous run had not ended.',
     missed: cause
@@ -128,25 +138,30 @@ function explainCause({ runs, isLoop }: ReportedJob, incomplete: IncompleteRun):
 }
 
 /** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */
-function describeOtherCalls(runs: readonly JobRun[], incomplete: IncompleteRun, hasUnnamedCalls: boolean): string {
-  const named = findRun(runs, incomplete)?.key;
-  const calls = runs.filter(({ key, scheduledAt }) => key && Number(scheduledAt) === Number(incomplete.scheduledAt));
-  const successes = calls.filter(({ result }) => result === 'done');
-  // A later attempt may have completed a call, and the history may have dropped that success since.
-  const isUncertain = incomplete.attempts > 1 && successes.length >= MAX_LOG_ENTRIES;
-  const certain = isUncertain ? calls.slice(0, calls.indexOf(successes.at(-1)!) + 1) : calls;
-  // The latest run comes first, and decides about its key.
-  const results = new Map(certain.toReversed().map(({ key, result }) => [key!, result]));
-  const keys = [...results].filter(([key, result]) => key !== named && result !== 'done').map(([key]) => quote(key));
+function describeOtherCalls(job: ReportedJob, incomplete: IncompleteRun, hasUnnamedCalls: boolean): string {
+  const named = findRun(job, incomplete)?.key;
+  const { runs, isCut } = findOpenCalls(job.runs, job.record, incomplete);
+  const keys = runs.filter(({ key }) => key !== named).map(({ key }) => quote(key!));
   const list = keys.length === 0 ? '' : ` These calls are not completed either: ${keys.join(', ')}.`;
-  const isCut = hasUnnamedCalls || isUncertain || calls.length - successes.length >= MAX_LOG_ENTRIES;
-  if (!isCut || (named === undefined && keys.length === 0)) return list;
+  if (!(isCut || hasUnnamedCalls) || runs.length === 0) return list;
   return `${list} More calls can be incomplete. The history keeps only the last ${MAX_LOG_ENTRIES} calls with each result, and lacks calls that have not started.`;
 }
 
 /** The history may lack the run. */
-function findRun(runs: readonly JobRun[], { scheduledAt, result }: IncompleteRun): JobRun | undefined {
-  return runs.find((run) => run.result === result && Number(run.scheduledAt ?? scheduledAt) === Number(scheduledAt));
+function findRun({ runs, record }: ReportedJob, incomplete: IncompleteRun): JobRun | undefined {
+  const { scheduledAt, result } = incomplete;
+  const openCalls = findOpenCalls(runs, record, incomplete).runs;
+  return runs
+    .filter((run) => run.key === undefined || openCalls.includes(run))
+    .find((run) => run.result === result && Number(run.scheduledAt ?? scheduledAt) === Number(scheduledAt));
+}
+
+/** A loop usually catches the errors of its calls, and need not log them. */
+function describeError({ isLoop }: ReportedJob, error: string | undefined): string {
+  const name = error === undefined || error === 'Error' ? '' : ` (${error})`;
+  return isLoop
+    ? `The job that calls it has received the error${name}.`
+    : `The log of that process has the error${name}.`;
 }
 
 /** Returns why a job is overdue and what to do, without its name. */
@@ -162,7 +177,9 @@ function commandFor(job: string, flags: string): string {
   return `${COMMAND} ${toShellWord(job)}${flags}`;
 }
 
-function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: string): string {
+function describeLastRun(job: ReportedJob, flags: string): string {
+  const { name, hasJob } = job;
+  const [run] = job.runs;
   const advice = hasJob
     ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
     : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
@@ -172,7 +189,7 @@ function describeLastRun({ name, hasJob, runs: [run] }: ReportedJob, flags: stri
     case 'running':
       return `${start}, and has not ended. ${HANGING_ADVICE}`;
     case 'failed':
-      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. The log of that process has the error. ${advice}`;
+      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. ${describeError(job, undefined)} ${advice}`;
     case 'lost':
       return `${start}, and was interrupted. ${advice}`;
     case 'done':
@@ -215,19 +232,19 @@ function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: b
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
 export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, flags: string): string {
-  const { name, runs } = job;
+  const { name } = job;
   const { scheduledAt, retry, result, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
   const advice = `${check}If later runs do not cover its work, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
   if (retry === 'requested')
     return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
-  const run = findRun(runs, incomplete);
+  const run = findRun(job, incomplete);
   const cause =
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(runs, incomplete, false)} It does not start again, because a later scheduled time has come. ${advice}`;
+  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because a later scheduled time has come. ${advice}`;
 }
 
 /** Follows `describeEarlierRun` if later times were missed too. */

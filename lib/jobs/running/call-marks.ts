@@ -11,6 +11,8 @@ export interface CallMarks {
   readonly start: string;
   /** The call has ended in this execution of the loop. An error that `catchUp` repeats leaves only this mark. */
   readonly attempt: string;
+  /** The same for each execution since an operator has asked for a retry, which repeats a final error only once. */
+  readonly attemptsOfRetry: readonly string[];
   /** With `catchUp`, these two tell a retry how the call has ended. A call of an earlier release has neither. */
   readonly success: string;
   readonly failure: string;
@@ -24,15 +26,20 @@ export interface CallName {
   /** Counts the calls with these keys in one execution, from 1. Another try of a call has the same number. */
   readonly count: number;
   readonly execution: number;
+  /** The execution that an operator has asked for. */
+  readonly retriedFrom: number | undefined;
 }
 
-export function toCallMarks(job: Job, { id, time, count, execution }: CallName): CallMarks {
+export function toCallMarks(job: Job, { id, time, count, execution, retriedFrom }: CallName): CallMarks {
   const ended = markOwnersOf(job, id, []).map((name) => markName(name, time) + (count > 1 ? `, call ${count}` : ''));
   const call = ended.at(-1)!;
+  const attemptOf = (number: number): string => `${call}, attempt ${number}`;
+  const length = retriedFrom === undefined ? 0 : execution - retriedFrom + 1;
   return {
     ended,
     start: `start of ${call}`,
-    attempt: `${call}, attempt ${execution}`,
+    attempt: attemptOf(execution),
+    attemptsOfRetry: Array.from({ length }, (_, index) => attemptOf(execution - index)),
     success: `success of ${call}`,
     failure: `failure of ${call}`,
   };

@@ -41,7 +41,14 @@ export function describeDoubleRegistration(names: readonly string[]): string {
 export function describeEveryInstance(method: string): string {
   return (
     `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +
-    'To make each call on only one instance, add `oncePerTick: true` to its @WithLock. If each instance should run it, add `oncePerTick: false`.'
+    'To run the job on only one instance, put @WithLock on the job itself. If the instances should share its calls instead, add `oncePerTick: true` to the @WithLock of the called method. If each instance should run it, add `oncePerTick: false`.'
+  );
+}
+
+export function describeSecondCall(method: string, key: string): string {
+  return (
+    `A loop calls ${method} a second time with the same key ${quote(key)}. \`oncePerTick\` tells such calls apart only by their order, so if the instances or attempts make different calls, one is skipped and another runs twice. ` +
+    'Give each piece of work its own key. Or put @WithLock and any `catchUp` on the job itself, and name the work of each call with `once` instead of `oncePerTick`.'
   );
 }
 

@@ -256,6 +256,46 @@ describe('A run that has failed', () => {
 });
 
 describe('A retry', () => {
+  /** Lets the run fail, and returns the instance on which the retry has begun. */
+  async function beginRetry(options: WithLockDecoratorOptions) {
+    error = new RangeError();
+    const instance = await start(billing(options));
+    await pass(15_000);
+    error = undefined;
+    await world.operator.retryJob(NAME);
+    await pass(5000);
+    return instance;
+  }
+
+  it.each(['crash', 'stop'] as const)('is continued by `catchUp` after a %s', async (end) => {
+    await (await beginRetry(CATCH_UP))[end]();
+    await start(billing());
+    await pass(30_000);
+    expect([starts, ends, await incomplete()]).toEqual([[DUE, DUE, DUE], 1, undefined]);
+  });
+
+  it('ends with the error of the attempt that continues it', async () => {
+    const options = { catchUp: { within: '3d', attempts: 9 } } as const;
+    (await beginRetry(options)).crash();
+    await pass(10_000);
+    error = new RangeError();
+    await start(billing(options));
+    await pass(30_000);
+    expect(await incomplete()).toEqual({ scheduledAt: DUE, result: 'failed', attempts: 3 });
+    expect(linesWith('not repeated after')).toEqual([]);
+  });
+
+  it.each([
+    [{}, 0],
+    [{ catchUp: { within: '3d', attempts: 2 } }, 1],
+  ] as const)('is only reported after a crash, if no attempt is left: %j', async (options, mentions) => {
+    (await beginRetry(options)).crash();
+    await start(billing(options));
+    await pass(30_000);
+    expect(await incomplete()).toEqual({ scheduledAt: DUE, result: 'lost', attempts: 2 });
+    expect(linesWith('not repeated after 2 attempts')).toHaveLength(mentions);
+  });
+
   it.each([
     [30_000, 0],
     [69_990, 1],

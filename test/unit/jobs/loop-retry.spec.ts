@@ -73,15 +73,64 @@ describe('A retry of a loop', () => {
     expect([tenants.done.toSorted(), await incomplete()]).toEqual([range(10), undefined]);
   });
 
-  it('leaves the failures reported if it crashes', async () => {
+  it.each(['crash', 'stop'] as const)('is continued after a %s, and repeats each failure once', async (end) => {
     tenants.broken = new Set(range(8));
-    const { crash } = await startLoop();
+    const first = await startLoop();
+    await pass(15_000);
+    Object.assign(tenants, { broken: new Set([1]), hanging: new Set([6]), started: [] });
+    await retry();
+    await first[end]();
+    tenants.hanging.clear();
+    await pass(35_000);
+    const report = await command();
+    expect(report).toContain('starts it when its key is free (`catchUp`)');
+    expect(report).not.toMatch(/--forget|--retry|"tenant:[02-5]"/);
+    await startLoop();
+    await pass(15_000);
+    expect(tenants.started).toEqual([0, 1, 2, 3, 4, 5, 6, 6, 7]);
+    expect(await command()).toMatch(/"tenant:1" has failed(?!.*tenant:).*--retry`/);
+  });
+
+  it('is continued if its last call loses its lock', async () => {
+    tenants.broken = new Set([9]);
+    await startLoop();
+    await pass(15_000);
+    Object.assign(tenants, { broken: new Set(), workMs: 10_000, started: [] });
+    await command('--retry');
+    while (tenants.started.length === 0) await pass(100);
+    await world.operator.forceRelease('tenant:9');
+    await pass(40_000);
+    expect([tenants.started, await incomplete()]).toEqual([[9, 9], undefined]);
+  });
+
+  it.each([
+    ['is deleted', [0, 1], { first: 1, broken: new Set() }, 0],
+    ['is deleted, after many successes', [0, 1], { first: 1, count: 35, broken: new Set() }, 0],
+    ['fails again', [0, 9], { count: 35, broken: new Set([0]) }, 0],
+    ['is one of many, and fails again', range(10), { count: 35, broken: new Set([7]) }, 7],
+  ])('names no completed tenant beside one that %s', async (_, broken, afterwards, left) => {
+    tenants.broken = new Set(broken);
+    await startLoop();
+    await pass(15_000);
+    Object.assign(tenants, afterwards);
+    await retry();
+    // The loop reads the marks of its calls in several turns of the event loop.
+    while (!(await incomplete())) await pass(100);
+    const report = await command();
+    expect(report.match(/"tenant:\d+"/g)).toEqual([`"tenant:${left}"`]);
+    expect(report).not.toMatch(/log of|not repeated after/);
+  });
+
+  it('leaves the failures reported if it crashes in the last attempt', async () => {
+    tenants.broken = new Set(range(8));
+    const options = { catchUp: { within: '3d', attempts: 2 } } as const;
+    const { crash } = await startLoop(options);
     await pass(15_000);
     Object.assign(tenants, { broken: new Set(), hanging: new Set([6]) });
     await retry();
     crash();
     tenants.hanging.clear();
-    await startLoop();
+    await startLoop(options);
     await pass(45_000);
     expect(await command()).toContain('--retry` to repeat the unfinished calls');
     await retry();

@@ -37,6 +37,55 @@ describe('Another try of a call that has thrown', () => {
     expect([started.join(''), await result()]).toEqual(['aaa', undefined]);
   });
 
+  describe('of more tenants than the record can name', () => {
+    const TENANTS = 'abcdefgh';
+    const billEach = (tenants: string) => async (bill: Call) => {
+      for (const tenant of tenants) await tryTwice(() => bill(tenant));
+    };
+    const failFirstTry = async (tenant: string) => {
+      await sleep(300);
+      if (tenant === 'z' || started.filter((each) => each === tenant).length === 1) throw new RangeError();
+    };
+
+    it.each([
+      [{}, 1],
+      [CATCH_UP, 1],
+      [CATCH_UP, 2],
+      [{ catchUp: { within: '3d', retryErrors: true, attempts: 1 } }, 2],
+    ] as const)('completes the run: %j on %d instances', async (options, instances) => {
+      for (let count = 0; count < instances; count++)
+        await startLoop(billEach(TENANTS), { options, work: failFirstTry });
+      await pass(40_000);
+      expect([started.length, await result()]).toEqual([16, undefined]);
+    });
+
+    it.each([
+      ['before', 2000],
+      ['after', 8000],
+    ])('does not hide the failure of a tenant that only another instance has, %s its end', async (_, laterMs) => {
+      const settings = { options: CATCH_UP, work: failFirstTry };
+      await startLoop((bill) => billEach(TENANTS)(bill).then(() => sleep(2000)), settings);
+      await startLoop((bill) => sleep(laterMs + 2000).then(() => billEach('z')(bill)), settings);
+      await pass(40_000);
+      expect([started.length, await result()]).toEqual([18, 'failed']);
+    });
+  });
+
+  it('is not named in the report about another tenant, also if the history has dropped its success', async () => {
+    const loop = async (bill: Call) => {
+      for (const tenant of 'abcdefghijklmnopqrstuvwxyz') await tryTwice(() => bill(tenant));
+    };
+    await startLoop(loop, { work: failingAt(1, 27, 28) });
+    await pass(80_000);
+    expect(world.lines.at(-1)!.match(/"\w"/g)).toEqual(['"z"']);
+  });
+
+  it('causes no warning about a second call', async () => {
+    await startLoop(billTwo, { work: failingAt(1) });
+    await pass(15_000);
+    expect([started.join(''), world.linesWith('a second time')]).toEqual(['aab', []]);
+  });
+
   it('is not repeated by a retry for another tenant', async () => {
     await startLoop(billTwo, { options: CATCH_UP, work: failingAt(1, 3, 4) });
     await pass(15_000);
@@ -115,6 +164,15 @@ describe('A further call with the same key', () => {
     await startLoop(billInvoices, { options, work: failingAt(1) });
     await pass(15_000);
     expect([started.join(''), await result()]).toEqual(['aa', 'failed']);
+  });
+
+  it('causes one warning for the method, with the key and both remedies', async () => {
+    const loop = async (bill: Call) => {
+      for (const tenant of 'aabb') await bill(tenant);
+    };
+    await startLoop(loop);
+    await pass(15_000);
+    expect(world.lines).toEqual([expect.stringMatching(/Invoices.bill a second time .* "a".* its own key.*`once`/)]);
   });
 
   it('does not hide the failure of other work of `once`', async () => {

@@ -141,7 +141,7 @@ describe('A @Cron method with a lock', () => {
     expect(runs).toEqual(['run']);
     expect(lines.filter((line) => line.startsWith('error'))).toEqual(['error RangeError: broken']);
     expect(
-      lines.filter((line) => line.includes('Skipped Jobs.run, because another instance has already run it')),
+      lines.filter((line) => line.includes('Skipped Jobs.run, because its run has already started or is resolved')),
     ).toHaveLength(2);
   });
 

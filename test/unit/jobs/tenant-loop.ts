@@ -12,6 +12,7 @@ interface LoopInstance {
 }
 
 const newTenants = () => ({
+  first: 0,
   count: 10,
   workMs: 20,
   broken: new Set<number>(),
@@ -39,7 +40,8 @@ export function setUpTenants(world: ReturnType<typeof setUpApplications>) {
     const Reports = jobClass(NAME, [release.WithLock('tenant:{0}', { oncePerTick: true, ...options })], send);
     Object.assign(Reports.prototype, { onModuleDestroy });
     const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
-      for (let tenant = 0; tenant < tenants.count; tenant++) await reports.send(tenant).catch(() => undefined);
+      for (let tenant = tenants.first; tenant < tenants.count; tenant++)
+        await reports.send(tenant).catch(() => undefined);
     });
     const instance = await world.start([Reports, Tasks], { module: release.DistributedLockModule });
     const reports = instance.app.get(Reports);

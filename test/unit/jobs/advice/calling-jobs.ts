@@ -175,6 +175,18 @@ export function callingJobs(): void {
       await expectEnd(instance!);
     });
 
+    it('a key for each piece of work, if a loop makes a second call with one key', async () => {
+      const first = await startLoop({}, 1, (billOne) => billOne('a').then(() => billOne('a')));
+      await passUntil(5000);
+      readLog('Give each piece of work its own key');
+      await stopAll(first);
+      work.done.length = 0;
+      const second = await startLoop({}, 1, (billOne) => billOne('a1').then(() => billOne('a2')));
+      await passUntil(PERIOD_MS + 5000);
+      expect([world.lines, work.done]).toEqual([[], ['20a1', '20a2']]);
+      await expectEnd(second);
+    });
+
     it('`once` in place of `oncePerTick`, if the job has a lock', async () => {
       const startLocked = async (options: WithLockDecoratorOptions, onTenant: (tenant: string) => void) => {
         const Billing = jobClass(NAME, [WithLock('tenant:{2}', options)], (time, _, tenant) =>
