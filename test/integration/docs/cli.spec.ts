@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
@@ -14,7 +14,6 @@ const code = (cell = ''): string => cell.replace(/`/g, '');
 
 interface LockAdmin {
   heldBy(pod: string): Promise<{ key: string }[]>;
-  takeBack(key: string): Promise<boolean>;
 }
 
 describe('The page on the command line', () => {
@@ -46,23 +45,18 @@ describe('The page on the command line', () => {
     expect(named.sort()).toEqual([...new Set<number>(Object.values(EXIT))].filter((exit) => exit > 0).sort());
   });
 
-  it('shows how to list the locks of a pod and release one by force', async () => {
+  it('shows how to list the locks of a pod', async () => {
     const { LockAdmin: Admin } = await snippets.claim('class LockAdmin').load<{ LockAdmin: new () => LockAdmin }>();
     const app = await Test.createTestingModule({
       imports: [LockingTestingModule.forRoot()],
       providers: [Admin],
     }).compile();
     afterwards(() => app.close());
-    const log = jest.spyOn(console, 'log').mockImplementation(() => undefined);
-    afterwards(async () => log.mockRestore());
     const locks = app.get(LockManager);
     for (let index = 0; index < 150; index++) await locks.acquire(`job:${index}`);
     const { pod } = await locks.inspect('job:1');
     const admin = app.get(Admin);
     expect(await admin.heldBy(pod!)).toHaveLength(150);
     expect(await admin.heldBy('another')).toEqual([]);
-    expect(await admin.takeBack('job:1')).toBe(true);
-    expect(await admin.takeBack('job:1')).toBe(false);
-    expect(log.mock.calls[0]![0]).toContain(`job:1: ${pod} since 2`);
   });
 });

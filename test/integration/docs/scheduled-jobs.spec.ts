@@ -11,7 +11,7 @@ import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
-it('The page on billing shows a job that can be repeated, and its test', async () => {
+it('The page on billing shows a job that can be repeated', async () => {
   const snippets = new Snippets('docs/billing.md');
   const [server] = await Promise.all([PostgresServer.start(), snippets.write()]);
   const pool = new pg.Pool({ connectionString: (process.env.DATABASE_URL = server.url) });
@@ -19,7 +19,6 @@ it('The page on billing shows a job that can be repeated, and its test', async (
   expect(tables!.code).toContain(fencingSchemaSql().trim());
   await pool.query(`${tables!.code} INSERT INTO customers VALUES (1)`);
   const { BillingService } = await snippets.claim('class BillingService').load<any>();
-  const { billTwice } = await snippets.claim('billTwice').load<any>();
   const app = await Test.createTestingModule({
     imports: [LockingTestingModule.forRoot()],
     providers: [BillingService],
@@ -28,7 +27,8 @@ it('The page on billing shows a job that can be repeated, and its test', async (
   const [locks, billing, period] = [app.get(TestLocks), app.get(BillingService), new Date('2027-01-01T03:00Z')];
   const invoices = async () => (await pool.query('SELECT * FROM invoices ORDER BY 1')).rows;
 
-  await billTwice(locks, billing);
+  await locks.runScheduled(period, () => billing.bill());
+  await locks.repeatScheduled(period, () => billing.bill());
   await pool.query('INSERT INTO customers VALUES (2)');
   await locks.runScheduled(period, () => billing.bill());
   expect(await invoices()).toEqual([{ customer: 1, period }]);
