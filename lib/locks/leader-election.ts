@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError, LockShutdownError } from '../common/errors.js';
 import { toKeys } from '../common/lock-key.js';
@@ -66,6 +67,8 @@ const STEP_DOWN_PAUSE_MS = 1200;
 export class LeaderElector implements Election {
   readonly #keys: Keys;
   readonly #settings: LockSettings;
+  readonly #callbacks: LeaderCallbacks;
+  readonly #context: LockCallContext;
   readonly #stopped = new AbortController();
   readonly #ended: Promise<void>;
   readonly #failures: ElectionFailures;
@@ -78,11 +81,13 @@ export class LeaderElector implements Election {
   constructor(
     key: string,
     options: LeaderElectionOptions | undefined,
-    private readonly callbacks: LeaderCallbacks,
-    private readonly context: LockCallContext,
+    callbacks: LeaderCallbacks,
+    context: LockCallContext,
     takesPart: boolean,
   ) {
     const { defaults, shutdown } = context;
+    this.#callbacks = callbacks;
+    this.#context = context;
     this.#keys = toKeys(key);
     this.#settings = { ...toElectionSettings(options, defaults), signal: this.#stopped.signal };
     if (typeof callbacks?.onLeadershipAcquired !== 'function') {
@@ -118,20 +123,29 @@ export class LeaderElector implements Election {
     return isCallback ? Promise.resolve() : this.#ended;
   }
 
+  /** For loggers. */
+  toJSON(): object {
+    return { key: this.#keys[0], isLeader: this.isLeader };
+  }
+
+  [inspect.custom](): object {
+    return this.toJSON();
+  }
+
   async #run(): Promise<void> {
     const { signal } = this.#stopped;
-    const { runtime } = this.context;
+    const { runtime } = this.#context;
     while (!signal.aborted) {
       const startedAt = runtime.clock.monotonic();
       try {
         // While the store is unavailable, this waits, and the store logs the outage.
-        const call = new LockCall(this.context, this.#keys, this.#settings);
+        const call = new LockCall(this.#context, this.#keys, this.#settings);
         const heldLock = (await call.acquire()) as HeldLock;
         if (signal.aborted) return void (await heldLock.release());
         const lock = (this.#lock = new LeaderLock(heldLock));
         const term = call.runInScope(lock, () => this.#lead(lock, startedAt)).finally(() => heldLock.release());
         // The callbacks can still run after a loss of the lock.
-        this.context.shutdown.waitFor(term);
+        this.#context.shutdown.waitFor(term);
         if ((await term) === 'ended') {
           this.#failures.clear();
           if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
@@ -146,9 +160,9 @@ export class LeaderElector implements Election {
 
   /** Resolves when the leadership and both callbacks have ended, with `failed` if `onLeadershipAcquired` has failed. */
   async #lead(lock: LeaderLock, startedAt: number): Promise<'ended' | 'failed'> {
-    const { runtime, log, shutdown } = this.context;
+    const { runtime, log, shutdown } = this.#context;
     const { signal } = lock;
-    const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.callbacks[name]?.(lock);
+    const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.#callbacks[name]?.(lock);
     let outcome: 'ended' | 'failed' = 'ended';
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
     const leading = call('onLeadershipAcquired').catch((error: unknown) => {

@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { now, type Timestamp } from '../../common/deadline.js';
 import { LockLostError, LockOptionsError, renewalError, type LossReason } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
@@ -28,6 +29,10 @@ export interface HeldLockContext extends HoldingContext<HeldLock> {
   /** Ends the lock, and returns the ticket for the next process. */
   transfer(lock: HeldLock, settings: LockSettings, options: TransferOptions): Promise<string>;
 }
+
+export type LockSummary = Pick<Lock, 'key' | 'keys' | 'mode' | 'slots' | 'held'> & {
+  readonly fencingToken: number | undefined;
+};
 
 /**
  * How the application uses a lock.
@@ -148,6 +153,17 @@ export class HeldLock extends Lock implements LivingLock {
     else if (this.isReentered) this.#innerHolders!.outerReleased(life.renewal.renewals);
     else return life.release();
     return Promise.resolve(life.isValid);
+  }
+
+  /** For loggers. Unlike `held`, it doesn't count as a check by the work. */
+  toJSON(): LockSummary {
+    const { key, keys, mode, slots } = this;
+    const fencingToken = parallelOption(this) === undefined ? this.token : undefined;
+    return { key, keys, mode, slots, fencingToken, held: this.#life.isValid };
+  }
+
+  [inspect.custom](): object {
+    return this.toJSON();
   }
 
   // What calls, jobs and the shutdown do with the lock.

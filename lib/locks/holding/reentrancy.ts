@@ -1,5 +1,6 @@
+import { inspect } from 'node:util';
 import { LockOptionsError, type LockLostError } from '../../common/errors.js';
-import { HeldLock } from './held-lock.js';
+import { HeldLock, type LockSummary } from './held-lock.js';
 import { Lock } from '../lock.js';
 
 /** Another handle of a lock that an outer call holds. The key is released when the last holder has ended. */
@@ -76,6 +77,15 @@ export class ReentrantLock extends Lock {
     if (this.#isReleased) return false;
     this.#isReleased = true;
     return this.onRelease?.() ?? this.outer.held;
+  }
+
+  toJSON(): LockSummary {
+    const summary = this.outer.toJSON();
+    return { ...summary, held: summary.held && !this.#isReleased };
+  }
+
+  [inspect.custom](): object {
+    return this.toJSON();
   }
 }
 
