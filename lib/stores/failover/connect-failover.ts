@@ -3,7 +3,8 @@ import { LockOptionsError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { FailoverRecord, FallbackStore, PrimaryStore } from '../fallback-store.js';
 import type { LockStore, StoreContext } from '../lock-store.js';
-import { FailoverLease } from './failover-state.js';
+import { FailoverCoordinator, type FailoverContext } from './failover-coordinator.js';
+import { FailoverLease } from './failover-lease.js';
 import type { FailoverSettings } from './failover.options.js';
 import { FailoverStore } from './failover.store.js';
 import { RedisComparison, RedisHealth } from './redis-health.js';
@@ -26,18 +27,37 @@ export async function connectFailover(
       "session pool, without `mode: 'transaction'`.";
     throw new LockOptionsError('fallback', fallback, remedy);
   }
-  const instance = `${hostname()}/${runtime.random.id()}`;
-  const health = new RedisHealth(redis, settings, instance, runtime, ttlMs);
-  const comparison = new RedisComparison(redis, health, runtime.clock, log);
-  const compareRedis = (record: FailoverRecord): void => {
-    comparison.compare(record).catch(() => undefined); // compared again after the next read
-  };
-  const lease = new FailoverLease(fallback, health, instance, ttlMs, settings, runtime, log, compareRedis);
-  await lease.start();
+  const context = { instance: `${hostname()}/${runtime.random.id()}`, ttlMs, settings, runtime, log };
+  const { store, coordinator, health } = createFailover(redis, fallback, context);
+  await coordinator.start();
   redis.observe?.({
     nodeDown: () => void health.probe(),
     nodeUp: () => void health.probe(),
     failoverStateChanged: () => undefined,
   });
-  return new FailoverStore(redis, fallback, lease, runtime);
+  return store;
+}
+
+/** The parts of the failover of one instance. */
+export interface Failover {
+  readonly store: FailoverStore;
+  readonly coordinator: FailoverCoordinator;
+  readonly health: RedisHealth;
+}
+
+/** Sends nothing until the coordinator is started. */
+export function createFailover(
+  redis: PrimaryStore,
+  fallback: FallbackStore,
+  context: FailoverContext,
+  lease = new FailoverLease(context.settings, context.runtime.clock),
+): Failover {
+  const { instance, ttlMs, settings, runtime, log } = context;
+  const health = new RedisHealth(redis, settings, instance, runtime, ttlMs);
+  const comparison = new RedisComparison(redis, health, runtime.clock, log);
+  const compareRedis = (record: FailoverRecord): void => {
+    comparison.compare(record).catch(() => undefined); // compared again after the next read
+  };
+  const coordinator = new FailoverCoordinator(lease, fallback, health, context, compareRedis);
+  return { store: new FailoverStore(redis, fallback, coordinator, runtime), coordinator, health };
 }

@@ -1,8 +1,8 @@
 import type { Runtime } from '../../common/runtime.js';
 import type { FallbackStore, KeyToken, PrimaryStore } from '../fallback-store.js';
 import type { AcquireResult } from '../lock-store.js';
+import type { FailoverCoordinator } from './failover-coordinator.js';
 import type { FailoverLock } from './failover-lock.js';
-import type { FailoverLease } from './failover-state.js';
 
 /** The copy delays the reports of this instance. The tokens of further keys raise the floor of all keys instead. */
 const MAX_COPIED_KEYS = 1000;
@@ -22,35 +22,35 @@ export class FailoverTokens {
   constructor(
     private readonly redis: PrimaryStore,
     private readonly postgres: FallbackStore,
-    private readonly lease: FailoverLease,
+    private readonly coordinator: FailoverCoordinator,
     private readonly runtime: Runtime,
   ) {}
 
   /** Tries to make a grant of Redis valid whose token is above the ceiling, or during which this process was paused. */
   async confirmGrant(epoch: number | undefined, key: string, token: number, ttlMs: number): Promise<boolean> {
-    const { lease } = this;
+    const { lease } = this.coordinator;
     const isFromFuture = this.postgres.futureTokens !== undefined && lease.isFarAboveCeiling(token);
     if (!isFromFuture || !lease.isGrantValid(epoch, 0)) {
-      lease.addToNextReport(ttlMs, isFromFuture ? 0 : token);
-      await lease.readState(key).catch(() => undefined); // then the grant stays invalid
+      this.coordinator.addToNextReport(ttlMs, isFromFuture ? 0 : token);
+      await this.coordinator.readState(key).catch(() => undefined); // then the grant stays invalid
     }
     return lease.isGrantValid(epoch, token) || this.#recordOnPostgres(epoch, key, token);
   }
 
   /** Whether the other store will also continue above the raised token of this lock, which may be that of another key. */
   async confirmRaise({ key, token, location }: Pick<FailoverLock, 'key' | 'token' | 'location'>): Promise<boolean> {
-    const { lease } = this;
+    const { lease } = this.coordinator;
     const { record } = lease;
     if (!record || token <= record.tokenCeiling || !this.postgres.futureTokens) return true;
     if (location === 'redis') return lease.ignoresLease || this.#recordOnPostgres(record.epoch, key, token);
     if (location === 'both' || !lease.isFarAboveCeiling(token)) return true;
     // After a change to BOTH, another instance may already have copied the earlier token of the key.
-    return (await lease.readState(key)) === 'POSTGRES';
+    return (await this.coordinator.readState(key)) === 'POSTGRES';
   }
 
   /** Takes a key on Redis that PostgreSQL has granted. The next token of Redis is then above that of the lock. */
   async acquireOnRedis({ key, token }: FailoverLock, owner: string, ttlMs: number): Promise<AcquireResult> {
-    if (!this.lease.isFarAboveCeiling(token)) this.redis.proposeAbove(token);
+    if (!this.coordinator.lease.isFarAboveCeiling(token)) this.redis.proposeAbove(token);
     const result = await this.redis.acquire(key, owner, ttlMs);
     if (!result.acquired || result.fencingToken >= token) return result;
     let isRaised = false;
@@ -86,13 +86,13 @@ export class FailoverTokens {
   }
 
   async #recordOnPostgres(epoch: number | undefined, key: string, token: number): Promise<boolean> {
-    const { lease } = this;
+    const { lease } = this.coordinator;
     if (epoch === undefined || !lease.isGrantValid(epoch, 0)) return false;
     try {
       const isRecorded = await this.postgres.futureTokens?.record(epoch, key, token);
       return isRecorded === true && lease.isGrantValid(epoch, 0);
     } catch {
-      await lease.readState(key).catch(() => undefined); // then the grant stays invalid
+      await this.coordinator.readState(key).catch(() => undefined); // then the grant stays invalid
       return lease.ignoresLease;
     }
   }

@@ -1,5 +1,5 @@
 import { withClockDrift } from '../../common/deadline.js';
-import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
+import { LockUnavailableError } from '../../common/errors.js';
 import { allTrue, anyResults } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
 import { Capabilities } from '../capabilities.js';
@@ -19,23 +19,25 @@ import type {
 import { answerRenewal } from '../lock-store.js';
 import { archiveWithSpare, mergeLogs, type LogArchive, type SharedLogs } from '../support/shared-logs.js';
 import type { DescribedStore } from '../support/describe-store.js';
+import { FailoverAdministration } from './failover-administration.js';
+import type { FailoverCoordinator } from './failover-coordinator.js';
+import type { FailoverLease } from './failover-lease.js';
 import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
-import { failoverError, type FailoverLease } from './failover-state.js';
+import { failoverError } from './failover-state.js';
 import { FailoverTokens } from './failover-tokens.js';
 
 /** The failover state rarely changes. An attempt that finds it changed this often fails. */
 const MAX_STATE_CHANGES = 3;
 /** A released key needs a lock on PostgreSQL only for the two statements that keep it taken. */
 const MAX_KEEP_TTL_MS = 10_000;
-/** The store of a listing, and the cursor of that store. */
-const CURSOR = /^([pr])(.*)$/s;
 
 /** Keeps locks on Redis, and on PostgreSQL while Redis is unreachable. Locks move when they are renewed. */
 export class FailoverStore implements LockStore {
   readonly #locks: FailoverLocks;
   readonly #tokens: FailoverTokens;
   readonly #ofRedis: Capabilities;
-  readonly #ofPostgres: Capabilities;
+  readonly #administration: FailoverAdministration;
+  private readonly lease: FailoverLease;
   readonly leaveQueue?: (key: string, owner: string) => void;
   readonly markDone?: NonNullable<LockStore['markDone']>;
   readonly isDone?: NonNullable<LockStore['isDone']>;
@@ -48,24 +50,29 @@ export class FailoverStore implements LockStore {
   constructor(
     private readonly redis: PrimaryStore & Partial<DescribedStore>,
     private readonly postgres: FallbackStore & Partial<DescribedStore>,
-    private readonly lease: FailoverLease,
+    private readonly coordinator: FailoverCoordinator,
     private readonly runtime: Runtime,
   ) {
-    [this.#ofRedis, this.#ofPostgres] = [new Capabilities(redis), new Capabilities(postgres)];
+    const ofPostgres = new Capabilities(postgres);
+    this.#ofRedis = new Capabilities(redis);
+    this.lease = coordinator.lease;
+    this.#administration = new FailoverAdministration(this.#ofRedis, ofPostgres, coordinator);
     this.#locks = new FailoverLocks(runtime.clock);
-    this.#tokens = new FailoverTokens(redis, postgres, lease, runtime);
-    lease.copyFutureTokens = () => this.#tokens.copyToRedis();
-    lease.reserveLocks = (epoch) => this.#reserveLocks(epoch);
+    this.#tokens = new FailoverTokens(redis, postgres, coordinator, runtime);
+    coordinator.attach({
+      reserve: (epoch) => this.#reserveLocks(epoch),
+      copyFutureTokens: () => this.#tokens.copyToRedis(),
+    });
     if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
       this.markDone = (...args) => this.#markDone(...args);
       this.isDone = (key, work) => this.#isDone(key, work);
     }
-    if (redis.list && postgres.list) this.list = (query) => this.#list(query);
+    if (redis.list && postgres.list) this.list = (query) => this.#administration.list(query);
     if (redis.forceRelease && postgres.forceRelease) {
-      this.forceRelease = (key, owner) => this.#forceRelease(key, owner);
+      this.forceRelease = (key, owner) => this.#administration.forceRelease(key, owner);
     }
-    const [logs, spareLogs] = [this.#ofPostgres.find('logs'), this.#ofRedis.find('logs')];
+    const [logs, spareLogs] = [ofPostgres.find('logs'), this.#ofRedis.find('logs')];
     if (logs && spareLogs) {
       this.appendToLog = (...args) => logs.appendToLog(...args).catch(() => spareLogs.appendToLog(...args));
       this.readLogs = async (names) => mergeLogs(await anyResults([logs.readLogs(names), spareLogs.readLogs(names)]));
@@ -146,11 +153,8 @@ export class FailoverStore implements LockStore {
     return this.redis.batch ? this.redis.batch(callback) : callback();
   }
 
-  async inspect(key: string): Promise<LockState> {
-    const state = this.lease.record?.state ?? (await this.lease.readState(key));
-    if (state === 'REDIS') return this.#ofRedis.require('inspect').inspect(key);
-    const onPostgres = await this.#ofPostgres.require('inspect').inspect(key);
-    return state === 'DRAINING' && !onPostgres.locked ? this.#ofRedis.require('inspect').inspect(key) : onPostgres;
+  inspect(key: string): Promise<LockState> {
+    return this.#administration.inspect(key);
   }
 
   onRelease(key: string, wake: () => void, owner?: string): () => void {
@@ -185,26 +189,26 @@ export class FailoverStore implements LockStore {
     const unsubscribe = [
       this.redis.observe?.(observer),
       this.postgres.observe?.(observer),
-      this.lease.observe((change) => observer.failoverStateChanged(change)),
+      this.coordinator.observe((change) => observer.failoverStateChanged(change)),
     ];
     return () => unsubscribe.forEach((stop) => stop?.());
   }
 
   async close(): Promise<void> {
     await this.#keepOnPostgres().catch(() => undefined); // then the keys are free early after a change to PostgreSQL
-    await this.lease.stop();
+    await this.coordinator.stop();
     await Promise.all([this.redis.close?.(), this.postgres.close?.()]);
   }
 
   async #acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
-    this.lease.addToNextReport(ttlMs);
+    this.coordinator.addToNextReport(ttlMs);
     for (let changes = 0; changes < MAX_STATE_CHANGES; changes++) {
       const state = await this.#stateForGrant(key, ttlMs);
       if (state === 'REDIS') return this.#acquireOnRedis(key, owner, ttlMs, entry);
       if (state === 'DRAINING') break;
       const result = await this.#acquireOnPostgres(state, key, owner, ttlMs);
       if (result) return result;
-      await this.lease.readState(key);
+      await this.coordinator.readState(key);
     }
     const { record } = this.lease;
     const withinMs = withClockDrift(record!.leaseMs + record!.ttlMs);
@@ -216,9 +220,9 @@ export class FailoverStore implements LockStore {
   /** The last known state is enough if PostgreSQL checks it again, or if this instance has a lease to use Redis. */
   async #stateForGrant(key: string, ttlMs: number): Promise<FailoverState> {
     const { record } = this.lease;
-    if (!record) return this.lease.readState(key);
+    if (!record) return this.coordinator.readState(key);
     const isUsable = record.state === 'REDIS' ? this.lease.mayGrantOnRedis(ttlMs) : ttlMs <= record.ttlMs;
-    return isUsable ? record.state : this.lease.readState(key);
+    return isUsable ? record.state : this.coordinator.readState(key);
   }
 
   async #acquireOnRedis(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
@@ -278,7 +282,7 @@ export class FailoverStore implements LockStore {
   }
 
   async #renewOnRedis(lock: FailoverLock, ttlMs: number): Promise<boolean> {
-    if (!this.lease.mayRenewOnRedis && !this.lease.mayMigrate) await this.lease.readState(lock.key);
+    if (!this.lease.mayRenewOnRedis && !this.lease.mayMigrate) await this.coordinator.readState(lock.key);
     if (this.lease.mayRenewOnRedis) return this.redis.renew(lock.key, lock.redisOwner!, ttlMs);
     if (this.lease.mayMigrate) return this.#migrate(lock, ttlMs);
     throw failoverError(lock.key, 'Redis renews no locks at the moment');
@@ -407,59 +411,11 @@ export class FailoverStore implements LockStore {
     try {
       return await request;
     } catch (error) {
-      await this.lease.readState(key);
+      await this.coordinator.readState(key);
       if (this.lease.ignoresLease) return undefined;
       throw error;
     }
   }
-
-  /**
-   * Lists the keys of the store that decides. In DRAINING, these are the keys on PostgreSQL, and then those that only
-   * Redis has. After a change of state, the other store is listed from its beginning.
-   */
-  async #list({ cursor, ...query }: KeyQuery): Promise<KeyPage> {
-    const state = this.lease.record?.state ?? (await this.lease.readState(query.prefix));
-    const usesPostgres = state !== 'REDIS';
-    const usesRedis = state === 'REDIS' || state === 'DRAINING';
-    const [, store, storeCursor = ''] = cursor === undefined ? [] : parseCursor(cursor);
-    const continued = storeCursor === '' ? query : { ...query, cursor: storeCursor };
-    if (usesPostgres && !(store === 'r' && usesRedis)) {
-      const page = await this.#ofPostgres.require('list').list(store === 'p' ? continued : query);
-      if (page.cursor !== undefined) return { keys: page.keys, cursor: `p${page.cursor}` };
-      return usesRedis ? { keys: page.keys, cursor: 'r' } : page;
-    }
-    const page = await this.#ofRedis.require('list').list(store === 'r' ? continued : query);
-    const next = page.cursor === undefined ? {} : { cursor: `r${page.cursor}` };
-    if (!usesPostgres) return { keys: page.keys, ...next };
-    const onPostgres = await Promise.all(page.keys.map(({ key }) => this.#ofPostgres.require('inspect').inspect(key)));
-    return { keys: page.keys.filter((_, index) => !onPostgres[index]!.locked), ...next };
-  }
-
-  async #forceRelease(key: string, owner?: string): Promise<boolean> {
-    const state = this.lease.record?.state ?? (await this.lease.readState(key));
-    const releases: Promise<boolean>[] = [];
-    if (state !== 'POSTGRES') releases.push(this.#forceReleaseOnRedis(key, owner));
-    if (state !== 'REDIS') releases.push(this.#ofPostgres.require('forceRelease').forceRelease(key, owner));
-    const outcomes = await Promise.allSettled(releases);
-    const failed = outcomes.find((outcome) => outcome.status === 'rejected');
-    if (failed) throw failed.reason;
-    return outcomes.some((outcome) => outcome.status === 'fulfilled' && outcome.value);
-  }
-
-  async #forceReleaseOnRedis(key: string, owner: string | undefined): Promise<boolean> {
-    if (owner === undefined) return this.#ofRedis.require('forceRelease').forceRelease(key);
-    // The owner id of a lock that returned from PostgreSQL is longer on Redis: see `#takeOnRedis`.
-    const { owner: redisOwner } = await this.#ofRedis.require('inspect').inspect(key);
-    return this.#ofRedis
-      .require('forceRelease')
-      .forceRelease(key, redisOwner?.startsWith(`${owner}/`) ? redisOwner : owner);
-  }
-}
-
-function parseCursor(cursor: string): RegExpExecArray {
-  const parts = CURSOR.exec(cursor);
-  if (!parts) throw new LockOptionsError('cursor', cursor, 'give the cursor of the previous page.');
-  return parts;
 }
 
 /** Failures of Redis are never permanent here, since PostgreSQL replaces it. So waiting callers keep waiting. */

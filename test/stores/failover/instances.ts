@@ -1,9 +1,11 @@
 import { expect } from '@jest/globals';
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
-import { FailoverLease } from '../../../lib/stores/failover/failover-state.js';
+import { createFailover } from '../../../lib/stores/failover/connect-failover.js';
+import type { FailoverCoordinator } from '../../../lib/stores/failover/failover-coordinator.js';
+import type { FailoverLease } from '../../../lib/stores/failover/failover-lease.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
-import { FailoverStore } from '../../../lib/stores/failover/failover.store.js';
-import { RedisHealth } from '../../../lib/stores/failover/redis-health.js';
+import type { FailoverStore } from '../../../lib/stores/failover/failover.store.js';
+import type { RedisHealth } from '../../../lib/stores/failover/redis-health.js';
 import type { FailoverState } from '../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
@@ -19,6 +21,7 @@ export class Instance {
   /** How far the clocks of this instance are ahead. */
   readonly aheadMs = { wall: 0, monotonic: 0 };
   lease!: FailoverLease;
+  coordinator!: FailoverCoordinator;
   store!: FailoverStore;
 
   static async start(lab: PostgresLab, { url }: RedisServer, name: string): Promise<Instance> {
@@ -33,13 +36,13 @@ export class Instance {
     const redis = await connectRedis({ nodes: [url], ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
     const postgres = await lab.open();
     const settings = toFailoverSettings({ lease: `${LEASE_MS}ms` });
-    const health = new RedisHealth(redis, settings, name, runtime);
-    Object.defineProperty(health, 'state', { get: () => instance.redis });
     const withoutTimers = { ...runtime, timers: { ...runtime.timers, start: () => () => undefined } };
-    instance.lease = new FailoverLease(postgres, health, name, TTL_MS, settings, withoutTimers, log);
-    instance.store = new FailoverStore(redis, postgres, instance.lease, runtime);
+    const context = { instance: name, ttlMs: TTL_MS, settings, runtime: withoutTimers, log };
+    const { store, coordinator, health } = createFailover(redis, postgres, context);
+    Object.defineProperty(health, 'state', { get: () => instance.redis });
+    Object.assign(instance, { store, coordinator, lease: coordinator.lease });
     lab.onEnd(() => instance.store.close());
-    await instance.lease.refresh();
+    await instance.coordinator.refresh();
     return instance;
   }
 
@@ -62,7 +65,7 @@ export async function changeTo(state: FailoverState, ...instances: Instance[]): 
   for (const instance of instances) instance.redis = state === 'POSTGRES' ? 'down' : 'up';
   await eventually(async () => {
     const states: FailoverState[] = [];
-    for (const { lease } of instances) states.push((await lease.refresh()).state);
+    for (const { coordinator } of instances) states.push((await coordinator.refresh()).state);
     expect(states).toEqual(instances.map(() => state));
   });
 }

@@ -15,7 +15,7 @@ describe('If the table with the failover state is dropped', () => {
   const start = (name: string): Promise<Instance> => Instance.start(lab, redis, name);
   const dropTables = (): Promise<unknown> => lab.rows('drop schema public cascade; create schema public');
   /** The first read after a drop fails, and makes the store create its tables. */
-  const read = ({ lease }: Instance): Promise<FailoverRecord> => eventually(() => lease.refresh());
+  const read = ({ coordinator }: Instance): Promise<FailoverRecord> => eventually(() => coordinator.refresh());
 
   beforeAll(async () => void ([lab, redis] = await Promise.all([PostgresLab.start(), RedisServer.start()])), 60_000);
   beforeEach(async () => {

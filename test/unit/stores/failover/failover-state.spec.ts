@@ -58,33 +58,33 @@ describe('nextTransition', () => {
 
 const REFRESH_MS = LEASE_MS / 3;
 
-describe('FailoverLease', () => {
+describe('FailoverCoordinator and its FailoverLease', () => {
   it('reads the failover state three times per lease until it is stopped', async () => {
-    const { lease, postgres, runtime } = await FailoverSetup.start({ returnAfter: 0 });
+    const { coordinator, postgres, runtime } = await FailoverSetup.start({ returnAfter: 0 });
     await runtime.advance(LEASE_MS);
     const before = postgres.reports.length;
     await runtime.advance(LEASE_MS * 10);
     expect(postgres.reports).toHaveLength(before + 30);
-    await lease.stop();
+    await coordinator.stop();
     await runtime.advance(LEASE_MS);
     expect(postgres.reports).toHaveLength(before + 30);
     expect(runtime.pendingTimers).toBe(0);
   });
 
   it('starts no timer if it is stopped during the first read', async () => {
-    const { lease, runtime } = new FailoverSetup();
-    const started = lease.start();
-    await lease.stop();
+    const { coordinator, runtime } = new FailoverSetup();
+    const started = coordinator.start();
+    await coordinator.stop();
     await started;
     expect(runtime.pendingTimers).toBe(0);
   });
 
   it('signs off when it is stopped, and does not use Redis any more', async () => {
-    const { lease, postgres } = await FailoverSetup.start();
-    await lease.stop();
+    const { lease, coordinator, postgres } = await FailoverSetup.start();
+    await coordinator.stop();
     expect(postgres.signedOff).toEqual(['pod']);
     expect(lease.mayRenewOnRedis).toBe(false);
-    await expect(lease.refresh()).rejects.toThrow('closed');
+    await expect(coordinator.refresh()).rejects.toThrow('closed');
     expect(lease.mayRenewOnRedis).toBe(false);
   });
 
@@ -111,11 +111,11 @@ describe('FailoverLease', () => {
   });
 
   it('confirms a DRAINING once all locks are reserved, and tries that again soon', async () => {
-    const { lease, postgres, runtime } = await FailoverSetup.start();
+    const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     const reserveLocks = jest.fn(async () => false);
-    lease.reserveLocks = reserveLocks;
+    coordinator.attach({ reserve: reserveLocks, copyFutureTokens: async () => [] });
     postgres.changeTo('DRAINING');
-    await lease.refresh();
+    await coordinator.refresh();
     expect(postgres.confirmations).toEqual([]);
     reserveLocks.mockResolvedValue(true);
     await runtime.advance(250);
@@ -125,9 +125,9 @@ describe('FailoverLease', () => {
   });
 
   it('confirms a DRAINING at each read, because another instance may have signed off', async () => {
-    const { lease, postgres, runtime } = await FailoverSetup.start();
+    const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     postgres.changeTo('DRAINING');
-    await lease.refresh();
+    await coordinator.refresh();
     await runtime.advance(REFRESH_MS);
     expect(lease.record?.state).toBe('DRAINING');
     postgres.otherInstancesAreDrained = true;
@@ -136,10 +136,11 @@ describe('FailoverLease', () => {
   });
 
   it('still reads the state while it can not confirm a DRAINING, and logs the reason once', async () => {
-    const { lease, postgres, runtime, log } = await FailoverSetup.start();
-    lease.reserveLocks = jest.fn(async () => Promise.reject(new Error('out of shared memory')));
+    const { coordinator, postgres, runtime, log } = await FailoverSetup.start();
+    const reserve = async (): Promise<boolean> => Promise.reject(new Error('out of shared memory'));
+    coordinator.attach({ reserve, copyFutureTokens: async () => [] });
     postgres.changeTo('DRAINING');
-    expect((await lease.refresh()).state).toBe('DRAINING');
+    expect((await coordinator.refresh()).state).toBe('DRAINING');
     await runtime.advance(LEASE_MS);
     expect(log.filter((line) => line.includes("can't confirm"))).toEqual([
       expect.stringContaining('out of shared memory'),
@@ -148,33 +149,33 @@ describe('FailoverLease', () => {
   });
 
   it('uses PostgreSQL at once if all other instances have confirmed', async () => {
-    const { lease, postgres } = await FailoverSetup.start();
+    const { coordinator, postgres } = await FailoverSetup.start();
     postgres.otherInstancesAreDrained = true;
     postgres.changeTo('DRAINING');
-    expect((await lease.refresh()).state).toBe('POSTGRES');
+    expect((await coordinator.refresh()).state).toBe('POSTGRES');
   });
 
   it('gets its lease only from a report, because others wait for instances whose report they have', async () => {
-    const { lease, postgres, runtime } = await FailoverSetup.start();
+    const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     postgres.changeTo('DRAINING');
     postgres.row = { ...postgres.row, instances: { all: 1, down: 0, up: 1 } };
     runtime.pause(LEASE_MS);
-    await lease.refresh();
+    await coordinator.refresh();
     expect([postgres.transitions, lease.record?.state, lease.mayRenewOnRedis]).toEqual([['REDIS'], 'REDIS', false]);
-    await lease.refresh();
+    await coordinator.refresh();
     expect(lease.mayRenewOnRedis).toBe(true);
   });
 
   it('reports silent instances as expired after a lease and the longest ttl', async () => {
-    const { lease, postgres, runtime } = await FailoverSetup.start();
+    const { coordinator, postgres, runtime } = await FailoverSetup.start();
     const silent = [{ instance: 'gone', seenAt: 'noon' }];
     postgres.row = { ...postgres.row, silent };
-    await lease.refresh();
+    await coordinator.refresh();
     await runtime.advance(withClockDrift(LEASE_MS + TTL_MS) - 1);
     expect(postgres.reports.at(-1)!.expired).toEqual([]);
     await runtime.advance(1);
-    await lease.refresh();
-    await lease.refresh();
+    await coordinator.refresh();
+    await coordinator.refresh();
     expect(postgres.reports.at(-1)!.expired).toEqual(silent);
   });
 
@@ -191,10 +192,10 @@ describe('FailoverLease', () => {
   });
 
   it('does not allow a ttl above the longest known one before it has been reported', async () => {
-    const { lease, postgres } = await FailoverSetup.start();
+    const { lease, coordinator, postgres } = await FailoverSetup.start();
     expect(lease.mayGrantOnRedis(TTL_MS + 1)).toBe(false);
-    lease.addToNextReport(TTL_MS + 0.5);
-    await lease.refresh();
+    coordinator.addToNextReport(TTL_MS + 0.5);
+    await coordinator.refresh();
     expect(postgres.row.ttlMs).toBe(TTL_MS + 1);
     expect(lease.mayGrantOnRedis(TTL_MS + 1)).toBe(true);
   });
@@ -223,10 +224,10 @@ describe('FailoverLease', () => {
     const setup = await FailoverSetup.start();
     await setup.changeTo('DRAINING');
     await setup.runtime.advance(withClockDrift(LEASE_MS + TTL_MS) - 1);
-    await setup.lease.refresh();
+    await setup.coordinator.refresh();
     expect(setup.postgres.transitions).toEqual([]);
     await setup.runtime.advance(1);
-    await setup.lease.refresh();
+    await setup.coordinator.refresh();
     expect(setup.postgres.transitions).toEqual(['POSTGRES']);
     expect(setup.lease.record?.state).toBe('POSTGRES');
   });
@@ -247,7 +248,7 @@ describe('FailoverLease', () => {
   ])('checks a grant of Redis: %s', async (_, epoch, token, confirmed) => {
     const setup = await FailoverSetup.start();
     setup.postgres.row = { ...setup.postgres.row, tokenCeiling: 100 };
-    await setup.lease.refresh();
+    await setup.coordinator.refresh();
     expect(setup.lease.isGrantValid(epoch, token)).toBe(confirmed);
   });
 
@@ -258,20 +259,20 @@ describe('FailoverLease', () => {
   });
 
   it('reports its clock, the highest token, the longest ttl and the health of Redis', async () => {
-    const { lease, postgres, redis, runtime } = await FailoverSetup.start();
+    const { coordinator, postgres, redis, runtime } = await FailoverSetup.start();
     expect(postgres.reports[0]).toMatchObject({ instance: 'pod', leaseMs: LEASE_MS, ttlMs: TTL_MS, redis: 'unsure' });
     expect(postgres.reports[0]!.highestToken).toBe(runtime.clock.wall() * 1000);
     const far = 2 ** 52;
-    lease.addToNextReport(2 * TTL_MS, far);
+    coordinator.addToNextReport(2 * TTL_MS, far);
     redis.down = true;
     await runtime.advance(LEASE_MS * 2);
     expect(postgres.reports.at(-1)).toMatchObject({ ttlMs: 2 * TTL_MS, highestToken: far, redis: 'down' });
   });
 
   it('shares the next read among calls that arrive during a read', async () => {
-    const { lease, postgres } = await FailoverSetup.start();
-    const running = lease.refresh();
-    const records = await Promise.all([lease.refresh(), lease.refresh(), running]);
+    const { coordinator, postgres } = await FailoverSetup.start();
+    const running = coordinator.refresh();
+    const records = await Promise.all([coordinator.refresh(), coordinator.refresh(), running]);
     expect(postgres.reports).toHaveLength(1 + 2);
     expect(records[0]).toBe(records[1]);
   });
@@ -286,8 +287,8 @@ describe('FailoverLease', () => {
     it('with an event and a log line that contain the reason', async () => {
       const setup = await started();
       setup.postgres.changeTo('DRAINING', '2 of 3 instances have lost Redis');
-      await setup.lease.refresh();
-      await setup.lease.refresh();
+      await setup.coordinator.refresh();
+      await setup.coordinator.refresh();
       expect(setup.changes).toEqual([
         { from: undefined, to: 'REDIS', epoch: 1, reason: 'nothing has happened yet' },
         { from: 'REDIS', to: 'DRAINING', epoch: 2, reason: '2 of 3 instances have lost Redis' },
@@ -298,7 +299,7 @@ describe('FailoverLease', () => {
     it('to observers, which also receive the present state when they subscribe', async () => {
       const setup = await started();
       const seen: string[] = [];
-      const stop = setup.lease.observe(({ from, to, epoch }) => seen.push(`${from} to ${to} (${epoch})`));
+      const stop = setup.coordinator.observe(({ from, to, epoch }) => seen.push(`${from} to ${to} (${epoch})`));
       await setup.changeTo('DRAINING');
       stop();
       await setup.changeTo('REDIS');
@@ -318,7 +319,7 @@ describe('FailoverLease', () => {
     it('at the start if Redis does not decide', async () => {
       const setup = new FailoverSetup();
       setup.postgres.changeTo('POSTGRES');
-      await setup.lease.start();
+      await setup.coordinator.start();
       expect(setup.log).toEqual(['The failover state is now POSTGRES (epoch 2): to POSTGRES']);
     });
 

@@ -1,5 +1,6 @@
-import type { Runtime } from '../../../../lib/common/runtime.js';
-import { FailoverLease } from '../../../../lib/stores/failover/failover-state.js';
+import { createFailover } from '../../../../lib/stores/failover/connect-failover.js';
+import type { FailoverCoordinator } from '../../../../lib/stores/failover/failover-coordinator.js';
+import type { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import type {
   FailoverRecord,
   InstanceReport,
@@ -7,8 +8,8 @@ import type {
   PrimaryStore,
 } from '../../../../lib/stores/fallback-store.js';
 import { toFailoverSettings, type FailoverOptions } from '../../../../lib/stores/failover/failover.options.js';
-import { FailoverStore } from '../../../../lib/stores/failover/failover.store.js';
-import { RedisHealth } from '../../../../lib/stores/failover/redis-health.js';
+import type { FailoverStore } from '../../../../lib/stores/failover/failover.store.js';
+import type { RedisHealth } from '../../../../lib/stores/failover/redis-health.js';
 import type { AcquireResult, FailoverState } from '../../../../lib/stores/lock-store.js';
 import { MemoryStore } from '../../../../lib/stores/memory.store.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
@@ -62,8 +63,15 @@ export class PrimaryStandIn extends MemoryStore implements PrimaryStore {
 /** PostgreSQL, in memory. The test sets the failover state, and operations that need another state are refused as on a server. */
 export class FallbackStandIn extends MemoryStore implements FallbackStore {
   row: FailoverRecord = {
-    ...{ state: 'REDIS', epoch: 1, reason: 'nothing has happened yet', leaseMs: LEASE_MS, ttlMs: TTL_MS },
-    ...{ tokenFloor: 0, tokenLead: 0, tokenCeiling: FAR, instances: { all: 1, down: 0, up: 0 } },
+    state: 'REDIS',
+    epoch: 1,
+    reason: 'nothing has happened yet',
+    leaseMs: LEASE_MS,
+    ttlMs: TTL_MS,
+    tokenFloor: 0,
+    tokenLead: 0,
+    tokenCeiling: FAR,
+    instances: { all: 1, down: 0, up: 0 },
   };
   /** While this is set, the failover state and completed work can't be read. */
   downReason: string | undefined;
@@ -177,6 +185,7 @@ export class FailoverSetup {
   readonly log: string[] = [];
   readonly health: RedisHealth;
   readonly lease: FailoverLease;
+  readonly coordinator: FailoverCoordinator;
   readonly store: FailoverStore;
 
   constructor(
@@ -186,21 +195,21 @@ export class FailoverSetup {
     readonly postgres = new FallbackStandIn(runtime),
   ) {
     const settings = toFailoverSettings(options);
-    this.health = new RedisHealth(redis, settings, 'pod', runtime);
     const log = (line: string): void => void this.log.push(line);
-    this.lease = new FailoverLease(postgres, this.health, 'pod', TTL_MS, settings, runtime as Runtime, log);
-    this.store = new FailoverStore(redis, postgres, this.lease, runtime);
+    const failover = createFailover(redis, postgres, { instance: 'pod', ttlMs: TTL_MS, settings, runtime, log });
+    ({ health: this.health, coordinator: this.coordinator, store: this.store } = failover);
+    this.lease = this.coordinator.lease;
   }
 
   static async start(options?: FailoverOptions): Promise<FailoverSetup> {
     const setup = new FailoverSetup(options);
-    await setup.lease.start();
+    await setup.coordinator.start();
     return setup;
   }
 
   /** Changes the failover state, and lets this instance read it. */
   async changeTo(state: FailoverState): Promise<void> {
     this.postgres.changeTo(state);
-    await this.lease.refresh();
+    await this.coordinator.refresh();
   }
 }

@@ -1,4 +1,4 @@
-import { FailoverLease } from '../../../../lib/stores/failover/failover-state.js';
+import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import { PostgresStore } from '../../../../lib/stores/postgres/index.js';
 
 export type MutationName = keyof typeof MUTATIONS;

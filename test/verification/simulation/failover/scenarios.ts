@@ -1,4 +1,4 @@
-import { FailoverLease } from '../../../../lib/stores/failover/failover-state.js';
+import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import type { FailoverRecord, InstanceReport } from '../../../../lib/stores/fallback-store.js';
 import { SimulatedPostgres, type RegisteredInstance } from './postgres-server.js';
 

@@ -1,0 +1,251 @@
+import { now } from '../../common/deadline.js';
+import { messageOf } from '../../common/redact.js';
+import type { Runtime } from '../../common/runtime.js';
+import { TOKENS_PER_MS } from '../../common/token-time.js';
+import type { FailoverRecord, FallbackStore, InstanceReport, SilentInstance } from '../fallback-store.js';
+import type { FailoverState, FailoverStateChange } from '../lock-store.js';
+import type { FailoverLease } from './failover-lease.js';
+import { failoverError, nextTransition } from './failover-state.js';
+import type { FailoverSettings } from './failover.options.js';
+import type { RedisHealth } from './redis-health.js';
+import { SilentInstances } from './silent-instances.js';
+
+const REFRESHES_PER_LEASE = 3;
+/** Several instances may notice a failure at the same moment, and none sees the reports of the others at first. */
+const RECOUNT_MS = 250;
+
+/** What one instance needs to take part in a failover. */
+export interface FailoverContext {
+  /** The name under which the instance registers. */
+  readonly instance: string;
+  /** The usual ttl of its locks. */
+  readonly ttlMs: number;
+  readonly settings: FailoverSettings;
+  readonly runtime: Runtime;
+  readonly log: (message: string) => void;
+}
+
+/** What a change of state needs from the locks of this instance. */
+export interface LocalLocks {
+  /** Takes them on PostgreSQL as well, in this epoch of DRAINING. Resolves with false if one could not be taken yet. */
+  reserve(epoch: number): Promise<boolean>;
+  /** Copies the tokens from the future to Redis. Resolves with their keys, or with undefined if that has failed. */
+  copyFutureTokens(): Promise<readonly string[] | undefined>;
+}
+
+/** Sends the reports of this instance, which renew its lease, and changes the failover state when they call for it. */
+export class FailoverCoordinator {
+  #locks: LocalLocks | undefined;
+  /** The longest ttl and the highest token that this instance has used. */
+  #ttlMs: number;
+  #tokenSeen = 0;
+  #refreshing: Promise<FailoverRecord> | undefined;
+  #nextRefresh: Promise<FailoverRecord> | undefined;
+  #cancelTimer: (() => void) | undefined;
+  #stopped = false;
+  /** The last epoch of DRAINING for which this instance has confirmed that no lock is only on Redis. */
+  #drainedEpoch: number | undefined;
+  /** The last epoch of DRAINING in which it could not confirm that. */
+  #failedEpoch: number | undefined;
+  readonly #silentInstances: SilentInstances;
+  #expired: readonly SilentInstance[] = [];
+  readonly #observers = new Set<(change: FailoverStateChange) => void>();
+
+  constructor(
+    readonly lease: FailoverLease,
+    private readonly fallback: FallbackStore,
+    private readonly health: RedisHealth,
+    private readonly context: FailoverContext,
+    /** Called after each successful read by the timer. */
+    private readonly onRefresh?: (record: FailoverRecord) => void,
+  ) {
+    this.#ttlMs = context.ttlMs;
+    this.#silentInstances = new SilentInstances(context.runtime.clock);
+  }
+
+  /** Call it before the first read. */
+  attach(locks: LocalLocks): void {
+    this.#locks = locks;
+  }
+
+  /** Calls `observer` with the present state and with each change. Returns the unsubscribe function. */
+  observe(observer: (change: FailoverStateChange) => void): () => void {
+    this.#observers.add(observer);
+    if (this.lease.record) {
+      const { state, epoch, reason } = this.lease.record;
+      observer({ from: undefined, to: state, epoch, reason });
+    }
+    return () => void this.#observers.delete(observer);
+  }
+
+  /**
+   * Reads the failover state now, three times per lease, and after each change. Resolves after the first read, even if it
+   * fails.
+   */
+  async start(): Promise<void> {
+    this.health.onChange = () => this.#schedule();
+    this.fallback.onStateChange(() => void this.refresh().catch(() => undefined)); // logged; the timer tries again
+    await this.#readAndSchedule();
+  }
+
+  /** Stops the use of Redis. Then the other instances don't wait for this one any more. */
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#cancelTimer?.();
+    this.lease.end();
+    await this.#refreshing?.catch(() => undefined);
+    await this.fallback.signOff(this.context.instance).catch(() => undefined); // others wait until its locks have expired
+  }
+
+  addToNextReport(ttlMs: number, fencingToken = 0): void {
+    this.#ttlMs = Math.max(this.#ttlMs, Math.ceil(ttlMs));
+    this.#tokenSeen = Math.max(this.#tokenSeen, fencingToken);
+  }
+
+  /**
+   * Reports, reads the failover state and changes it if necessary. Calls during a running read share the next one, so
+   * that each read starts after its call. Rejects if PostgreSQL does not respond.
+   */
+  refresh(): Promise<FailoverRecord> {
+    if (!this.#refreshing) return this.#startRefresh();
+    const refresh = (): Promise<FailoverRecord> => this.#startRefresh();
+    return (this.#nextRefresh ??= this.#refreshing.then(refresh, refresh));
+  }
+
+  /** Reads the failover state for an operation on this key, or throws a `LockUnavailableError`. */
+  async readState(key: string): Promise<FailoverState> {
+    try {
+      return (await this.refresh()).state;
+    } catch (error) {
+      if (this.lease.ignoresLease) return 'REDIS';
+      throw failoverError(key, `the failover state in PostgreSQL can't be read: ${(error as Error).message}`);
+    }
+  }
+
+  async #readAndSchedule(): Promise<void> {
+    void this.health.probe();
+    const record = await this.refresh().catch(() => undefined); // logged; the timer tries again
+    if (record) this.onRefresh?.(record);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    this.#cancelTimer?.();
+    if (this.#stopped) return;
+    this.#cancelTimer = this.context.runtime.timers.start(() => void this.#readAndSchedule(), this.#choosePauseMs());
+  }
+
+  /** Returns the time until the next read: shorter if the report of this instance changes before, or has just changed. */
+  #choosePauseMs(): number {
+    const { settings, runtime } = this.context;
+    const { record } = this.lease;
+    const longestMs = settings.leaseMs / REFRESHES_PER_LEASE;
+    const shortMs = Math.min(RECOUNT_MS * (0.5 + runtime.random.fraction() / 2), longestMs);
+    if (record?.state === 'DRAINING' && this.#drainedEpoch !== record.epoch) return shortMs;
+    const { certainForMs = longestMs } = this.health;
+    if (certainForMs >= longestMs) return longestMs;
+    return certainForMs < 0 ? Math.min(-certainForMs, longestMs) : shortMs;
+  }
+
+  #startRefresh(): Promise<FailoverRecord> {
+    this.#nextRefresh = undefined;
+    return (this.#refreshing = this.#reportAndChange().finally(() => (this.#refreshing = undefined)));
+  }
+
+  async #reportAndChange(): Promise<FailoverRecord> {
+    try {
+      if (this.#stopped) throw new Error('the store is closed');
+      const sentAt = now(this.context.runtime.clock);
+      const record = this.#update(await this.fallback.sendReport(this.#createReport()));
+      if (this.#stopped) return record;
+      this.lease.reportAccepted(sentAt);
+      this.#expired = this.#silentInstances.update(record);
+      const next = nextTransition(record, this.lease.haveRedisLocksExpired, this.health.downReason);
+      if (next) return await this.#changeState(record, next.to, next.reason);
+      return record.state === 'DRAINING' ? await this.#drain(record) : record;
+    } catch (error) {
+      this.#recordFailure((error as Error).message);
+      throw error;
+    }
+  }
+
+  async #changeState(record: FailoverRecord, to: FailoverState, reason: string): Promise<FailoverRecord> {
+    const copiedKeys = record.state === 'BOTH' && to === 'REDIS' ? await this.#locks!.copyFutureTokens() : [];
+    if (!copiedKeys) return record; // the next read tries again
+    return this.#update(await this.fallback.changeState(record.epoch, to, reason, copiedKeys));
+  }
+
+  /**
+   * Takes the locks of this instance on PostgreSQL, and confirms that. If that fails, the others wait until they expire.
+   * Called at each read, because the connection may have been lost, or another instance may have signed off.
+   */
+  async #drain(record: FailoverRecord): Promise<FailoverRecord> {
+    const { instance, log } = this.context;
+    const { epoch } = record;
+    try {
+      if (!(await this.#locks!.reserve(epoch))) return record;
+      const reason = 'no instance has locks only on Redis any more';
+      const next = await this.fallback.confirmDrained(epoch, instance, reason);
+      this.#drainedEpoch = epoch;
+      return this.#update(next);
+    } catch (error) {
+      if (this.#failedEpoch !== epoch) {
+        log(`This instance can't confirm the change to PostgreSQL, which delays it: ${messageOf(error)}`);
+      }
+      this.#failedEpoch = epoch;
+      return record;
+    }
+  }
+
+  #createReport(): InstanceReport {
+    const { instance, settings, runtime } = this.context;
+    const { record } = this.lease;
+    const ownClock = Math.ceil(runtime.clock.wall()) * TOKENS_PER_MS + (record?.tokenLead ?? 0);
+    return {
+      instance,
+      leaseMs: settings.leaseMs,
+      ttlMs: this.#ttlMs,
+      highestToken: Math.max(this.#tokenSeen, ownClock),
+      redis: this.health.state,
+      countsForMs: settings.leaseMs,
+      expired: this.#expired,
+      last: record,
+      hasRedisLease: record?.state === 'REDIS' && this.lease.lasts,
+    };
+  }
+
+  #update(record: FailoverRecord): FailoverRecord {
+    const { log } = this.context;
+    const { record: before, hasReadFailed } = this.lease;
+    // The reply to a change can come from a row that has replaced a lost one. The next report repairs that row.
+    if (before && record.epoch < before.epoch) throw new Error('its row was reset');
+    this.lease.stateRead(record);
+    if (before?.epoch !== record.epoch) {
+      const { epoch, state, reason } = record;
+      if (before || state !== 'REDIS') log(`The failover state is now ${state} (epoch ${epoch}): ${reason}`);
+      this.#notify({ from: before?.state, to: state, epoch, reason });
+      this.#schedule();
+    }
+    if (hasReadFailed) log('The failover state in PostgreSQL can be read again');
+    return record;
+  }
+
+  #notify(change: FailoverStateChange): void {
+    const { settings, log } = this.context;
+    for (const observer of this.#observers) observer(change);
+    // Rethrown, an error would look as if PostgreSQL did not respond. An asynchronous function can throw later.
+    const call = async (): Promise<unknown> => settings.onStateChange(change) as unknown;
+    call().catch((error: unknown) => log(`onStateChange threw: ${messageOf(error)}`));
+  }
+
+  #recordFailure(reason: string): void {
+    const { settings, log } = this.context;
+    if (!this.lease.hasReadFailed && !this.#stopped) {
+      const consequence = settings.available
+        ? 'this instance continues with Redis, and a key can have two holders if others switch to PostgreSQL'
+        : 'locks on Redis stop when the lease of this instance ends';
+      log(`The failover state in PostgreSQL can't be read, so ${consequence}: ${reason}`);
+    }
+    this.lease.readFailed();
+  }
+}
