@@ -9,6 +9,7 @@ import { routeKysely } from './kysely.js';
 import { refuseOptions, type Library } from './library.js';
 import { EntityReload } from './mikro-orm/entity-reload.js';
 import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
+import { MissingRows } from './mikro-orm/missing-rows.js';
 import { QueryRefresh } from './mikro-orm/query-refresh.js';
 import { UncertainCollections } from './mikro-orm/uncertain-collections.js';
 
@@ -104,7 +105,7 @@ class MikroOrmGuard extends SqlGuard {
       },
     });
     this.#uncertain = new UncertainCollections(new Map(earlier?.uncertainCollections));
-    this.#reload = new EntityReload(parent, em, this.#uncertain);
+    this.#reload = new EntityReload(parent, em, this.#uncertain, new MissingRows(em, sessionOf(em)));
     this.#queries = new QueryRefresh(this.#reload);
   }
 
@@ -129,7 +130,9 @@ class MikroOrmGuard extends SqlGuard {
   async flush(): Promise<void> {
     this.#queries.end();
     this.#uncertain.end();
+    await this.#reload.checkChanges(this.em);
     await this.em.flush();
+    this.#reload.missing.checkForgotten();
     // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
     const restore = intercept(this.em, { flush: async () => restore() });
   }

@@ -12,7 +12,8 @@ const Reader = new EntitySchema({ name: 'Reader', properties: { id, likes } });
 const Article = new EntitySchema({
   name: 'Article',
   properties: {
-    ...{ id, likes },
+    id,
+    likes,
     title: { type: 'string', nullable: true },
     text: { type: 'string', lazy: true },
     votes: { kind: '1:m', entity: 'Vote', mappedBy: 'article' },

@@ -13,6 +13,7 @@ import {
   setSavedItems,
   unwrap,
 } from './entities.js';
+import { refersTo, unsafeChange, type MissingRows } from './missing-rows.js';
 import type { UncertainCollections } from './uncertain-collections.js';
 
 /** How many entities one query reads again. Databases limit the number of parameters. */
@@ -51,6 +52,7 @@ export class EntityReload {
     private readonly parent: any,
     private readonly em: any,
     private readonly uncertain: UncertainCollections,
+    readonly missing: MissingRows,
   ) {
     this.managers = [em];
   }
@@ -66,8 +68,12 @@ export class EntityReload {
     const groups = toGroups(entities);
     const copies = await this.#readCopies(groups);
     for (const [entity, copy] of copies) if (copy) await this.#update(entity, copy);
-    for (const [entity, copy] of copies) if (!copy) this.#forget(entity);
     this.outdated.clear();
+    const deleted: object[] = [];
+    for (const entity of entities.filter((each) => !copies.get(each))) {
+      this.#noteMissing(entity);
+      if (!(await this.missing.mayBeHiddenIn(entity.__helper.__meta.tableName))) deleted.push(entity);
+    }
     for (const { meta, entities: owners } of groups) {
       const existing = owners.filter((owner) => copies.get(owner));
       for (const { name } of meta.props.filter(isCollection)) {
@@ -75,6 +81,7 @@ export class EntityReload {
         await this.#updateCollections(withCollection, name, copies, members);
       }
     }
+    this.missing.forget(deleted, [...this.managers, this.parent]);
     // MikroORM adds each loaded item to the collection of its owner.
     this.uncertain.begin();
     await this.#loadGainedEntities();
@@ -96,14 +103,32 @@ export class EntityReload {
     for (const [entity, copy] of await this.#readCopies(toGroups(entities))) {
       // A parallel query may have been faster.
       if (!this.outdated.has(entity)) continue;
-      if (copy) await this.#update(entity, copy);
-      else deleted.add(entity);
-      this.outdated.delete(entity);
+      if (copy) {
+        await this.#update(entity, copy);
+        this.outdated.delete(entity);
+      } else {
+        this.#noteMissing(entity);
+        deleted.add(entity);
+      }
     }
-    // Forgetting an entity empties the relations to it, which would look like changes of the work.
-    if (deleted.size > 0) await this.refresh([...this.outdated].filter((each) => refersTo(each, deleted)));
-    for (const entity of deleted) this.#forget(entity);
+    if (deleted.size > 0) {
+      // The entities that referred to a deleted row have changed too.
+      const referrers = [...this.outdated].filter((each) => isEntity(each) && refersTo(each, deleted));
+      await this.refresh(referrers.filter((each) => !this.missing.has(each)));
+      this.missing.forget([...deleted], [...this.managers, this.parent]);
+    }
     await this.#loadGainedEntities();
+  }
+
+  /** Reads the missing rows that a flush of `em` would update, because the work may have made them visible. */
+  async checkChanges(em: any): Promise<void> {
+    const removed: Set<object> = em.getUnitOfWork(false).getRemoveStack();
+    const changed = this.#loadedEntities(em).filter(
+      (entity) => this.missing.has(entity) && !removed.has(entity) && this.missing.hasChanges(entity),
+    );
+    await this.refresh(changed);
+    const withoutRow = changed.find((entity) => this.missing.has(entity));
+    if (withoutRow) throw unsafeChange(withoutRow);
   }
 
   /** Remembers the changes that the failed call would have saved, although the application has made them before it. */
@@ -148,6 +173,7 @@ export class EntityReload {
 
   async #update(entity: any, copy: any): Promise<void> {
     const { __meta: meta, __originalEntityData: original } = entity.__helper;
+    this.missing.noteFound(entity, copy);
     const unsaved = changedColumns(this.em, entity);
     if (unsaved.size === 0) leftByFailedCalls.delete(entity);
     if (leftByFailedCalls.has(entity) && [...changedColumns(this.em, entity, copy)].some((name) => unsaved.has(name))) {
@@ -170,9 +196,11 @@ export class EntityReload {
     for (const name of changedColumns(this.em, entity)) if (!unsaved.has(name)) original[name] = current[name];
   }
 
-  async #updateRelation(entity: any, copy: any, { name, ref }: any): Promise<boolean> {
+  async #updateRelation(entity: any, copy: any, { name, ref, mappedBy, targetMeta }: any): Promise<boolean> {
     const [before, now] = [unwrap(entity[name]), unwrap(copy[name])];
     if ((before ? idOf(before) : undefined) === (now ? idOf(now) : undefined)) return false;
+    // The key of an inverse relation is in the row of its target.
+    if (!now && mappedBy && (await this.missing.mayBeHiddenIn(targetMeta.tableName))) return false;
     // A relation is also empty if a filter hides its target.
     if (!before && !(await this.#passesFilters(now))) return false;
     const target = now && this.#toOwnEntity(now);
@@ -193,9 +221,11 @@ export class EntityReload {
     return this.em.getReference(meta.class, copy.__helper.getPrimaryKey(), { schema });
   }
 
-  #forget(entity: any): void {
+  /** It stays outdated, so that each query of the work looks for its row again. */
+  #noteMissing(entity: any): void {
+    this.missing.noteMissing(entity);
     this.#changed.add(entity);
-    for (const em of [...this.managers, this.parent]) em.getUnitOfWork(false).unsetIdentity(entity);
+    for (const each of [entity, ...collectionsOf(entity)]) this.outdated.add(each);
   }
 
   /** MikroORM doesn't remember with which filters and conditions it has loaded a collection. */
@@ -219,6 +249,12 @@ export class EntityReload {
       const collection = owner[name];
       const before = members.get(collection)!;
       const [allIds, visibleIds] = [unfiltered[index]!, filtered?.[index] ?? []].map((each) => new Set(each.map(idOf)));
+      const lostItems = before.filter((item) => !allIds!.has(idOf(item)));
+      if (await this.#mayBeHidden(lostItems, collection.property)) {
+        this.outdated.add(collection);
+        this.uncertain.rows.set(collection, undefined);
+        continue;
+      }
       const isHidden = (item: any): boolean => allIds!.has(idOf(item)) && !visibleIds!.has(idOf(item));
       const wasFiltered = filtered && !before.some((item) => isHidden(item) && !this.#changed.has(item));
       const rows = wasFiltered ? filtered[index]! : unfiltered[index]!;
@@ -226,6 +262,15 @@ export class EntityReload {
       const hasCondition = !filtered || (collection.isPartial?.() && !copies.get(owner)[name].isPartial());
       this.#updateCollection(collection, before, rows, hasCondition, isHidden);
     }
+  }
+
+  /** Whether row-level security can be the reason why the database lacks these items of a collection. */
+  async #mayBeHidden(items: any[], { targetMeta, pivotTable }: any): Promise<boolean> {
+    if (items.length === 0) return false;
+    // An item that is only a reference has not been read again.
+    const lacksRow = items.some((item) => this.missing.has(item) || !item.__helper.__initialized);
+    if (lacksRow && (await this.missing.mayBeHiddenIn(targetMeta.tableName))) return true;
+    return this.missing.mayBeHiddenIn(pivotTable);
   }
 
   /** @param rows copies of the items that the collection has now, unless the application has loaded it with a condition */
@@ -251,13 +296,8 @@ export class EntityReload {
     const all = rows.map((row) => this.#toOwnEntity(row));
     const further = new Set(all.filter((item) => !idsBefore.has(idOf(item))));
     for (const item of further) this.#toLoad.add(item);
-    if (hasOtherWriter) setSavedItems(collection, all);
-    else this.uncertain.rows.set(collection, { all, further });
+    this.uncertain.rows.set(collection, { all, further });
   }
-}
-
-function refersTo(value: any, targets: ReadonlySet<object>): boolean {
-  return isEntity(value) && propertiesOf(value).some((each) => isToOne(each) && targets.has(unwrap(value[each.name])));
 }
 
 function keyValue(value: any): unknown {

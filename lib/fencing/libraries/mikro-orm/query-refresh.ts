@@ -40,6 +40,17 @@ export class QueryRefresh {
         return fork;
       },
     });
+    // Each flush calls this, also an automatic one.
+    this.#intercept(em.getUnitOfWork(false), {
+      commit: (call, args) => reload.checkChanges(em).then(() => call(args)),
+    });
+    this.#intercept(em.getEntityFactory(), {
+      create(call, args) {
+        const entity: object = call(args);
+        if (args[2]?.newEntity && !args[2].merge) reload.missing.checkCreated(entity);
+        return entity;
+      },
+    });
     this.#intercept(em.entityLoader ?? em.getEntityLoader(), {
       // Each `find` calls this with its result.
       populate: (call, args) => reload.refresh(args[1]).then(() => call(args)),
@@ -84,7 +95,7 @@ export class QueryRefresh {
   async #exists(entity: any): Promise<boolean> {
     if (!this.reload.outdated.has(entity)) return true;
     await this.reload.refresh([entity]);
-    return entity.__helper.__managed;
+    return entity.__helper.__managed && !this.reload.missing.has(entity);
   }
 
   #intercept(target: unknown, interceptors: Interceptors): void {

@@ -42,14 +42,30 @@ export class UncertainCollections {
     const items = new Set(saved);
     const isItem = (row: any): boolean => items.has(row) || (further.has(row) && belongsTo(collection, row));
     setSavedItems(collection, [...new Set([...all.filter(isItem), ...saved])]);
+    const restore = (): void => {
+      restoreMethods();
+      restoreIndexes();
+    };
     const keep = (): void => {
       restore();
       this.rows.delete(collection);
     };
-    const restore = intercept(collection, {
-      checkInitialized: () => {
-        keep();
-        warnOfFurtherRows(collection);
+    const noteRead = (): void => {
+      keep();
+      warnOfFurtherRows(collection);
+    };
+    const restoreIndexes = watchIndexes(collection, noteRead);
+    const restoreMethods = intercept(collection, {
+      // All methods that read items call this one, except for `reduce`.
+      checkInitialized: noteRead,
+      reduce(call, args) {
+        noteRead();
+        return call(args);
+      },
+      // Without the guard, a plain `load()` keeps the items of a loaded collection.
+      init(call, args) {
+        if (args[0]?.refresh === false && !args[0].where) warnOfFurtherRows(collection);
+        return call(args);
       },
       hydrate: (call, args) => {
         keep();
@@ -79,6 +95,27 @@ export class UncertainCollections {
   }
 }
 
+/** Reports a read such as `collection[0]`. Returns a function that turns the indexes into plain properties again. */
+function watchIndexes(collection: any, noteRead: () => void): () => void {
+  const items: unknown[] = collection.getItems(false);
+  const store = (index: number, value: unknown): boolean =>
+    Reflect.defineProperty(collection, index, { value, writable: true });
+  for (const [index, item] of items.entries()) {
+    Reflect.defineProperty(collection, index, {
+      get() {
+        noteRead();
+        return item;
+      },
+      set: (value) => store(index, value),
+    });
+  }
+  return () => {
+    for (const [index, item] of items.entries()) {
+      if (Reflect.getOwnPropertyDescriptor(collection, index)?.get) store(index, item);
+    }
+  };
+}
+
 function belongsTo({ owner, property }: any, item: any): boolean {
   if (!item.__helper.__managed) return false;
   if (property.kind === 'm:n' || !item.__helper.__initialized) return true;
@@ -101,7 +138,8 @@ function warnOfFurtherRows(collection: any): void {
 
 function unknownItems(collection: any): LockOptionsError {
   const remedy =
-    'it was loaded before the claim, and the database has further rows, which are new or were left out on purpose. ' +
+    'it was loaded before the claim, and the database has further rows, which are new or were left out on purpose, ' +
+    'or row-level security may hide its items. ' +
     'Load it again in the work, with `await collection.load()`, or with the query and the conditions that have loaded it.';
   return new LockOptionsError('collection', nameOf(collection), remedy);
 }
