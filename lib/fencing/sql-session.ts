@@ -20,6 +20,7 @@ export type SqlTransaction =
   | (SqlClient & { readonly dialect: SqlDialect })
   | SqliteDatabase
   | { readonly $queryRawUnsafe: unknown }
+  | { readonly raw: { readonly sql: unknown } }
   | { readonly executeQuery: unknown }
   | { readonly getPlatform: unknown }
   | { readonly unsafe: unknown }

@@ -9,6 +9,7 @@ import { mysql2 } from './mysql2.js';
 import { pg } from './pg.js';
 import { pglite } from './pglite.js';
 import { postgresJs } from './postgres-js.js';
+import { prisma8 } from './prisma-8.js';
 import { prisma } from './prisma.js';
 import { sequelize } from './sequelize.js';
 import { sqlite } from './sqlite.js';
@@ -25,6 +26,7 @@ export const LIBRARIES: readonly Library[] = [
   pglite,
   postgresJs,
   prisma,
+  prisma8,
   sequelize,
   sqlite,
   typeOrm,

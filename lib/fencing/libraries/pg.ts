@@ -90,9 +90,9 @@ async function transaction(
 
 async function connect(pool: SqlPool): Promise<PooledClient> {
   const client: any = await pool.connect();
-  if (hasMethods(client, 'release')) return client;
-  // Other libraries have other names for it, such as `done()` in pg-promise. Some return their main object.
-  const giveBack = ['done', 'close', 'end'].find((name) => client !== pool && hasMethods(client, name));
+  if (hasMethods(client, 'query', 'release')) return client;
+  // pg-promise returns a connection with `done()`. Methods such as `close()` could end the client of the application.
+  const giveBack = ['release', 'done'].find((name) => client !== pool && hasMethods(client, name));
   if (giveBack) await client[giveBack]();
-  throw unsupportedDatabase(pool, NO_POOL);
+  throw unsupportedDatabase(pool, giveBack === 'release' ? 'its connections have no `query()`: ' : NO_POOL);
 }

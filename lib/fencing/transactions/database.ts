@@ -14,6 +14,8 @@ export interface Database {
   readonly exclusive?: object | undefined;
   /** Whether the argument belongs to a transaction that only the application can commit. */
   isInTransaction?(): boolean;
+  /** Whether the library has ended the transaction with this error. Later errors of the work only follow from it. */
+  isTimeout?(error: unknown): boolean;
   /** Returns the database for a nested call that gets its own transaction, if it can't be this one. */
   fork?(): Database;
   /** Commits if `run` resolves, and rolls back if it rejects. */

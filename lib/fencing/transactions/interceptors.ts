@@ -1,7 +1,7 @@
 /** Runs in place of a method. `call` calls the method itself. */
 export type Interceptor = (call: (args: any[]) => any, args: any[]) => unknown;
 /** By the name of the method. Names that an object lacks are skipped. */
-export type Interceptors = Readonly<Record<string, Interceptor>>;
+export type Interceptors = Readonly<Record<PropertyKey, Interceptor>>;
 
 export function forMethods(names: readonly string[], interceptor: Interceptor): Interceptors {
   return Object.fromEntries(names.map((name) => [name, interceptor]));
@@ -38,7 +38,7 @@ export function createHandle<T extends object>(
 /** Replaces methods of an object that the library passes to the work itself. Returns a function that restores them. */
 export function intercept(target: any, interceptors: Interceptors): () => void {
   let isActive = true;
-  const names = Object.keys(interceptors).filter((name) => typeof target?.[name] === 'function');
+  const names = Reflect.ownKeys(interceptors).filter((name) => typeof target?.[name] === 'function');
   const restorers = names.map((name) => {
     const original = target[name];
     const isOwn = Object.hasOwn(target, name);

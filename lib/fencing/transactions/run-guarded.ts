@@ -92,7 +92,7 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
       // error comes first, because a failed rollback must not hide it.
       const error = await Promise.resolve(running).then(
         () => libraryError,
-        (ownError: unknown) => ownError,
+        (ownError: unknown) => (database.isTimeout?.(libraryError) ? libraryError : ownError),
       );
       if (error instanceof FailedCommit) throw toError(request.claim, error.failure);
       const isRepeatable = transaction?.hasStartedCallback === false && hasCode(error, ...CLAIM_CONFLICTS);

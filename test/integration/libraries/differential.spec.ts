@@ -32,9 +32,10 @@ describe.each(VERSIONS)('fencedTransaction with the %s major version', (version)
   const runner = inPlainNode<typeof import('./differential/runner.js')>(
     new URL('./differential/runner.ts', import.meta.url),
   );
-  const pairs = Object.entries(SUBJECTS).flatMap(([library, subject]) =>
-    subject.servers.map((server) => [library, server] as const),
-  );
+  const pairs = Object.entries(SUBJECTS)
+    // The subject `Prisma` has the versions before 8.
+    .filter(([library]) => version === 'current' || library !== 'Prisma 8')
+    .flatMap(([library, subject]) => subject.servers.map((server) => [library, server] as const));
 
   describe.each(pairs)('of %s on %s', (library, server) => {
     beforeAll(() => runner('open', manifests[version]!, library, server, servers[server].url));

@@ -6,7 +6,7 @@ import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
-import { LIBRARIES } from './sql-libraries.js';
+import { LIBRARIES, openPrisma8 } from './sql-libraries.js';
 
 type Variables = Record<string, unknown>;
 
@@ -41,6 +41,14 @@ const RECIPES: Record<string, (migration: string, root: any) => Promise<Variable
     await dataSource.destroy();
     await dataSource.setOptions(await typeOrmOptions(migration)).initialize();
     return { dataSource, Invoice: 'Invoice' };
+  },
+  async 'Prisma 8'() {
+    await database.pool.query(fencingSchemaSql());
+    const { root: db, close } = await openPrisma8(load, { url: database.server.url }, ({ field, model, type }) => {
+      const fields = { id: field.column(type.Int()).id(), total: field.column(type.Int()) };
+      return { Invoice: model('Invoice', { fields }).sql({ table: 'invoices' }) };
+    });
+    return { db, close };
   },
   async Knex(migration, knex) {
     const steps = await run(migration);

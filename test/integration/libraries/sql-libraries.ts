@@ -19,6 +19,40 @@ function openDriver(load: Load, family: Family, url: string): any {
   return new (load('pg').Pool)({ connectionString: url }).on('error', () => undefined);
 }
 
+/** Prisma 8 needs the type of each column. These are the names that the tests select. */
+function prismaColumns(sql: string): Record<string, string> {
+  const columns = /^SELECT (.*?)(?: FROM |$)/.exec(sql)![1]!.split(/, (?![^(]*\))/);
+  const names = columns.map((column) => /\w+/.exec(column.split(' AS ').at(-1)!)![0]);
+  const typeOf = (name: string): string => (['id', 'balance', 'total'].includes(name) ? 'pg/int4@1' : 'pg/text@1');
+  return Object.fromEntries(names.map((name) => [name, typeOf(name)]));
+}
+
+/** @param defineModels gets the helpers of the contract builder */
+export async function openPrisma8(
+  load: Load,
+  options: object,
+  defineModels: (helpers: any) => object = () => ({}),
+): Promise<Library> {
+  const builder = await import(load.resolve('@prisma/orm-postgres/contract-builder'));
+  const { default: postgres } = await import(load.resolve('@prisma/orm-postgres/runtime'));
+  const requiredCapabilities = [...builder.postgres15, ...builder.postgresDriver];
+  const contract = builder.defineContract({ requiredCapabilities }, (helpers: any) => ({
+    models: defineModels({ ...helpers, rel: builder.rel }),
+  }));
+  // No migration of Prisma has signed the databases of the tests.
+  const root = postgres({ contract, verifyContractSignature: false, ...options });
+  return {
+    root,
+    transaction: (work) => root.transaction(work),
+    async query(tx, sql) {
+      const statement = tx.raw.sql([sql]);
+      if (!isRead(sql)) return tx.execute(statement.affectedCount().build());
+      return tx.query(statement.returnsRow(prismaColumns(sql)).build());
+    },
+    close: () => root.close(),
+  };
+}
+
 export const LIBRARIES: Record<string, (load: Load, family: Family, url: string, schema?: string) => Promise<Library>> =
   {
     async driver(load, family, url) {
@@ -85,6 +119,8 @@ export const LIBRARIES: Record<string, (load: Load, family: Family, url: string,
         close: () => root.$disconnect(),
       };
     },
+
+    'Prisma 8': (load, _family, url) => openPrisma8(load, { url }),
 
     async Knex(load, family, url) {
       const client = { postgres: 'pg', mysql: 'mysql2', sqlite: 'better-sqlite3' }[family];
@@ -177,4 +213,13 @@ export const LIBRARY_ENDINGS: Record<string, Record<string, (tx: any) => unknown
   MikroORM: { 'commit()': (tx) => tx.commit(), 'rollback()': (tx) => tx.rollback() },
   'postgres.js': { 'rollback()': (tx) => tx.rollback(), 'a template': (tx) => tx`ROLLBACK` },
   Prisma: { 'a template': (tx) => tx.$executeRaw`ROLLBACK` },
+  'Prisma 8': {
+    'a query': (tx) => tx.query(tx.raw.sql`ROLLBACK`.returnsRow({ id: 'pg/int4@1' }).build()),
+    'a savepoint': (tx) =>
+      tx.transaction((nested: any) => nested.execute(tx.raw.sql`ROLLBACK`.affectedCount().build())),
+    async 'a prepared statement'(tx) {
+      const statement = await tx.prepare({}, () => tx.raw.sql`ROLLBACK`.affectedCount().build());
+      await statement.execute(tx, {});
+    },
+  },
 };

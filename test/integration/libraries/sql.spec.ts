@@ -65,7 +65,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
 
   // The SQLite driver of Sequelize needs a compiler, or a download from outside the registry.
   const libraries = Object.entries(LIBRARIES).filter(([name]) =>
-    name === 'postgres.js' ? family === 'postgres' : name !== 'Sequelize' || family !== 'sqlite',
+    ['postgres.js', 'Prisma 8'].includes(name) ? family === 'postgres' : name !== 'Sequelize' || family !== 'sqlite',
   );
 
   describe.each(libraries)('with %s', (name, open) => {

@@ -12,6 +12,7 @@ const TYPES: readonly [db: string, tx: string][] = [
   ['typeorm.DataSource', 'typeorm.EntityManager'],
   ['typeorm.EntityManager', 'typeorm.EntityManager'],
   ['PrismaClient', "Omit<PrismaClient, '$connect'>"],
+  ['PostgresClient<Contract>', 'PostgresTransactionContext<Contract>'],
   ['Knex', 'Knex.Transaction'],
   ['NodePgDatabase', 'TransactionOfDrizzle<NodePgDatabase>'],
   ['MySql2Database', 'TransactionOfDrizzle<MySql2Database>'],
@@ -28,6 +29,8 @@ const TYPES: readonly [db: string, tx: string][] = [
 
 const PROGRAM = `
 import type * as mikro from '@mikro-orm/postgresql';
+import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
+import type { PostgresClient, PostgresTransactionContext } from '@prisma/orm-postgres/runtime';
 import type { LibSQLDatabase } from 'drizzle-orm/libsql';
 import type { MySql2Database } from 'drizzle-orm/mysql2';
 import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
@@ -46,11 +49,13 @@ interface PrismaClient {
   $transaction<P extends Promise<unknown>[]>(queries: [...P], options?: object): Promise<P>;
   $transaction<R>(work: (prisma: Omit<PrismaClient, '$connect'>) => Promise<R>, options?: object): Promise<R>;
 }
+const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, () => ({ models: {} }));
+type Contract = typeof contract;
 type TransactionOfDrizzle<Db extends { transaction: (work: any) => any }> = Parameters<Parameters<Db['transaction']>[0]>[0];
 type Same<A, B> = 0 extends 1 & A ? false : [A, B] extends [B, A] ? true : false;
 
-export const claim = (db: typeorm.DataSource, sql: postgres.TransactionSql, lock: Lock) =>
-  [db, db.manager, db.createQueryRunner(), sql].map((each) => claimFence(each, lock));
+export const claim = (db: typeorm.DataSource, sql: postgres.TransactionSql, tx: PostgresTransactionContext<Contract>, lock: Lock) =>
+  [db, db.manager, db.createQueryRunner(), sql, tx].map((each) => claimFence(each, lock));
 ${TYPES.map(
   ([db, tx], index) =>
     `export const call${index} = (db: ${db}, lock?: Lock): Promise<true> => fencedTransaction(db, lock, async (tx) => tx as unknown as Same<typeof tx, ${tx}>);`,

@@ -239,7 +239,7 @@ describe('A claim in a transaction', () => {
     const pair = [`${resource}:a`, `${resource}:b`] as const;
     for (let round = 0; round < 10; round++) {
       await Promise.all([first, second].map((client) => client.query('BEGIN')));
-      // Whoever gets the first of them gets all of them, and the other waits.
+      // The transaction that claims the first resource claims all, and the other one waits.
       const finish = async (client: PoolClient, names: readonly string[]): Promise<void> => {
         await claimFence(client, { resource: names, token: OLD });
         await client.query('COMMIT');

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import {
   claimFence,
   fencedFindOne,
@@ -55,6 +55,30 @@ describe('Guarded writes', () => {
       await expect(locks.withLock('a', { slots: 2 }, guard)).rejects.toThrow('parallel holders');
       await expect(locks.withLock('a', { mode: 'shared' }, guard)).rejects.toThrow('parallel holders');
     });
+  });
+
+  it.each(['close', 'end', 'destroy'])('refuse an unknown client, and do not call %s() on it', async (name) => {
+    const end = jest.fn();
+    const runtime = { query: end, [name]: end };
+    const client = { connect: async () => runtime, [name]: end };
+    await expect(fencedTransaction(client as never, fence, () => 1)).rejects.toThrow(/^Invalid pool.*`claimFence`/);
+    expect(end).not.toHaveBeenCalled();
+  });
+
+  it('give a connection back that cannot run a statement', async () => {
+    const release = jest.fn();
+    const pool = { connect: async () => ({ release }) };
+    await expect(fencedTransaction(pool as never, fence, () => 1)).rejects.toThrow('have no `query()`');
+    expect(release.mock.calls).toEqual([[]]);
+  });
+
+  it('take an adapter with the methods of pg, whatever else it has', async () => {
+    const [release, close] = [jest.fn(), jest.fn()];
+    const query = async () => ({ rows: [{ token: 7 }] });
+    const connect = async () => ({ query, release, close });
+    const adapter = { connect, query, execute: query, transaction: query, raw: query, close };
+    expect(await fencedTransaction(adapter, fence, () => 1)).toBe(1);
+    expect([release.mock.calls, close.mock.calls]).toEqual([[[false]], []]);
   });
 
   it.each(['', 'a"b', 'a`b', 'a?', '$1', 7])('refuse the schema %j', (schema) => {

@@ -2,7 +2,7 @@ import { deepStrictEqual, equal, match, rejects } from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { fencedTransaction } from '../../../../lib/fencing/index.js';
+import { claimFence, fencedTransaction } from '../../../../lib/fencing/index.js';
 import { eventually } from '../../../support/eventually.js';
 import { deferred } from '../../nest/deferred.js';
 import type { Database } from './databases.js';
@@ -102,6 +102,39 @@ const PRISMA_CHECKS: Record<string, Check> = {
       /call `set_config` at the start/,
     );
     equal(await balanceIn(database), 100);
+  },
+};
+
+const PRISMA_8_CHECKS: Record<string, Check> = {
+  async 'refuses a query of a model after a ROLLBACK of the work'({ root, query }, database) {
+    const call = guarded(root, 1, async (tx) => {
+      await query(tx, 'ROLLBACK').catch(() => undefined);
+      await rejects(
+        tx.orm.public.Account.where({ id: 1 }).updateFirst({ balance: 0 }),
+        /Only fencedTransaction may end/,
+      );
+      await rejects(tx.orm.public.Account.first(), /Only fencedTransaction may end/);
+      throw FAILURE;
+    });
+    await rejects(call, FAILURE);
+    equal(await balanceIn(database), 100);
+  },
+
+  async 'has the error of a model that the work has caught as its cause'({ root }) {
+    const duplicate = { id: 1, account_id: 1, price: 1, deleted: false };
+    const call = guarded(root, 1, (tx) => tx.orm.public.Item.create(duplicate).catch(() => undefined));
+    await rejects(call, ({ reason, cause }: any) => reason === 'rolled-back' && cause.sqlState === '23505');
+  },
+
+  async 'says what to give instead of an object that builds no statements'({ root }) {
+    const fence = { resource: 'a', token: 1 };
+    await rejects(fencedTransaction(root.runtime(), fence, String), /Give the client that `postgres\(\)`/);
+    const connection = await root.runtime().connection();
+    const transaction = await connection.transaction();
+    await rejects(claimFence(transaction, fence), /Give the `tx` that `db\.transaction\(\)`/);
+    await transaction.rollback();
+    await connection.release();
+    await root.transaction((tx: any) => claimFence(tx, fence));
   },
 };
 
@@ -356,5 +389,6 @@ const MIKRO_ORM_CHECKS: Record<string, Check<MikroOrmClient>> = {
 
 export function checksOf(library: string): Record<string, Check<any>> {
   if (library === 'Mongoose') return {};
-  return { ...SQL_CHECKS, ...(library === 'Prisma' && PRISMA_CHECKS), ...(library === 'MikroORM' && MIKRO_ORM_CHECKS) };
+  const ownChecks = { Prisma: PRISMA_CHECKS, 'Prisma 8': PRISMA_8_CHECKS, MikroORM: MIKRO_ORM_CHECKS }[library];
+  return { ...SQL_CHECKS, ...ownChecks };
 }

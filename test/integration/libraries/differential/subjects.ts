@@ -1,6 +1,7 @@
 import { mikroOrm } from './mikro-orm.js';
 import { mongoose } from './mongoose.js';
 import { prisma, sequelize, typeOrm } from './orms.js';
+import { prisma8 } from './prisma-8.js';
 import { driver, drizzle, knex, kysely, postgresJs } from './query-builders.js';
 import { SQL_PROGRAMS } from './sql-programs.js';
 import type { Program, Server, Subject } from './subject.js';
@@ -14,6 +15,7 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
   Mongoose: mongoose,
   'postgres.js': postgresJs,
   Prisma: prisma,
+  'Prisma 8': prisma8,
   Sequelize: sequelize,
   TypeORM: typeOrm,
 };
