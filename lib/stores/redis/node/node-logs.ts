@@ -16,7 +16,7 @@ const NAMES_PER_PAGE = 100;
 const MAX_DECODED_BYTES = 500_000;
 const FULL_WARNING =
   'Redis has no room for more scheduled jobs, and has dropped a part of their history. Lost or missed runs may be neither ' +
-  'reported nor caught up. One namespace holds about 2,000 jobs: give some applications another `namespace`, or let one job call a method with `oncePerTick` for each key.';
+  'reported nor caught up. One namespace holds about 2,000 jobs: give some applications another `namespace`, or let one job with a lock loop over the keys.';
 
 /*
  * Each part is a JSON object with the logs by name. A log is an array: the time at which it expires, in ms since 1970,
