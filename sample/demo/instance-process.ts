@@ -57,8 +57,7 @@ function lockOptions({
   failover,
 }: InstanceSettings): DistributedLockModuleOptions {
   if (breakLock) return { store: new BrokenStore(), defaults: LOCK_DEFAULTS };
-  // Longer than the default, because all servers and instances share one machine.
-  const redis = { nodes: redisNodes, nodeTimeout: '500ms', defaults: LOCK_DEFAULTS } as const;
+  const redis = { nodes: redisNodes, defaults: LOCK_DEFAULTS } as const;
   if (!failover) return redis;
   return {
     ...redis,

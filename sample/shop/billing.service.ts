@@ -15,9 +15,12 @@ export class BillingService {
     private readonly bank: BankService,
   ) {}
 
-  /** The schedule starts this job on every instance, and the lock lets one of them run it. `catchUp` repeats an interrupted run. */
+  /**
+   * The schedule starts this job on every instance, and the lock lets one of them run it. `catchUp` completes each
+   * month that was interrupted or missed.
+   */
   @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
-  @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: '3d' })
+  @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: { within: '90d', times: 'all' } })
   async bill(
     @ScheduledTime() month?: Date,
     @CurrentLock() lock?: Lock,

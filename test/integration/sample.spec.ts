@@ -3,6 +3,7 @@ import { chmod, mkdtemp, readdir, rm } from 'node:fs/promises';
 import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../support/eventually.js';
 import type { Exit, ManagedProcess } from '../support/managed-process.js';
 import { PostgresServer } from '../support/postgres-server.js';
@@ -12,6 +13,7 @@ import { IS_THOROUGH } from '../support/thorough.mjs';
 
 /** How long a test waits for a line of the demo. */
 const LIMIT_MS = 600_000;
+const PAUSE_MS = 4500;
 
 const CHECKS = [
   '12 buyers at once',
@@ -93,8 +95,14 @@ describe('the demo of the sample', () => {
     });
   }
 
-  it('starts servers and one process for each instance, moves locks to PostgreSQL and back, and leaves nothing behind', async () => {
-    const once = await run(['--redis', '--once']);
+  it('starts servers and one process for each instance, moves locks to PostgreSQL and back, bills through a pause, and leaves nothing behind', async () => {
+    const child = await start(['--redis', '--once']);
+    await child.waitForOutput(/Billing every [^]*Billed 3 accounts/, LIMIT_MS);
+    // The demo and its instances, which are in its process group, sleep through two scheduled times.
+    process.kill(-child.pid, 'SIGSTOP');
+    await sleep(PAUSE_MS);
+    process.kill(-child.pid, 'SIGCONT');
+    const once = await end(child);
 
     expectSuccess(once, [...CHECKS, ...OUTAGE_CHECKS]);
     expect(once.output).toMatch(/SIGSTOP to process \d+/);

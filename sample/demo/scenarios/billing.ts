@@ -1,17 +1,14 @@
 import { setTimeout } from 'node:timers/promises';
 import type { Check } from '../report.js';
 import { BILLING_INTERVAL_MS } from '../shop-application.js';
-import { post, type ScenarioContext } from './scenario.js';
+import { post, TIMEOUT_MS, waitUntil, type ScenarioContext } from './scenario.js';
 
 const ACCOUNTS = ['a', 'b', 'c'];
 const RUNS = 3;
-/** Clocks and timers are not exact. A charge this long before a tick belongs to it. */
-const EARLY_MS = 100;
-/** A tick counts if there is at least this much time for it. */
-const MARGIN_MS = 1_000;
 
 interface Charge {
-  readonly tick: number;
+  /** The scheduled time of its run, in ms since 1970. After a pause, the charge itself comes much later. */
+  readonly scheduledAt: number;
   readonly customer: string | undefined;
   readonly instance: string;
 }
@@ -20,43 +17,58 @@ interface Charge {
  * Every instance has the same scheduled job. Ends after a few runs, or when `interrupted` resolves if that is given.
  */
 export async function billing(
-  { instances, bank, report }: ScenarioContext,
+  { instances, bank, report, signal }: ScenarioContext,
   interrupted?: Promise<void>,
 ): Promise<readonly Check[]> {
   report.scenario(
     `Billing every ${BILLING_INTERVAL_MS / 1000} s${interrupted ? ', until Ctrl-C' : ''}`,
     "@Cron() and @WithLock('job:billing') on every instance: each time, one of them runs the job, and the others skip it.",
   );
+  const startedAt = Date.now();
   const charges: Charge[] = [];
-  bank.on('charge', ({ customer, instance }) => void charges.push({ tick: tickAt(Date.now()), customer, instance }));
+  bank.on('charge', ({ customer, instance, idempotencyKey = '' }) => {
+    const [, scheduledTime = ''] = idempotencyKey.split(' ');
+    charges.push({ scheduledAt: Date.parse(scheduledTime), customer, instance });
+  });
   await Promise.all(
     instances.map((instance) =>
       post(instance, '/demo/billing', { schedule: `*/${BILLING_INTERVAL_MS / 1000} * * * * *` }),
     ),
   );
 
-  const first = tickAt(Date.now() + MARGIN_MS) + 1;
-  await (interrupted ?? setTimeout((first + RUNS - 1) * BILLING_INTERVAL_MS + 1.2 * MARGIN_MS - Date.now()));
-  const last = tickAt(Date.now() - MARGIN_MS);
+  // After a pause, `catchUp` runs the missed times late. So a time fails only if it stays without charges for long.
+  const timeOfRun = (run: number): number => (charges[0]?.scheduledAt ?? startedAt) + run * BILLING_INTERVAL_MS;
+  const isCharged = (time: number): boolean => countCharges(time, charges).every((count) => count > 0);
+  if (!interrupted) {
+    for (let run = 0; run < RUNS; run++) await waitUntil(() => isCharged(timeOfRun(run)), signal);
+    // A second run of the last time would charge now.
+    await setTimeout(BILLING_INTERVAL_MS / 2, undefined, { signal });
+    return Array.from({ length: RUNS }, (_, run) => checkRun(timeOfRun(run), charges));
+  }
+
+  await interrupted;
   const checks: Check[] = [];
-  for (let tick = first; tick <= last; tick++) checks.push(checkTick(tick, charges));
-  if (!interrupted) return checks;
+  for (let time = timeOfRun(0); time <= Date.now(); time += BILLING_INTERVAL_MS) {
+    if (isCharged(time) || Date.now() - time > TIMEOUT_MS) checks.push(checkRun(time, charges));
+  }
   const failed = checks.filter(({ passed }) => !passed);
   const result = `${checks.length - failed.length} of ${checks.length}`;
   return [{ name: 'billed exactly once', result, passed: failed.length === 0 }, ...failed];
 }
 
-/** The number of the last tick of the schedule, counted since 1970. */
-function tickAt(time: number): number {
-  return Math.floor((time + EARLY_MS) / BILLING_INTERVAL_MS);
+/** Returns how often each account was charged for this scheduled time. */
+function countCharges(time: number, charges: readonly Charge[]): number[] {
+  return ACCOUNTS.map(
+    (account) => charges.filter(({ scheduledAt, customer }) => scheduledAt === time && customer === account).length,
+  );
 }
 
-function checkTick(tick: number, allCharges: readonly Charge[]): Check {
-  const charges = allCharges.filter((charge) => charge.tick === tick);
-  const counts = ACCOUNTS.map((account) => charges.filter(({ customer }) => customer === account).length);
-  const billedBy = [...new Set(charges.map(({ instance }) => instance))].join(', ');
+function checkRun(time: number, charges: readonly Charge[]): Check {
+  const counts = countCharges(time, charges);
+  const instances = charges.filter(({ scheduledAt }) => scheduledAt === time).map(({ instance }) => instance);
+  const billedBy = [...new Set(instances)].join(', ');
   return {
-    name: `billing at ${new Date(tick * BILLING_INTERVAL_MS).toISOString().slice(11, 19)}`,
+    name: `billing at ${new Date(time).toISOString().slice(11, 19)}`,
     result: billedBy ? `accounts charged ${counts.join(', ')} ×, by ${billedBy}` : 'no account charged',
     passed: counts.every((count) => count === 1),
   };

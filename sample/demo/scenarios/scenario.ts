@@ -47,7 +47,7 @@ export async function post(instance: Instance, path: string, body: object = {}):
 }
 
 const POLL_MS = 50;
-const TIMEOUT_MS = 20_000;
+export const TIMEOUT_MS = 20_000;
 
 /** Returns false if the condition is still not true after 20 s. Rejects when the signal aborts. */
 export async function waitUntil(condition: () => boolean, signal: AbortSignal): Promise<boolean> {
