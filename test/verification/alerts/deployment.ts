@@ -9,6 +9,8 @@ import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 
 import { FaultyStore, ManualRuntime, type StoreFault, type StoreMethod } from 'nestjs-fenced-lock/testing';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { QuarantineLog } from '../../../lib/stores/redis/node/quarantine-log.js';
+import { toDefaultSettings } from '../../../lib/locks/lock.options.js';
+import { toNodeTimes } from '../../../lib/stores/redis/open-redlock.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
 import { withMethods } from '../../support/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -121,7 +123,11 @@ export class Deployment {
       return promisedNode(name, async () => ({ status: 'quarantined', remainingMs: leftMs() }));
     });
     quarantineLog.endStartup();
-    const redlock = new RedlockStore(nodes, { nodeTimeoutMs: 1000, quarantineMs: 30_000, log }, systemRuntime);
+    const redlock = new RedlockStore(
+      nodes,
+      { ...toNodeTimes(nodes.length, toDefaultSettings({})), log },
+      systemRuntime,
+    );
     const current = (): RedlockStore | MemoryStore => (leftMs() > 0 ? redlock : this.memory);
     return withMethods(this.memory, {
       acquire: (...args) => current().acquire(...args),

@@ -11,7 +11,7 @@ export interface InstanceSettings {
   readonly name: string;
   /** The speed of its clocks. 1 is correct. */
   readonly clockRate: number;
-  readonly ttlMs: number;
+  readonly nodeTimeoutMs: number;
   readonly quarantineMs: number;
   /** The wall clock stands still, and all random numbers are equal. So every attempt proposes the same token. */
   readonly constantProposal: boolean;
@@ -25,6 +25,7 @@ class HeldLocks implements Lease {
   constructor(
     readonly owner: string,
     readonly keys: readonly string[],
+    readonly ttlMs: number,
     public deadline: Deadline,
   ) {}
 
@@ -51,7 +52,7 @@ export class Instance implements Sender {
   #pendingAttempts = 0;
 
   constructor(
-    private readonly settings: InstanceSettings,
+    settings: InstanceSettings,
     network: Network,
     random: Prng,
     private readonly nowMs: () => number,
@@ -59,14 +60,14 @@ export class Instance implements Sender {
     private readonly trace: Trace | undefined,
   ) {
     this.name = settings.name;
-    const { clockRate, constantProposal, ttlMs, quarantineMs } = settings;
+    const { clockRate, constantProposal, nodeTimeoutMs, quarantineMs } = settings;
     this.#clock = {
       monotonic: () => nowMs() * clockRate,
       wall: () => EPOCH_MS + (constantProposal ? 0 : nowMs() + this.skewMs),
     };
     this.#store = new RedlockStore(
       network.connect(this, clockRate),
-      { nodeTimeoutMs: ttlMs, quarantineMs, log: () => undefined },
+      { nodeTimeoutMs, quarantineMs, log: () => undefined },
       {
         clock: this.#clock,
         timers: { start: () => unsupported('a timer') },
@@ -83,18 +84,18 @@ export class Instance implements Sender {
     return this.#locks.filter(({ isValid, isRenewing }) => isValid && !isRenewing);
   }
 
-  acquire(keys: readonly string[]): void {
+  acquire(keys: readonly string[], ttlMs: number): void {
     const owner = `${this.name}/${++this.#attempts}`;
-    this.trace?.(`${owner} acquires ${keys.join(' and ')}`);
+    this.trace?.(`${owner} acquires ${keys.join(' and ')} for ${ttlMs} ms`);
     this.#pendingAttempts++;
-    void this.#attempt(keys, owner).finally(() => this.#pendingAttempts--);
+    void this.#attempt(keys, owner, ttlMs).finally(() => this.#pendingAttempts--);
   }
 
   async renew(locks: HeldLocks): Promise<void> {
     this.trace?.(`${locks.owner} renews`);
-    const deadline = this.#newDeadline();
+    const deadline = this.#newDeadline(locks.ttlMs);
     locks.isRenewing = true;
-    const renewed = await settle(locks.keys.map((key) => this.#store.renew(key, locks.owner, this.settings.ttlMs)));
+    const renewed = await settle(locks.keys.map((key) => this.#store.renew(key, locks.owner, locks.ttlMs)));
     locks.isRenewing = false;
     if (locks.isReleased || !this.alive) return;
     if (renewed.every((isRenewed) => isRenewed === true)) {
@@ -111,7 +112,7 @@ export class Instance implements Sender {
     if (!locks) return;
     this.trace?.(`${locks.owner} releases${keepForMs > 0 ? `, with ${keepForMs} ms of minHold left` : ''}`);
     locks.isReleased = true;
-    this.#sendRelease(locks.keys, locks.owner, keepForMs);
+    for (const key of locks.keys) void this.#release(key, locks.owner, keepForMs);
     this.#locks.splice(this.#locks.indexOf(locks), 1);
   }
 
@@ -120,32 +121,38 @@ export class Instance implements Sender {
     this.alive = false;
   }
 
-  async #attempt(keys: readonly string[], owner: string): Promise<void> {
+  async #attempt(keys: readonly string[], owner: string, ttlMs: number): Promise<void> {
     const startedAt = this.nowMs();
-    const deadline = this.#newDeadline();
-    const results = await settle(keys.map((key) => this.#store.acquire(key, owner, this.settings.ttlMs)));
+    const deadline = this.#newDeadline(ttlMs);
+    const results = await settle(keys.map((key) => this.#store.acquire(key, owner, ttlMs)));
     const tokens = results.map((result) => (result?.acquired ? result.fencingToken : undefined));
     const granted = keys.filter((_, index) => tokens[index] !== undefined);
     const token = Math.max(...tokens.map((each) => each ?? 0));
     const lower = keys.filter((_, index) => tokens[index] !== token);
     const allGranted = granted.length === keys.length;
     const raised = allGranted ? await settle(lower.map((key) => this.#store.raiseFence(key, owner, token))) : [];
-    if (!allGranted || raised.some((isRaised) => isRaised !== true)) return this.#sendRelease(granted, owner, 0);
+    if (!allGranted || raised.some((isRaised) => isRaised !== true)) {
+      for (const key of granted) void this.#release(key, owner, 0);
+      return;
+    }
     if (!this.alive) return;
     const grantedAt = this.nowMs();
     this.trace?.(`${owner} is granted ${keys.join(' and ')} with ${token}`);
     for (const key of keys) this.checker.addGrant({ key, token, startedAt, grantedAt });
-    const locks = new HeldLocks(owner, keys, deadline);
+    const locks = new HeldLocks(owner, keys, ttlMs, deadline);
     this.#locks.push(locks);
     this.checker.addLease(locks);
   }
 
-  #sendRelease(keys: readonly string[], owner: string, keepForMs: number): void {
-    for (const key of keys) void this.#store.release(key, owner, keepForMs).catch(() => undefined);
+  /** A confirmed `minHold` keeps other callers out like a lease. */
+  async #release(key: string, owner: string, keepForMs: number): Promise<void> {
+    const deadline = this.#newDeadline(keepForMs);
+    const isConfirmed = await this.#store.release(key, owner, keepForMs).catch(() => false);
+    if (isConfirmed) this.checker.addLease(new HeldLocks(`the minHold of ${owner}`, [key], keepForMs, deadline));
   }
 
-  #newDeadline(): Deadline {
-    return new Deadline(this.#clock, now(this.#clock), validityMs(this.settings.ttlMs));
+  #newDeadline(ttlMs: number): Deadline {
+    return new Deadline(this.#clock, now(this.#clock), validityMs(ttlMs));
   }
 }
 

@@ -148,6 +148,19 @@ export class ModelNode {
     this.#markedAt = undefined;
   }
 
+  /** Returns a function with the effect of a restart from a snapshot of this moment. Only for exclusive locks and marks. */
+  snapshot(): () => void {
+    const [locks, fences, marks] = [[...this.locks], [...this.fences], [...this.#marks]];
+    const markedAt = this.#markedAt;
+    return () => {
+      this.forgetAll();
+      for (const [key, entry] of locks) this.locks.set(key, entry);
+      for (const [key, entry] of fences) this.fences.set(key, entry);
+      for (const [key, entry] of marks) this.#marks.set(key, entry);
+      this.#markedAt = markedAt;
+    };
+  }
+
   /** Ends the quarantine, as if the node had been running for a long time. */
   endQuarantine(): void {
     this.#markedAt = this.clock() - this.settings.quarantineMs;

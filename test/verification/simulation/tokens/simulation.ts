@@ -6,12 +6,11 @@ import { EPOCH_MS } from '../timeline.js';
 import { Instance } from './instance.js';
 import { ModelNode } from './model-node.js';
 import { Network } from './network.js';
-import { type Conditions, guaranteesUnder } from './scenarios.js';
+import { type Conditions, guaranteesUnder, type Times, timesOf, TTL_MS } from './scenarios.js';
 
 const STEPS = 400;
 const INSTANCES = 4;
 const KEYS = ['a', 'b', 'c'];
-const TTL_MS = 100;
 /** Longer than a run. */
 const RETENTION_MS = 86_400_000;
 /** The highest error of a clock's speed, in both directions. So two clocks differ by the 1 % that leases allow for. */
@@ -25,6 +24,8 @@ class Simulation {
   readonly checker: InvariantChecker;
   readonly #random: Prng;
   readonly #nodes: ModelNode[];
+  readonly #snapshots = new Map<ModelNode, () => void>();
+  readonly #times: Times;
   readonly #network: Network;
   readonly #instances: Instance[];
   readonly #keys: readonly string[];
@@ -40,12 +41,15 @@ class Simulation {
     private readonly trace: Trace | undefined,
   ) {
     const random = (this.#random = new Prng(seed));
-    const { dataLoss, expiry, repeatedRequests = false, Node = ModelNode } = conditions;
+    const { dataLoss, oldData, expiry, repeatedRequests = false, Node = ModelNode } = conditions;
     this.checker = new InvariantChecker(guaranteesUnder(conditions));
     // Runs differ in their number of faults, because some bugs only show with few faults and others only with many.
     const upTo = (max: number): number => max * random.fraction() ** 2;
     this.#keys = KEYS.slice(0, repeatedRequests ? 1 : random.pick([1, 1, 2, 3]));
     this.#maxStepMs = random.pick([0.2, 1, 3]);
+    // Many messages take longer than the default timeout here. So half of the runs raise it, to get more grants.
+    const times = timesOf(conditions);
+    this.#times = { ...times, nodeTimeoutMs: random.pick([times.nodeTimeoutMs, TTL_MS]) };
     this.#constantProposal = conditions.skewMs === 'unbounded' && random.chance(0.5);
     this.#pickEvent = random.weightedPicker({
       deliver: 60,
@@ -60,11 +64,13 @@ class Simulation {
       setClock: upTo(4),
       restart: dataLoss ? 0.3 + upTo(3) : 0,
       restartAll: dataLoss ? upTo(1) : 0,
+      saveSnapshot: oldData ? 2 : 0,
       expireFence: dataLoss ? upTo(2) : 0,
     });
-    const settings = { retentionMs: conditions.retentionMs ?? RETENTION_MS, quarantineMs: this.#quarantineMs };
+    const settings = { retentionMs: conditions.retentionMs ?? RETENTION_MS, quarantineMs: times.quarantineMs };
     this.#nodes = Array.from({ length: conditions.nodes }, () => new Node(settings, this.#nodeClock()));
     for (const node of this.#nodes) node.endQuarantine();
+    if (oldData) for (const node of this.#nodes) this.#snapshots.set(node, node.snapshot());
     const faults = {
       lossRate: repeatedRequests ? 0 : upTo(0.2),
       duplicationRate: repeatedRequests ? random.between(0.5, 0.9) : upTo(0.5),
@@ -75,7 +81,9 @@ class Simulation {
   }
 
   async run(): Promise<void> {
-    for (let step = 0; step < STEPS; step++) {
+    // Long locks and quarantines keep the keys taken for many steps.
+    const steps = this.#times.longTtlMs > TTL_MS ? 3 * STEPS : STEPS;
+    for (let step = 0; step < steps; step++) {
       this.#nowMs += this.#random.between(0.01, this.#maxStepMs);
       if (this.conditions.expiry === 'timed') this.#network.timeOutDue();
       this.#runEvent();
@@ -87,16 +95,17 @@ class Simulation {
     const random = this.#random;
     const instance = random.pick(this.#instances);
     const node = random.pick(this.#nodes);
+    const { longTtlMs, minHoldMs } = this.#times;
     switch (this.#pickEvent()) {
       case 'deliver':
         for (let left = 1 + random.below(this.#nodes.length); left > 0 && this.#network.hasMessages; left--)
           this.#network.deliver();
         return;
       case 'acquire':
-        if (instance.isIdle) instance.acquire(this.#randomKeys());
+        if (instance.isIdle) instance.acquire(this.#randomKeys(), random.pick([TTL_MS, longTtlMs]));
         return;
       case 'release':
-        return instance.release(random.chance(0.2) ? random.below(TTL_MS) : 0);
+        return instance.release(random.chance(0.2) ? random.below(minHoldMs) : 0);
       case 'renew':
         if (instance.renewableLocks.length > 0) void instance.renew(random.pick(instance.renewableLocks));
         return;
@@ -111,7 +120,7 @@ class Simulation {
       case 'expireLock':
         return this.#expireLock(node, random.pick(this.#keys));
       case 'pause':
-        this.#nowMs += random.between(0, TTL_MS);
+        this.#nowMs += random.between(0, random.pick([TTL_MS, longTtlMs]));
         return;
       case 'setClock':
         instance.skewMs = this.#randomSkewMs();
@@ -120,6 +129,9 @@ class Simulation {
         return this.#restart(node);
       case 'restartAll':
         return this.#nodes.forEach((each) => this.#restart(each));
+      case 'saveSnapshot':
+        this.#snapshots.set(node, node.snapshot());
+        return;
       case 'expireFence':
         return node.expireFence(random.pick(this.#keys));
     }
@@ -138,8 +150,10 @@ class Simulation {
 
   #restart(node: ModelNode): void {
     const index = this.#nodes.indexOf(node);
-    this.trace?.(`n${index} restarts without data`);
-    node.forgetAll();
+    const restore = this.#snapshots.get(node);
+    this.trace?.(`n${index} restarts ${restore ? 'with old data' : 'without data'}`);
+    if (restore) restore();
+    else node.forgetAll();
     // Mutual exclusion relies on a restart that closes the connections. Tokens don't, so there the harsher condition applies: requests survive the restart.
     if (this.conditions.expiry === 'timed') this.#network.disconnect(index);
   }
@@ -148,17 +162,13 @@ class Simulation {
     const settings = {
       name: `p${++this.#started}`,
       clockRate: this.#randomClockRate(),
-      ttlMs: TTL_MS,
-      quarantineMs: this.#quarantineMs,
+      nodeTimeoutMs: this.#times.nodeTimeoutMs,
+      quarantineMs: this.#times.quarantineMs,
       constantProposal: this.#constantProposal,
     };
     const instance = new Instance(settings, this.#network, this.#random, () => this.#nowMs, this.checker, this.trace);
     instance.skewMs = this.#randomSkewMs();
     return instance;
-  }
-
-  get #quarantineMs(): number {
-    return this.conditions.quarantine ? TTL_MS : 0;
   }
 
   /** The clock of a node can be as wrong as the clocks of the instances, but nobody sets it during a run. */
