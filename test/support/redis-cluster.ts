@@ -39,7 +39,14 @@ export class RedisCluster {
       await Promise.all(admins.map((admin, index) => admin.call('CLUSTER', 'SET-CONFIG-EPOCH', String(index + 1))));
       for (const [index, admin] of admins.entries()) {
         const [first, next] = [index, index + 1].map((place) => Math.floor((place * SLOTS) / primaries));
-        if (index < primaries) await admin.call('CLUSTER', 'ADDSLOTSRANGE', String(first), String(next! - 1));
+        if (index < primaries) {
+          // Redis 6.2 has no ADDSLOTSRANGE.
+          await admin.call(
+            'CLUSTER',
+            'ADDSLOTS',
+            ...Array.from({ length: next! - first! }, (_, slot) => first! + slot),
+          );
+        }
         if (index > 0) await admin.call('CLUSTER', 'MEET', '127.0.0.1', String(servers[0]!.port));
       }
       await Promise.all(admins.map((admin) => waitForNodes(admin, count)));

@@ -5,6 +5,7 @@ import { findRedisServer } from '../../scripts/find-servers.mjs';
 import { freePort } from './free-port.js';
 import { LEAST_RULES, LOCKS_USER, LOGIN } from './least-user.js';
 import { ManagedProcess, removeFolder } from './managed-process.js';
+import { on } from './on-redis.js';
 import { ServerProcess } from './server-process.js';
 
 export interface RedisServerOptions {
@@ -43,6 +44,11 @@ export async function startRedisNodes(count: number, options: RedisServerOptions
   return Promise.all(Array.from({ length: count }, () => RedisServer.start(options)));
 }
 
+/** Makes new servers look as if they had been in use for a long time, so that a test can keep the default `quarantine`. */
+export async function endQuarantine(servers: readonly RedisServer[]): Promise<void> {
+  await Promise.all(servers.map((server) => on(server, (redis) => redis.set('lock:marker', '1'))));
+}
+
 /** Accepts undefined, because `beforeAll` may have failed before the server started. */
 export async function stopAll(...servers: (RedisServer | undefined | (RedisServer | undefined)[])[]): Promise<void> {
   await Promise.all(servers.flat().map(async (server) => server?.stop()));
@@ -60,8 +66,20 @@ async function launch(
   const process = await ManagedProcess.start(
     binary,
     [
-      ...['--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', ''],
-      ...['--appendonly', ...persistence, '--daemonize', 'no', ...USER, ...args],
+      '--port',
+      String(port),
+      '--bind',
+      '127.0.0.1',
+      '--dir',
+      folder,
+      '--save',
+      '',
+      '--appendonly',
+      ...persistence,
+      '--daemonize',
+      'no',
+      ...USER,
+      ...args,
     ],
     { ownFolder: folder, cwd: folder },
   );

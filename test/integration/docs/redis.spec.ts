@@ -1,14 +1,14 @@
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
-import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
+import { LockManager } from 'nestjs-fenced-lock';
 import { LEAST_RULES } from '../../support/least-user.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { on } from '../../support/on-redis.js';
 import { RedisReplicas } from '../../support/redis-replicas.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
-import { RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
+import { endQuarantine, RedisServer, startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
@@ -56,14 +56,9 @@ describe('docs/redis.md', () => {
     const servers = await startRedisNodes(3);
     afterwards(() => stopAll(servers));
     process.env['REDIS_URLS'] = servers.map(({ url }) => url).join(',');
-    // A busy machine needs longer than the default timeout for nearby nodes.
-    const forRoot = DistributedLockModule.forRoot.bind(DistributedLockModule);
-    jest
-      .spyOn(DistributedLockModule, 'forRoot')
-      .mockImplementationOnce((options) => forRoot({ ...options, nodeTimeout: '2s' }));
     const { locksModule } = await snippets.claim('REDIS_URLS').load<{ locksModule: DynamicModule }>();
     await expect(expectLocking(locksModule)).rejects.toThrow(/quarantine/);
-    await Promise.all(servers.map((server) => on(server, (redis) => redis.set('lock:marker', '1'))));
+    await endQuarantine(servers);
     await servers[0]!.kill();
     await expectLocking(locksModule);
   });
