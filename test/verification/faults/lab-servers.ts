@@ -3,7 +3,7 @@ import pg from 'pg';
 import { sqlNames } from '../../../lib/stores/postgres/sql/schema.js';
 import { ADVISORY_ID, IS_ADVISORY } from '../../support/advisory-locks.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { endQuarantine, startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { on } from '../../support/on-redis.js';
 import { CLUSTERS, type Cluster, type ClusterName } from './lab/clusters.js';
@@ -74,10 +74,8 @@ export class LabServers {
       [...new Set([...this.redis, ...others])].map(async (server) => {
         server.thaw();
         if (!server.running) await server.restart();
-        await on(server, async (redis) => {
-          await redis.flushall();
-          await redis.set('lock:marker', '1');
-        });
+        await on(server, (redis) => redis.flushall());
+        await endQuarantine([server]);
       }),
     );
     await this.admin.query('DROP TABLE IF EXISTS distributed_lock_failover, distributed_lock_instance');

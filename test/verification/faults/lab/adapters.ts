@@ -36,6 +36,7 @@ export interface Adapter {
   readonly detectedBy?: string;
 }
 
+/** Much shorter than the default, so that a lock expires during a fault of a few seconds. */
 export const TTL_MS = 2000;
 const peer = { role: 'peer', backend: 'redis', nodes: 3, quarantineMs: 0, lockedAfterKillMs: TTL_MS } as const;
 const ours = { role: 'ours', renewsAfterMs: TTL_MS / 3, quarantineMs: TTL_MS, lockedAfterKillMs: TTL_MS } as const;

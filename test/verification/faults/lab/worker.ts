@@ -113,8 +113,9 @@ async function leftovers(): Promise<Leftovers> {
   }
 }
 
+/** Returns the code that has started a timer, without the frames of Node and of the runtime, which all timers have. */
 function ownFrames(stack: string): string {
-  const lines = stack.split('\n').filter((line) => !line.includes('node:'));
+  const lines = stack.split('\n').filter((line) => !/node:|\/common\/runtime\./.test(line));
   return lines.slice(0, 2).join('\n');
 }
 
