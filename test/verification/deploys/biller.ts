@@ -10,11 +10,10 @@ const [file, ...urls] = process.argv.slice(2) as [string, string];
 const { default: createJob } = await import(file);
 process.send!('loaded');
 const [schedules] = (await once(process, 'message')) as [string[]];
-const store = urls[0].startsWith('postgres')
-  ? { store: postgres(urls[0]) }
-  : { nodes: urls, quarantine: 0, nodeTimeout: '1s' };
+const store = urls[0].startsWith('postgres') ? { store: postgres(urls[0]) } : { nodes: urls };
 const imports = [
   ScheduleModule.forRoot(),
+  // Shorter than the defaults, because the test waits for each killed or stopped instance.
   DistributedLockModule.forRoot({ ...store, defaults: { ttl: 4 }, shutdownTimeout: 1 }),
 ];
 const app = await NestFactory.createApplicationContext(

@@ -7,7 +7,7 @@ import { Snippets } from '../../integration/docs/snippets.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll } from '../../support/redis-server.js';
+import { endQuarantine, startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { openStore } from '../../stores/fixtures/open-store.js';
 import { Prng } from '../simulation/prng.js';
@@ -39,6 +39,7 @@ it.each(allIfThorough(STORES))(
   async (_, nodeCount) => {
     const snippets = new Snippets('docs/billing.md');
     const [redis, postgres] = await Promise.all([startRedisNodes(nodeCount), PostgresServer.start(), snippets.write()]);
+    await endQuarantine(redis);
     const nodes = redis.map(({ url }) => url);
     const operator = new LockManager(await openStore(nodeCount > 0 ? { nodes } : { postgres: postgres.url }));
     const pool = new pg.Pool({ connectionString: postgres.url });

@@ -19,6 +19,7 @@ const broker = {
   imports: [
     DistributedLockModule.forRoot({
       ...(store.startsWith('postgres:') ? { store: postgres(store) } : { nodes: [store] }),
+      // Shorter than the default, because the test waits for the lock of a killed leader.
       defaults: { ttl: '5s' },
     }),
   ],

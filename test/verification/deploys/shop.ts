@@ -91,7 +91,8 @@ class Webhooks {
     EventEmitterModule.forRoot(),
     BullModule.forRoot({ connection }),
     BullModule.registerQueue({ name: 'orders' }),
-    DistributedLockModule.forRoot({ nodes: [connection], nodeTimeout: '9s', shutdownTimeout: '1m' }),
+    // The test expects that no work is aborted, however busy the machine is.
+    DistributedLockModule.forRoot({ nodes: [connection], shutdownTimeout: '1m' }),
   ],
   controllers: [Webhooks],
   providers: [Ledger, Billing, Orders],

@@ -41,7 +41,7 @@ export interface StoreSetup<Servers extends readonly Server[] = readonly Server[
 }
 
 const openRedis = (port: number): ReturnType<typeof connectRedis> =>
-  connectRedis({ nodes: [`redis://127.0.0.1:${port}`], nodeTimeout: '1s', quarantine: 0, ...context });
+  connectRedis({ nodes: [`redis://127.0.0.1:${port}`], ...context });
 const postgresUrl = (port: number): string => `postgres://app@127.0.0.1:${port}/postgres`;
 
 async function query({ url }: PostgresServer, ...statements: string[]): Promise<void> {

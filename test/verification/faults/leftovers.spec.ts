@@ -68,6 +68,7 @@ describe('A refused attempt', () => {
 
   it('leaves no lock if the grants arrive too late', async () => {
     const proxies = await lab.proxy(...servers);
+    // Far below the delay, so that all grants are late.
     const manager = await lab.createManager({ nodes: urls(proxies), nodeTimeout: '100ms' });
     for (const proxy of proxies) proxy.delay(1000);
     const key = lab.key();
@@ -83,7 +84,7 @@ describe('A late grant', () => {
   it('of an attempt that no longer waits for the node is released there', async () => {
     const [a, b, c] = servers;
     const [proxy] = await lab.proxy(c);
-    const manager = await lab.createManager({ nodes: [a.url, b.url, ...urls([proxy!])], nodeTimeout: '200ms' });
+    const manager = await lab.createManager({ nodes: [a.url, b.url, ...urls([proxy!])] });
     const key = lab.key();
     await Promise.all([occupy(a, key), occupy(b, key)]);
     proxy!.blackhole({ lane: 'requests' });
@@ -114,7 +115,7 @@ describe('A request that is lost with its connection', () => {
   it('is not repeated by connections of the module', async () => {
     const [server] = servers;
     const [proxy] = (await lab.proxy(server)) as [TcpProxy];
-    const manager = await lab.createManager({ nodes: urls([proxy]), nodeTimeout: '300ms' });
+    const manager = await lab.createManager({ nodes: urls([proxy]) });
     const key = lab.key();
     await loseAttempt(proxy, async () => manager.acquire(key, { ttl: '10m' }), key);
     await eventually(async () => void (await (await manager.acquire(lab.key())).release()));
@@ -126,6 +127,7 @@ describe('A request that is lost with its connection', () => {
     const [proxy] = (await lab.proxy(server)) as [TcpProxy];
     const client = lab.closeAfterTest(new Redis(proxy.port, '127.0.0.1', { retryStrategy: () => 20 }));
     client.on('error', () => undefined);
+    // The attempt must fail before the client gives up its request, which it does after 20 tries.
     const manager = await lab.createManager({ nodes: [client], nodeTimeout: '300ms' });
     const key = lab.key();
     await loseAttempt(proxy, async () => manager.acquire(key, { ttl: '10m' }), key);
@@ -270,6 +272,7 @@ describe('A release', () => {
   it('is not undone by the late reply of a node that lacked the lock during a renewal', async () => {
     const [a, b, c] = servers;
     const [proxy] = (await lab.proxy(c)) as [TcpProxy];
+    // The renewal must still wait for the third node when its reply arrives.
     const manager = await lab.createManager({ nodes: [a.url, b.url, ...urls([proxy])], nodeTimeout: '10s' });
     const key = lab.key();
     const lock = await manager.acquire(key, { ttl: '10m' });

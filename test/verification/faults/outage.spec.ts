@@ -8,7 +8,7 @@ import type { TcpProxy } from '../../support/tcp-proxy.js';
 import { on } from '../../support/on-redis.js';
 import { setUpRedisNodes, lockName, owners, urls, RequestRecorder } from '../../support/redis-fixture.js';
 
-/** Long enough for the healthy nodes on a busy machine. */
+/** Shorter than the default, because each test waits for it, but long enough for the healthy nodes on a busy machine. */
 const NODE_TIMEOUT_MS = 500;
 /** No lock expires during a test. */
 const TTL = '10m';

@@ -68,6 +68,7 @@ const KEYS = ['a', 'b'];
 /** A history with fewer grants proves little. A busy machine needs more time for them. */
 const MIN_GRANTS = 40;
 const MIN_FAULTS = 3;
+/** Much shorter than the default, so that locks expire during the pauses. */
 const TTL_MS = 600;
 /** Keys can stay locked for a while: for a waiting attempt, until the next heartbeat of a session, or on a busy machine. */
 const MAX_RELEASE_DELAY_MS = 3000;
