@@ -106,10 +106,11 @@ async function libraryTimers(): Promise<string[]> {
 async function leftovers(): Promise<Leftovers> {
   const limitMs = settings.isPatient ? PATIENCE_MS / 2 : MAX_REQUEST_MS;
   for (const start = machineTime(); ; await sleep(20)) {
+    // Read first, because formatting the stack traces can take longer than the limit on a busy machine.
+    const isOverdue = machineTime() - start > limitMs;
     const left = await libraryTimers();
-    if (left.length <= idleTimers.length || machineTime() - start > limitMs) {
-      return { timers: left.length <= idleTimers.length ? [] : left };
-    }
+    if (left.length <= idleTimers.length) return { timers: [] };
+    if (isOverdue) return { timers: left };
   }
 }
 
