@@ -1,0 +1,213 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import type { JobSchedule } from '../../../../lib/jobs/job.js';
+import { findAbandonedRun, type IncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
+import { hasEarlierWork, planJob } from '../../../../lib/jobs/planning/job-planner.js';
+import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/abandoned-run.js';
+import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
+import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
+import { newEntry, nextExecution, reached, started } from '../../../../lib/jobs/record/job-transitions.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import { findLeftTime } from '../../../../lib/jobs/record/replaced-schedules.js';
+import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
+import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
+
+const SINCE = schedule().since;
+const NOW = T + HOUR;
+const WINDOW_MS = 1000 * DAY;
+const ALL = { catchUpMs: WINDOW_MS, catchUpAttempts: 3, catchesUpAll: true };
+const RULES = { attempts: 3, isForAllTimes: true, retriesError: undefined };
+const OWN = { job: { ...JOB, catchUpMs: WINDOW_MS, catchUpRules: RULES }, schedule: DAILY };
+
+const on = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
+  entry(state, { time: T + day * DAY, backlog: SINCE, catchUpUntil: T + day * DAY + WINDOW_MS, ...changes });
+const withTimes = (times: TimeEntry[], changes = {}) =>
+  record({ schedules: [schedule({ nextAt: T + DAY, ...ALL, ...changes })], times });
+const LEFT_OUT = { catchUpUntil: undefined };
+const dayOf = (time: number) => (time - T) / DAY;
+/** A time that is left out is in brackets. */
+const list = (job: JobRecord | undefined) =>
+  job?.times.map(({ time, catchUpUntil }) => (catchUpUntil ? `${dayOf(time)}` : `(${dayOf(time)})`)).join(' ');
+
+describe('The start of a backlog', () => {
+  /** Four days in each week, with gaps of 1, 1, 2 and 3 days. */
+  const irregular = (time: number): number => {
+    const next = DAILY.timeAfter(time);
+    return [0, 1, 2, 4].includes(((dayOf(next) % 7) + 7) % 7) ? next : irregular(next);
+  };
+
+  it.each([
+    ['one time', DAILY.timeAfter, 0, [0, 0]],
+    ['100 times', DAILY.timeAfter, -99, [-99, -99]],
+    ['101 times', DAILY.timeAfter, -100, [-99, -100]],
+    ['many times of an irregular schedule', irregular, -700, [-174, -175]],
+  ])('with %s', (_, timeAfter, firstDay, expected) => {
+    const { start, before } = findBacklogStart(timeAfter, T + firstDay * DAY, T);
+    expect([start, before].map(dayOf)).toEqual(expected);
+  });
+});
+
+describe('A backlog', () => {
+  it.each<[string, TimeEntry[], string | undefined]>([
+    ['gets its next time when the first one has started', [on(-3, 'running'), on(0, 'missed')], '-3 -2 0'],
+    ['or is left out', [on(-3, 'missed', LEFT_OUT), on(0, 'missed')], '(-3) -2 0'],
+    ['not while the first one waits', [on(-3, 'missed'), on(0, 'missed')], undefined],
+    ['nor before a time that has run', [on(-3, 'running'), on(0, 'running')], undefined],
+    ['nor between successive times', [on(-1, 'running'), on(0, 'missed')], undefined],
+    ['nor across a pause', [on(-3, 'running', { backlog: 1 }), on(0, 'missed')], undefined],
+    ['nor after a call', [on(-3, 'lost', { isCall: true }), on(0, 'missed')], undefined],
+    ['leaves out a time at the end of its window', [on(0, 'missed', { catchUpUntil: NOW })], '(0)'],
+    ['but not before', [on(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
+    ['and no time of another job', [on(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
+  ])('%s', (_, times, expected) => {
+    expect(list(advanceBacklog(withTimes(times), DAILY, NOW))).toBe(expected);
+  });
+
+  it('gets no time from a visitor with another schedule', () => {
+    expect(advanceBacklog(withTimes([on(-1, 'done'), on(0, 'missed')]), EAST, NOW)).toBeUndefined();
+  });
+
+  it('continues past a time that a visitor has added', () => {
+    const visitors = on(-1.5, 'missed', { schedule: scheduleIdOf(EAST), backlog: 1 });
+    const next = advanceBacklog(withTimes([on(-2, 'done'), visitors, on(0, 'missed')]), DAILY, NOW);
+    expect(next?.times.map(({ time }) => (time - T) / DAY)).toEqual([-2, -1.5, -1, 0]);
+  });
+
+  it.each([
+    ['one time', 0, WINDOW_MS, '0'],
+    ['a few times', -5, WINDOW_MS, '-5 0'],
+    ['too many times', -200, WINDOW_MS, '(-200) (-100) -99 0'],
+    ['times outside of the window', -90, 3 * DAY, '(-90) (-3) -2 0'],
+  ])('after a downtime with %s', (_, firstDay, catchUpMs, expected) => {
+    const stored = withTimes([], { nextAt: T + firstDay * DAY, catchUpMs });
+    expect(list(reached(stored, OWN, NOW, NOW))).toBe(expected);
+  });
+
+  it('begins after a run that has not moved the next time on', () => {
+    const stored = withTimes([on(-3, 'done', { backlog: undefined })], { nextAt: T - 5 * DAY });
+    expect(list(reached(stored, OWN, NOW, NOW))).toBe('-3 -2 0');
+  });
+
+  it.each<[string, TimeEntry[], string]>([
+    ['waiting times', [on(-2, 'missed'), on(-1, 'missed'), on(0, 'missed')], '-2 0'],
+    ['its limit', [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')], '(-2) -1 0'],
+    ['a pause', [on(-2, 'missed', { backlog: 1 }), on(-1, 'missed'), on(0, 'missed')], '-2 -1 0'],
+    [
+      "times without `times: 'all'`",
+      [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')].map((each) => ({ ...each, backlog: undefined })),
+      '(-2) 0',
+    ],
+  ])('keeps only the entries at the ends of %s', (_, times, expected) => {
+    expect(list(merge(withTimes(times), [], NOW))).toBe(expected);
+  });
+
+  it('has the time at which its schedule was registered, also in each execution', () => {
+    const execution = { time: T, token: 20, key: 'billing', holder: 'a' };
+    const unregistered = record({ schedules: [] });
+    expect([withTimes([]), unregistered].map((job) => newEntry(job, OWN, T, NOW).backlog)).toEqual([SINCE, NOW]);
+    const lasts = [on(0, 'lost', { backlog: 1 }), on(0, 'lost', { backlog: undefined })];
+    expect(lasts.map((last) => nextExecution(withTimes([last]), OWN, execution, NOW).backlog)).toEqual([1, SINCE]);
+    expect(started(unregistered, OWN, on(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
+  });
+});
+
+describe('The backlog of a previous schedule', () => {
+  const previous = (changes = {}) => schedule({ ...ALL, lastRun: T - DAY, ...changes });
+  const changed = (changes = {}) => schedule({ zone: 'East', since: NOW, ...changes });
+  const PAUSE = { at: T - 1, by: 'ops', since: T - 1 };
+
+  it.each<[string, Partial<JobRecord>, number | undefined]>([
+    ['begins at its next time', { schedules: [changed(), previous()] }, T],
+    ['or at a waiting one', { schedules: [changed(), previous({ nextAt: T + DAY })], times: [on(0, 'missed')] }, T],
+    ['but not at a run', { schedules: [changed(), previous()], times: [on(-1, 'done')] }, T],
+    [
+      'nor at a time of another schedule',
+      { schedules: [changed(), previous()], times: [on(-1, 'missed', { schedule: scheduleIdOf(EAST) })] },
+      T,
+    ],
+    ['has a time whose start was late at the change', { schedules: [changed({ since: T + 3000 }), previous()] }, T],
+    ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
+    ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
+    ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
+    ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],
+    ['nor a run', { schedules: [changed(), previous({ lastRun: undefined })] }, T],
+    [
+      'is not that of a canary',
+      { schedules: [previous({ lastRun: undefined }), changed({ since: 1, returnedAt: NOW })] },
+      undefined,
+    ],
+    ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
+  ])('%s', (_, changes, time) => {
+    expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
+  });
+});
+
+describe('The turn in a backlog', () => {
+  const NO_BACKLOG = { backlog: undefined };
+
+  it.each<[string, JobRecord, number | undefined, boolean]>([
+    ['the oldest time', withTimes([on(-1, 'missed'), on(0, 'missed')]), -1, true],
+    ['the only time', withTimes([on(0, 'missed')]), 0, false],
+    ['the time after a completed one', withTimes([on(-1, 'done'), on(0, 'missed')]), 0, false],
+    ['none while an earlier one runs', withTimes([on(-1, 'running'), on(0, 'missed')]), undefined, true],
+    ['also while a later one runs', withTimes([on(-1, 'lost'), on(0, 'running')]), -1, true],
+    ['also while one of its calls runs', withTimes([on(0, 'lost'), on(0, 'running', { isCall: true })]), 0, false],
+    ['none if all are done', withTimes([on(0, 'done')]), undefined, false],
+    ['the latest time, if the option is new', withTimes([on(-1, 'lost', NO_BACKLOG), on(0, 'missed')]), 0, false],
+    ['or removed', withTimes([on(-1, 'lost'), on(0, 'missed')], { catchesUpAll: undefined }), 0, false],
+    ['none after the next time, without the option', withTimes([on(-1, 'lost', NO_BACKLOG)]), undefined, false],
+  ])('%s', (_, job, day, isEarlier) => {
+    const { start } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
+    expect([start && dayOf(start.time), hasEarlierWork(job, T, NOW)]).toEqual([day, isEarlier]);
+  });
+});
+
+describe('A run that a backlog has given up', () => {
+  const run = (day: number, result: IncompleteRun['result'], attempts = 1) => ({
+    scheduledAt: new Date(T + day * DAY),
+    result,
+    attempts,
+  });
+
+  it.each<[string, JobRecord, TimeEntry[], JobSchedule, IncompleteRun | undefined]>([
+    [
+      'is the last one that has started',
+      withTimes([]),
+      [on(-3, 'lost'), on(-2, 'failed'), on(-1, 'missed')],
+      DAILY,
+      run(-2, 'failed'),
+    ],
+    ['can be lost', withTimes([]), [on(-1, 'lost', { executions: 3 })], DAILY, run(-1, 'lost', 3)],
+    ['is no missed time', withTimes([]), [on(-1, 'missed')], DAILY, undefined],
+    ["needs `times: 'all'`", record(), [on(-1, 'lost')], DAILY, undefined],
+    ['is not kept for a frequent job', withTimes([]), [on(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
+  ])('%s', (_, job, earlier, own, expected) => {
+    const next = withAbandonedRun(job, earlier, own, NOW);
+    expect(findAbandonedRun(next)).toEqual(expected && { ...expected, resolveOnly: true });
+    expect(findAbandonedRun(merge(withResolvedRun(next, NOW), [next], NOW))).toBeUndefined();
+  });
+});
+
+describe('A backlog', () => {
+  it('of a regular schedule is found without a search for each time', () => {
+    const timeAfter = jest.fn(DAILY.timeAfter);
+    findBacklogStart(timeAfter, T - 50 * DAY, T);
+    expect(timeAfter).toHaveBeenCalledTimes(1 + 2 * 50);
+  });
+
+  it('does not advance for a schedule without times', () => {
+    const job = withTimes([on(-2, 'done'), on(0, 'missed')]);
+    expect(advanceBacklog(job, { text: DAILY.text, zone: DAILY.zone }, NOW)).toBeUndefined();
+  });
+
+  it('between two pauses is apart from the one after them', () => {
+    const earlier = { earlierSince: T - HOUR, earlierUntil: T + HOUR };
+    const pause = { at: T, by: 'ops', since: T + DAY + HOUR, until: T + 3 * DAY + HOUR, ...earlier };
+    const now = T + 4 * DAY + HOUR;
+    const { times } = reached({ ...withTimes([], { nextAt: T }), pause }, OWN, now, now);
+    expect(times.map(({ time, backlog }) => [dayOf(time), backlog])).toEqual([
+      [1, earlier.earlierUntil],
+      [4, now],
+    ]);
+  });
+});

@@ -1,0 +1,117 @@
+import { describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { LockUnavailableError, WithLock, type LockStore } from 'nestjs-fenced-lock';
+import { withMethods } from '../../../../support/manual-locks.js';
+import { onTestFinished } from '../../../../support/on-test-finished.js';
+import { jobClass, pass, UTC } from '../../job-application.js';
+import {
+  bill,
+  cronJob,
+  EACH_MINUTE,
+  expectEnd,
+  follow,
+  PERIOD_MS,
+  KEY,
+  NAME,
+  PARAMETERS,
+  passUntil,
+  readLog,
+  stopAll,
+  work,
+  world,
+} from './operator.js';
+
+const { start } = world;
+
+export function configuration(): void {
+  describe('in the configuration:', () => {
+    it('a `timeZone`, if the zones of instances differ', async () => {
+      const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+      onTestFinished(() => (process.env.TZ = timeZone));
+      const startInBothZones = async (options = {}) => {
+        const instances = [];
+        for (const zone of ['Asia/Kolkata', 'Asia/Kathmandu']) {
+          process.env.TZ = zone;
+          // That is one minute after `DUE` in Kathmandu, and 15 minutes later in Kolkata.
+          const decorators = [Cron('46 8 * * *', options), WithLock(KEY, { catchUp: '1d' })];
+          instances.push(await start(jobClass(NAME, decorators, bill, PARAMETERS)));
+          await pass(1500);
+        }
+        return instances;
+      };
+      const before = await startInBothZones();
+      readLog('Add the `timeZone`');
+      await stopAll(...before);
+      const [instance] = await startInBothZones({ timeZone: 'Asia/Kathmandu' });
+      await passUntil(PERIOD_MS);
+      expect([world.lines, work.done]).toEqual([[], ['1']]);
+      await expectEnd(instance!);
+    });
+
+    it('one provider for a job that is registered twice', async () => {
+      const Billing = jobClass(NAME, [Cron(EACH_MINUTE, UTC), WithLock(KEY)], bill, PARAMETERS);
+      const first = await start([Billing, { provide: 'again', useClass: Billing } as never]);
+      await passUntil(5000);
+      readLog('more than once');
+      await stopAll(first);
+      const second = await start(Billing);
+      expect(world.lines).toEqual([]);
+      await expectEnd(second);
+      expect(work.done).toEqual(['0', '1', '2']);
+    });
+
+    it('an own key for each job', async () => {
+      const withKeys = (...keys: string[]) =>
+        keys.map((key, index) => {
+          const body = (time: Date, signal: AbortSignal) => bill(time, signal, 'ab'[index]);
+          return jobClass(`Task${index}.run`, [Cron(EACH_MINUTE, UTC), WithLock(key)], body, PARAMETERS);
+        });
+      const first = await start(withKeys(KEY, KEY));
+      await pass(2000);
+      readLog('give each method its own key');
+      await stopAll(first);
+      const second = await start(withKeys(KEY, 'other'));
+      await pass(200_000);
+      // With another key, it is another job.
+      expect(world.lines).toHaveLength(1);
+      await follow(readLog('Task1.run (billing)'), '--forget');
+      await expectEnd(second);
+      expect(work.done.slice(0, 4).sort()).toEqual(['0a', '0b', '1a', '1b']);
+    });
+
+    it.each(['removing the option', 'another store'])('%s, if the store does not support `rerun`', async (remedy) => {
+      const store = withMethods(world.memory, { markDone: undefined, isDone: undefined });
+      const first = await start(cronJob(EACH_MINUTE, { onBusy: 'rerun' }), { store });
+      readLog('Remove the option, or use another store');
+      await stopAll(first);
+      const second = await (remedy === 'another store'
+        ? start(cronJob(EACH_MINUTE, { onBusy: 'rerun' }))
+        : start(cronJob(EACH_MINUTE), { store }));
+      expect(world.lines).toEqual([]);
+      await expectEnd(second);
+      expect(work.done).toEqual(['0', '1', '2']);
+    });
+
+    it.each(['a restart', 'an hour'])('repairing a store that records no runs, and %s', async (remedy) => {
+      let isBroken = true;
+      const error = new LockUnavailableError('', [{ node: 'postgres', reason: 'no table', permanent: true }]);
+      const store: LockStore = withMethods(world.memory, {
+        appendToLog: (...args) => (isBroken ? Promise.reject(error) : world.memory.appendToLog(...args)),
+      });
+      const create = () => cronJob('*/10 * * * *');
+      let instance = await start(create(), { store });
+      await passUntil(5000);
+      expect(readLog('are not recorded')).toMatch(/no table.*restart the application, or wait for an hour/);
+      isBroken = false;
+      if (remedy === 'a restart') {
+        await stopAll(instance);
+        instance = await start(create(), { store });
+      }
+      const lastMinute = remedy === 'a restart' ? 10 : 70;
+      await passUntil(lastMinute * 60_000);
+      await expectEnd(instance);
+      expect(work.done).toHaveLength(lastMinute / 10 + 1);
+      expect((await world.operator.jobs())[0]!.runs[0]).toMatchObject({ result: 'done' });
+    });
+  });
+}

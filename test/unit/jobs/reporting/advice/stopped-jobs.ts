@@ -1,0 +1,195 @@
+import { describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { LockManager, type LockStore } from 'nestjs-fenced-lock';
+import { withMethods } from '../../../../support/manual-locks.js';
+import { MONTHLY, pass } from '../../job-application.js';
+import {
+  alertsOf,
+  crashDuringRun,
+  cronJob,
+  EACH_MINUTE,
+  expectEnd,
+  follow,
+  followAt,
+  intervalJob,
+  KEY,
+  NAME,
+  passUntil,
+  PERIOD_MS,
+  RARE,
+  readCommand,
+  readJobs,
+  readLog,
+  run,
+  stopAll,
+  work,
+  world,
+  type Instance,
+} from './operator.js';
+
+const { start } = world;
+
+type Situation = [subject: string, create: () => Type, beforeRemoval: (instance: Instance) => Promise<unknown>];
+
+const beforeFirstRun = () => pass(2000);
+/** Without the decision, the report would be about the incomplete run. */
+const resolve = () => run('jobs', NAME, '--resolve');
+
+const REMOVED_JOBS: Situation[] = [
+  ['No instance has had the job since', () => cronJob(MONTHLY), beforeFirstRun],
+  ['No instance has had the job since', () => cronJob(MONTHLY, { catchUp: '3d' }), beforeFirstRun],
+  ['starts it when its key is free', () => cronJob(MONTHLY, { catchUp: '3d' }), crashDuringRun],
+  ['is overdue', () => cronJob('*/20 * * * * *'), beforeFirstRun],
+  ['It has never started', intervalJob, beforeFirstRun],
+  ['Since then, no instance has started it', intervalJob, () => passUntil(11_000)],
+  [
+    'and failed',
+    intervalJob,
+    async () => {
+      work.isBroken = true;
+      await passUntil(11_000);
+      work.isBroken = false;
+      await resolve();
+    },
+  ],
+  [
+    'and was interrupted',
+    intervalJob,
+    (instance) =>
+      crashDuringRun(instance, 10_000)
+        .then(() => pass(20_000))
+        .then(resolve),
+  ],
+];
+
+export function stoppedJobs(): void {
+  describe.each(REMOVED_JOBS)(
+    'for a job that no instance has, if the report says "%s" (%#):',
+    (subject, create, beforeRemoval) => {
+      async function removeJob(): Promise<[Instance, string]> {
+        const first = await start(create());
+        await beforeRemoval(first);
+        await stopAll(first);
+        const instance = await start([]);
+        await pass(200_000);
+        expect(await alertsOf(instance)).toEqual([NAME]);
+        expect(world.linesWith('--retry')).toEqual([]);
+        return [instance, readLog(subject)];
+      }
+
+      it('--forget', async () => {
+        const [instance, report] = await removeJob();
+        await follow(report, '--forget');
+        await expectEnd(instance);
+      });
+
+      it('starting an instance that has it', async () => {
+        const [instance, report] = await removeJob();
+        expect(report).toMatch(/start an instance that has it|An instance that has the job starts it/);
+        const before = work.done.length;
+        await start(create());
+        await pass(30_000);
+        // Without `catchUp`, the new instance leaves a rare run to the operator.
+        if ((await run('jobs')).includes('--retry')) await follow(readLog('--retry'), '--retry');
+        await expectEnd(instance);
+        expect(work.done.length).toBeGreaterThan(before);
+      });
+    },
+  );
+
+  it('freeing the key that keeps a job overdue', async () => {
+    const instance = await start(intervalJob());
+    const lock = await world.operator.acquire(KEY, { ttl: 600, autoRenew: false });
+    await pass(200_000);
+    const report = readLog('This instance has the job');
+    expect(report).toContain('`npx nestjs-fenced-lock ls`');
+    expect(report).not.toContain('--forget');
+    expect((await world.operator.list()).locks).toEqual([expect.objectContaining({ key: KEY })]);
+    await lock.release();
+    await pass(70_000);
+    readLog('runs again.');
+    await expectEnd(instance);
+  });
+
+  it.each(['an earlier run has not ended', 'and has not ended'])(
+    'a restart with `maxHold`, if a report says "%s"',
+    async (subject) => {
+      work.durationMs = 1e9;
+      const first = await start(cronJob(EACH_MINUTE));
+      await passUntil(250_000);
+      expect(readLog(subject)).toContain('`maxHold`');
+      await stopAll(first);
+      const second = await start(cronJob(EACH_MINUTE, { maxHold: '10s' }));
+      // One more run hangs, but it no longer keeps the next ones from starting.
+      await passUntil(301_000);
+      work.durationMs = 100;
+      await expectEnd(second);
+      expect(work.done).toEqual(['6', '7']);
+    },
+  );
+
+  it('a restart, if a run takes far longer than the earlier ones', async () => {
+    const options = { catchUp: '15m', ttl: 60 } as const;
+    const first = await start(cronJob(RARE, options));
+    await passUntil(5000);
+    work.durationMs = 1e9;
+    await passUntil(PERIOD_MS + 670_000);
+    expect(readLog('although its recent runs took at most 100ms')).toContain('restart its process');
+    work.durationMs = 100;
+    await stopAll(first);
+    await expectEnd(await start(cronJob(RARE, options)));
+    expect(work.done).toEqual(['0', '20']);
+  });
+
+  it('waiting, if a time was skipped for a long run that then succeeds', async () => {
+    work.durationMs = PERIOD_MS + 60_000;
+    const instance = await start(cronJob(RARE, { ttl: 60 }));
+    await passUntil(PERIOD_MS + 30_000);
+    expect(await alertsOf(instance)).toEqual([NAME]);
+    await pass(40_000);
+    await readJobs('so nothing has to be done');
+    expect([await alertsOf(instance), world.linesWith(NAME).length]).toEqual([[], 1]);
+  });
+
+  it('--resume for a paused job', async () => {
+    const instance = await start(cronJob(EACH_MINUTE));
+    await pass(2000);
+    await run('jobs', NAME, '--pause');
+    await passUntil(70_000);
+    expect(await readJobs('is paused since')).toContain('--resume');
+    await run('jobs', NAME, '--resume');
+    await expectEnd(instance);
+    expect([work.done, await run('jobs')]).toEqual([['2', '3'], expect.not.stringContaining('paused')]);
+  });
+
+  it('--retry --at for a time that --resume names as dropped', async () => {
+    const instance = await start(cronJob(RARE));
+    await passUntil(5000);
+    await run('jobs', NAME, '--pause');
+    await readCommand('No scheduled time was dropped', 'jobs', NAME, '--resume');
+    await run('jobs', NAME, '--pause');
+    await passUntil(2 * PERIOD_MS + 60_000);
+    const range = 'from 2030-01-01 03:20:00 UTC until 2030-01-01 03:41:00 UTC';
+    await followAt(await readCommand(range, 'jobs', NAME, '--resume'));
+    await expectEnd(instance);
+    expect(work.done).toEqual(['0', '20']);
+  });
+
+  it('updating the instances that ignore a pause', async () => {
+    const earlier = await start(cronJob(EACH_MINUTE), { store: asEarlierRelease(world.memory) });
+    await passUntil(5000);
+    const operator = new LockManager(world.memory, { log: { warn: (line) => void world.lines.push(line) } });
+    await operator.pauseJob(NAME);
+    readLog('ignore the pause');
+    await stopAll(earlier);
+    await expectEnd(await start(cronJob(EACH_MINUTE)));
+    expect(work.done).toEqual(['0']);
+  });
+}
+
+/** Earlier releases write the history without the field `recorded`. */
+function asEarlierRelease(store: LockStore): LockStore {
+  return withMethods(store, {
+    appendToLog: (log, entry, ...rest) => store.appendToLog!(log, entry.replace('"recorded":true,', ''), ...rest),
+  });
+}
