@@ -3,99 +3,29 @@ import {
   canRetryLoop,
   findIncompleteRun,
   findRequestedRun,
-  findRetry,
   hasUnreachedCalls,
   toIncompleteRun,
-} from '../../../lib/jobs/planning/incomplete-run.js';
-import { mayStart, planJob } from '../../../lib/jobs/planning/job-planner.js';
+} from '../../../../lib/jobs/planning/incomplete-run.js';
+import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import {
   scheduleIdOf,
   type JobRecord,
   type RecordedSchedule,
   type RequestedRun,
-} from '../../../lib/jobs/record/job-record.js';
-import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
-import { after, DAILY, DAY, entry, HOUR, MINUTE, schedule, T } from './record-fixtures.js';
+} from '../../../../lib/jobs/record/job-record.js';
+import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import { after, DAILY, DAY, entry, HOUR, MINUTE, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
-const ACTIVE = { schedule: DAILY, doneBefore: 0, lagMs: 0 };
 const EARLIER = T - 5 * DAY;
-const PAUSE = { pause: { at: NOW, by: 'operator', since: NOW } };
 const OBSTACLE = { obstacle: { time: T, at: T + MINUTE, reason: 'hanging' } } as const;
 const WITHOUT_CATCH_UP = { schedules: [schedule({ nextAt: T + DAY, catchUpMs: undefined })] };
-
+const ACTIVE = { schedule: DAILY, doneBefore: 0, lagMs: 0 };
 const retryAfter = (afterToken: number) => ({ decision: { kind: 'retry', time: T, afterToken, at: T } }) as const;
 const requests = (...states: RequestedRun['state'][]) => ({
   requests: states.map((state, index) => ({ time: EARLIER + index * DAY, state, requestedAt: T, at: T, token: 0 })),
 });
 const plan = (job: JobRecord) => planJob(job, ACTIVE, NOW);
-
-describe('The next start', () => {
-  it('is an owed time before a request for an earlier one', () => {
-    expect(plan(after([entry('lost')], requests('waiting'))).start?.time).toBe(T);
-    expect(plan(after([entry('done')], requests('waiting'))).start?.time).toBe(EARLIER);
-  });
-
-  it('is no request if the job has only a date', () => {
-    const active = { ...ACTIVE, schedule: { text: 'once' } };
-    expect(planJob(after([], requests('waiting')), active, NOW).start).toBeUndefined();
-  });
-
-  it('is no retry if the job runs on each instance', () => {
-    expect(plan(after([entry('failed')], retryAfter(10), { kind: 'each' })).start).toBeUndefined();
-  });
-
-  it.each(['missed', 'lost'] as const)('is left to an instance that waits for the store with a %s run', (state) => {
-    const { incomplete, start } = plan(after([entry(state, { aliveUntil: NOW + 1 })], WITHOUT_CATCH_UP));
-    expect([incomplete?.retry, start]).toEqual(['delayed', undefined]);
-  });
-
-  it('does not repeat a lost loop before its lease has ended', () => {
-    expect(plan(after([entry('lost', { aliveUntil: NOW + 1 })], {}, { kind: 'called' })).start).toBeUndefined();
-  });
-
-  it('has its own attempts for each key of a scheduled time', () => {
-    const times = [entry('lost', { key: 'east', executions: 3 }), entry('lost', { key: 'west' })];
-    const job = after(times, {}, { hasChangingKey: true });
-    expect(times.map((each) => findRetry(job, each, NOW))).toEqual([undefined, 'catchUp']);
-  });
-
-  it('is not hidden by a completed run from a clock that is ahead', () => {
-    const job = after([entry('running'), entry('done', { time: T + 9 * DAY })]);
-    const repeat = { reason: 'catchUp', afterToken: 10 } as const;
-    expect(mayStart(job, { time: T, nextTime: T + DAY, schedule: DAILY, repeat }, false, NOW)).toBe(true);
-  });
-
-  it.each<[string, JobRecord, boolean]>([
-    ['a lost loop', after([entry('lost')], {}, { kind: 'called' }), true],
-    ['a request', after([entry('done')], requests('waiting')), true],
-    ['a request during a pause', after([entry('done')], { ...requests('waiting'), ...PAUSE }), false],
-  ])('is looked for every few seconds, unless the job is paused: %s', (_, job, isSoon) => {
-    expect(plan(job).checkAt < NOW + MINUTE).toBe(isSoon);
-  });
-});
-
-describe('The start that is due', () => {
-  const earlierRun = entry('running', { time: T - DAY });
-  it.each<[string, JobRecord, number | undefined]>([
-    ['a lost run', after([entry('lost')]), T],
-    ['a lost run during a pause', after([entry('lost')], PAUSE), undefined],
-    ['a miss while an earlier run goes on', after([earlierRun, entry('missed')]), undefined],
-    ['a miss while a requested run goes on', after([entry('missed')], requests('running')), undefined],
-    ['a failure', after([entry('failed')]), undefined],
-    ['a failure with a retry', after([entry('failed')], retryAfter(10)), T],
-    ['an error that is repeated later', after([entry('failed', { retryAt: NOW + 1 })]), undefined],
-    ['a request for an earlier time', after([entry('done')], requests('waiting')), EARLIER],
-  ])('with %s', (_, job, time) => {
-    expect(plan(job).due?.time).toBe(time);
-  });
-
-  it('counts from the last entry of its own time', () => {
-    const call = entry('missed', { isCall: true, key: 'a', at: T + 5 });
-    const times = [entry('done', { time: T - DAY, at: NOW }), entry('lost'), call];
-    expect(plan(after(times, {}, { kind: 'called' })).due).toEqual({ time: T, at: T + 5 });
-  });
-});
 
 describe('The report of an owed time', () => {
   it.each<[string, JobRecord, string | undefined]>([

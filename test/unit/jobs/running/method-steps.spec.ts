@@ -1,48 +1,29 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
-import { CurrentLock, LockBusyError, WithLock, type Lock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { toUnavailableError } from '../../../lib/common/errors.js';
-import { markName } from '../../../lib/jobs/job-identity.js';
-import { KEY, NAME, setUpBilling, type Work } from './billing-job.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
-import { DAY, HOUR } from './record-fixtures.js';
+import {
+  CurrentLock,
+  LockManager,
+  LockOptionsError,
+  LockShutdownError,
+  WithLock,
+  type Lock,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
+import { markName } from '../../../../lib/jobs/job-identity.js';
+import { KEY, NAME, setUpBilling, type Work } from '../billing-job.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+import { DAY, HOUR } from '../record-fixtures.js';
 
 const world = setUpApplications();
-const { starts, errors, start, Retry, incomplete, holdKey, fail, failOnce, workUntilAborted, passUntil } =
-  setUpBilling(world);
-const LAST_MONTH = new Date('2029-12-01T03:00Z');
+const { starts, errors, start, Retry, fail, incomplete, holdKey, failOnce, workUntilAborted } = setUpBilling(world);
 const CATCH_UP = { catchUp: '3d' } as const;
 const ONE_ATTEMPT = { catchUp: { within: '3d', attempts: 1 } } as const;
 
-describe('A run that obeys its signal and returns early', () => {
-  it('is caught up after the loss of its lock', async () => {
-    await start(CATCH_UP, workUntilAborted);
-    await pass(11_000);
-    await world.operator.forceRelease(KEY);
-    await pass(15_000);
-    expect([starts, await incomplete()]).toEqual([[DUE, DUE], undefined]);
+function RetryAtOnce(_: object, __: string, descriptor: PropertyDescriptor) {
+  descriptor.value = new Proxy(descriptor.value, {
+    apply: (...call) => (Reflect.apply(...call) as Promise<void>).catch(() => Reflect.apply(...call)),
   });
-
-  it('is caught up after a shutdown, which uses no attempt', async () => {
-    const first = await start(ONE_ATTEMPT, workUntilAborted);
-    await pass(11_000);
-    await first.stop();
-    await start(ONE_ATTEMPT);
-    await pass(10_000);
-    expect([starts, await incomplete()]).toEqual([[DUE, DUE], undefined]);
-  });
-
-  it('does not start on a late instance after a shutdown, if it has no `catchUp`', async () => {
-    const first = await start({}, workUntilAborted);
-    const late = await start();
-    late.store.fail('acquire', 'reject');
-    await pass(11_000);
-    await first.stop();
-    late.store.heal();
-    await pass(15_000);
-    expect([starts, (await incomplete())?.result]).toEqual([[DUE], 'lost']);
-  });
-});
+}
 
 describe('The marks of a run', () => {
   it.each<[WithLockDecoratorOptions, number]>([
@@ -186,103 +167,49 @@ describe('A run that has ended', () => {
   });
 });
 
-describe('A decorator above `@WithLock`', () => {
-  it('gets an error of the method, also if it looks like an outage', async () => {
-    const error = toUnavailableError('other', 'no response');
-    await start({}, () => starts.length === 1 && Promise.reject(error), Retry);
-    await pass(15_000);
-    expect([starts, errors, await incomplete()]).toEqual([[DUE, DUE], [error], undefined]);
-  });
-
-  it('can repeat a failed run although the job has been paused since', async () => {
-    await start({}, failOnce, Retry);
-    await pass(11_000);
-    await world.operator.pauseJob(NAME);
-    await pass(3000);
-    expect(starts).toEqual([DUE, DUE]);
-  });
-
-  it('can repeat a call that has found its key taken', async () => {
-    await start({ onBusy: 'throw' }, undefined, Retry);
-    holdKey(11_000);
-    await pass(15_000);
-    expect([errors, starts, await incomplete()]).toEqual([[expect.any(LockBusyError)], [DUE], undefined]);
-  });
-
-  it('gets the refusal of its repeated call too', async () => {
-    await start({ onBusy: 'throw' }, failOnce, Retry, Retry);
-    await pass(11_000);
-    holdKey(2000);
-    await pass(5000);
-    expect(errors).toEqual([expect.any(RangeError), expect.any(LockBusyError)]);
-  });
-
-  it('can repeat a failed run after a short outage', async () => {
-    const { store } = await start({}, failOnce, Retry);
-    await pass(11_000);
-    store.fail('acquire', 'reject', 1);
-    await pass(4000);
-    expect(starts).toEqual([DUE, DUE]);
-  });
-});
-
-describe('A request for an earlier time', () => {
-  /** Returns when the instance has seen the request, and waits for its lock. */
-  async function requestSlowly(work?: Work) {
-    const { store, stop } = await start({ ttl: 30 }, (signal) => Number(starts[0]) < Number(DUE) && work?.(signal));
-    await pass(15_000);
-    starts.length = 0;
-    store.fail('acquire', 'hang');
-    const { acquire } = store.calls;
-    await world.operator.retryJob(NAME, { at: LAST_MONTH });
-    while (store.calls.acquire === acquire) await pass(500);
-    return { store, stop };
-  }
-
-  const hasMark = () => world.memory.isDone(KEY, markName(NAME, Number(LAST_MONTH)));
-
-  it('leaves the mark of its time', async () => {
-    const { store } = await requestSlowly();
-    store.heal();
-    await pass(1000);
-    expect([starts, await hasMark()]).toEqual([[LAST_MONTH], true]);
-  });
-
-  it('leaves no mark if it throws during a shutdown', async () => {
-    const { store, stop } = await requestSlowly(() => sleep(300).then(fail));
-    store.heal();
-    await pass(100);
+describe('A run of a method', () => {
+  it('can be tried again by a decorator during a shutdown', async () => {
+    const work = () => starts.length === 1 && sleep(200).then(fail);
+    const Billing = jobClass('Billing.bill', [Cron(MONTHLY, UTC), RetryAtOnce, WithLock(KEY)], () => {
+      starts.push(DUE);
+      return work();
+    });
+    const { stop } = await world.start(Billing);
+    await pass(10_100);
     await stop();
-    expect([starts, await hasMark()]).toEqual([[LAST_MONTH], false]);
+    expect(starts).toEqual([DUE, DUE]);
   });
 
-  it('does not start if the job is paused before it has the lock', async () => {
-    const { store } = await requestSlowly();
-    await world.operator.pauseJob(NAME);
-    store.heal();
-    await pass(5000);
-    expect(starts).toEqual([]);
+  it('rejects with the value that the method has thrown, also `undefined`', async () => {
+    await start({}, jest.fn<() => Promise<void>>().mockRejectedValueOnce(undefined), Retry);
+    await pass(11_000);
+    expect(errors).toEqual([undefined]);
   });
 
-  it('does not start if it is resolved before that, also not in place of another request', async () => {
-    const { store } = await requestSlowly();
-    const november = new Date('2029-11-01T03:00Z');
-    await world.operator.resolveJob(NAME);
-    await world.operator.retryJob(NAME, { at: november });
+  it('rejects at once with an error that is no outage', async () => {
+    const Billing = jobClass('Billing.bill', [Cron(MONTHLY, UTC), Retry, WithLock(() => ['a', 'b'])], fail);
+    const { store } = await world.start(Billing);
+    Object.assign(store, { raiseFence: undefined, raise: undefined });
+    await pass(10_100);
+    expect(errors).toEqual([expect.any(LockOptionsError)]);
+  });
+
+  it('rejects at once if the application has shut down the manager', async () => {
+    const { app } = await start({ onBusy: 'throw' }, undefined, Retry);
+    await Promise.all([app.get(LockManager).shutdown(), pass(100)]);
+    await pass(10_100);
+    expect(errors).toEqual([expect.any(LockShutdownError)]);
+  });
+
+  it('starts later if it has lost its lock while it read its record', async () => {
+    const { store } = await start();
+    await pass(9900);
+    store.fail('readLogs', 'late');
+    await pass(200);
+    await world.operator.forceRelease(KEY);
+    await pass(2500);
     store.heal();
     await pass(10_000);
-    expect([starts, world.linesWith('TypeError')]).toEqual([[november], []]);
-  });
-
-  it('does not start if the lock is lost while the store records it', async () => {
-    const { store } = await requestSlowly();
-    store.fail('appendToLog', 'late');
-    store.heal('acquire');
-    await passUntil(() => world.operator.isLocked(KEY));
-    await world.operator.forceRelease(KEY);
-    await pass(11_000);
-    store.heal();
-    await pass(1000);
-    expect(starts).toEqual([]);
+    expect([starts, await incomplete()]).toEqual([[DUE], undefined]);
   });
 });
