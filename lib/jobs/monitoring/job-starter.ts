@@ -10,7 +10,7 @@ import type { JobRecords, KnownJob } from '../storage/job-records.js';
 /** If the last attempt hangs on this instance, another instance usually starts the run within 5 s. */
 const HANGING_PATIENCE_MS = 10_000;
 /** This exceeds each normal delay of a start, such as the wait for another schedule. */
-const PATIENCE_MS = 120_000;
+const START_PATIENCE_MS = 120_000;
 
 /** Starts the executions that the planner asks for, and records it if a start that is due does not come. */
 export class JobStarter {
@@ -67,7 +67,7 @@ export class JobStarter {
     const last = this.#waits.get(id);
     const since = last?.start === start ? last.since : this.#now;
     this.#waits.set(id, { start, since });
-    const isOver = this.#now - since >= (reason === 'hanging' ? HANGING_PATIENCE_MS : PATIENCE_MS);
+    const isOver = this.#now - since >= (reason === 'hanging' ? HANGING_PATIENCE_MS : START_PATIENCE_MS);
     if (!isOver || findObstacle(this.records.of(job).record, due)) return false;
     this.records.change(job, (record, now) => blocked(record, due, reason, now));
     return true;

@@ -13,7 +13,7 @@ interface FoundRun {
 }
 
 /** The clocks of two instances usually differ by less. */
-const CLOCK_TOLERANCE_MS = 1000;
+const USUAL_CLOCK_DIFFERENCE_MS = 1000;
 
 /** A run gets its key a little after its tick. */
 const PERIOD_SHARE = 0.9;
@@ -44,7 +44,7 @@ export class OverlappingRuns {
     const { clock } = this.context.runtime;
     const { intervalMs = 0 } = tick.schedule;
     // The tick of an interval counts from its start, however long the store takes to refuse it.
-    const { time = intervalMs > 0 ? tick.nextTime - intervalMs : clock.wall() - CLOCK_TOLERANCE_MS } = tick;
+    const { time = intervalMs > 0 ? tick.nextTime - intervalMs : clock.wall() - USUAL_CLOCK_DIFFERENCE_MS } = tick;
     // If the job is not frequent, the monitor reports the skipped time, with advice.
     if (tick.time !== undefined && !isFrequent(time, tick.nextTime) && this.monitor.isRunning) return false;
     const name = `${job} ${key}`;

@@ -21,7 +21,7 @@ import {
 /** How long a run waits for a request that decides nothing. A job also runs while nothing can be recorded. */
 export const LONGEST_REQUEST_MS = 500;
 /** How long a run waits for a request that a decision depends on. A slow store answers within this time. */
-const PATIENCE_MS = 10_000;
+const ANSWER_PATIENCE_MS = 10_000;
 const READ_AGAIN_MS = 250;
 const DAY_MS = 86_400_000;
 /** How long an overdue job is reported, for example if it was removed from the application. */
@@ -44,7 +44,7 @@ export class JobHistory {
   readonly #copies = new Map<string, readonly string[]>();
   #pausedUntil = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
-  /** These requests have had no answer within `PATIENCE_MS`. Until one has, they must not hold up each run for so long. */
+  /** These requests have had no answer within `ANSWER_PATIENCE_MS`. Until one has, they must not hold up each run for so long. */
   readonly #unanswered = new Set<'read' | 'write'>();
 
   constructor(private readonly context: JobContext) {}
@@ -192,7 +192,7 @@ export class JobHistory {
       isAnswered = hasSucceeded;
       if (hasSucceeded) this.#unanswered.delete(kind);
     });
-    await waitAtMost(this.context.runtime, this.#unanswered.has(kind) ? LONGEST_REQUEST_MS : PATIENCE_MS, noted);
+    await waitAtMost(this.context.runtime, this.#unanswered.has(kind) ? LONGEST_REQUEST_MS : ANSWER_PATIENCE_MS, noted);
     if (!isAnswered) this.#unanswered.add(kind);
   }
 
