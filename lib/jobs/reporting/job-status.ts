@@ -183,7 +183,9 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
   return {
     result: type as JobRun['result'],
     ...(scheduledAt === undefined ? {} : { scheduledAt: new Date(scheduledAt) }),
-    ...{ startedAt: new Date(startedAt), pod, pid },
+    startedAt: new Date(startedAt),
+    pod,
+    pid,
     ...(durationMs === undefined ? {} : { durationMs }),
     ...(error === undefined ? {} : { error }),
     ...(attempt === undefined ? {} : { attempt }),

@@ -52,7 +52,10 @@ export async function readJobs(
     (slice) => readEvents(new Map(slice)),
   );
   const traceOf = ({ id, name, key, kind }: JobLabel, schedule = ''): Trace => ({
-    ...{ id, name, key, schedule },
+    id,
+    name,
+    key,
+    schedule,
     mode: kind === 'cron' ? undefined : kind,
   });
   const traces = [

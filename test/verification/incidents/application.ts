@@ -63,7 +63,10 @@ class SupportController {
   imports: [
     ScheduleModule.forRoot(),
     DistributedLockModule.forRoot({
-      ...{ nodes: REDIS_NODES!.split(','), defaults: { ttl: TTL }, quarantine: QUARANTINE, telemetry: true },
+      nodes: REDIS_NODES!.split(','),
+      defaults: { ttl: TTL },
+      quarantine: QUARANTINE,
+      telemetry: true,
     }),
   ],
   controllers: [SupportController],

@@ -108,7 +108,12 @@ beforeAll(async () => {
     entryPoints: { application: `${root}test/verification/incidents/application.ts`, cli: `${root}lib/cli/main.ts` },
     outdir: folder,
     outExtension: { '.js': '.mjs' },
-    ...{ bundle: true, splitting: true, packages: 'external', format: 'esm', platform: 'node', logLevel: 'error' },
+    bundle: true,
+    splitting: true,
+    packages: 'external',
+    format: 'esm',
+    platform: 'node',
+    logLevel: 'error',
     alias: { 'nestjs-fenced-lock': `${root}lib/index.ts` },
   });
 });

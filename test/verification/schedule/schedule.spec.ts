@@ -37,7 +37,8 @@ async function startPostgres(): Promise<Servers> {
 /** Starts an instance whose wall clock is off by this time. */
 function startInstance(offsetMs: number, env: NodeJS.ProcessEnv): Promise<ManagedProcess> {
   const clock = {
-    ...{ LD_PRELOAD: findFaketime(), FAKETIME: `${offsetMs < 0 ? '' : '+'}${offsetMs / 1000}` },
+    LD_PRELOAD: findFaketime(),
+    FAKETIME: `${offsetMs < 0 ? '' : '+'}${offsetMs / 1000}`,
     FAKETIME_DONT_FAKE_MONOTONIC: '1',
   };
   const options = { cwd: root, env: { ...process.env, ...env, ...clock } };
@@ -66,7 +67,8 @@ describe.each(STORES)('Jobs with default options on many instances whose clocks 
 
   const waitForTick = (tick: number): Promise<void> =>
     eventually(() => expect(runsOf('cron').at(-1)).toBeGreaterThanOrEqual(tick), {
-      ...{ everyMs: PERIOD_MS / 4, timeoutMs: 5 * PERIODS * PERIOD_MS },
+      everyMs: PERIOD_MS / 4,
+      timeoutMs: 5 * PERIODS * PERIOD_MS,
     });
 
   function expectOneRunOfEach(from: number, count: number): void {
@@ -80,7 +82,12 @@ describe.each(STORES)('Jobs with default options on many instances whose clocks 
       entryPoints: [`${root}test/verification/schedule/instance.ts`],
       outdir: folder,
       outExtension: { '.js': '.mjs' },
-      ...{ bundle: true, splitting: true, packages: 'external', format: 'esm', platform: 'node', logLevel: 'error' },
+      bundle: true,
+      splitting: true,
+      packages: 'external',
+      format: 'esm',
+      platform: 'node',
+      logLevel: 'error',
       alias: {
         'nestjs-fenced-lock/postgres': `${root}lib/stores/postgres/index.ts`,
         'nestjs-fenced-lock': `${root}lib/index.ts`,

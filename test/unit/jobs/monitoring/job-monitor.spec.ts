@@ -109,7 +109,8 @@ describe('Scheduled jobs with a lock', () => {
     const jobs = await readJobs();
     const startedAt = new Date(START + 10 * MINUTE_MS);
     expect(jobs['Jobs.cron']).toMatchObject({
-      ...{ lastSuccess: new Date(Number(startedAt) + 50), nextAt: new Date(START + 20 * MINUTE_MS) },
+      lastSuccess: new Date(Number(startedAt) + 50),
+      nextAt: new Date(START + 20 * MINUTE_MS),
       runs: [{ result: 'done', scheduledAt: startedAt, startedAt, durationMs: 50, pid: process.pid }],
     });
     expect(JSON.stringify([...(await store.readLogs!()).values()])).not.toContain('secret');

@@ -43,7 +43,10 @@ describe('LockManager.jobs', () => {
     const schedule = { schedule: '0 * * * *', overdue: false };
     expect(await locks.jobs()).toEqual([
       {
-        ...{ name: 'Jobs.a', ...schedule, nextAt: new Date(startedAt + 2 * HOUR_MS), lastSuccess: first },
+        name: 'Jobs.a',
+        ...schedule,
+        nextAt: new Date(startedAt + 2 * HOUR_MS),
+        lastSuccess: first,
         runs: [
           { result: 'failed', scheduledAt: first, startedAt: second, ...by, durationMs: 6, error: 'RangeError' },
           { result: 'done', startedAt: first, ...by, durationMs: 5 },
