@@ -11,7 +11,10 @@ import { ifAny, type Library } from './library.js';
 
 /** Version 8 shares no method with earlier versions of Prisma. */
 export const prisma8: Library = {
-  recognizes: (db) => hasMethods(db?.raw, 'sql') || findSymbol(db, 'activitySource') !== undefined,
+  // The methods come first, because a transaction of Prisma 7 throws if its symbols are listed.
+  recognizes: (db) =>
+    hasMethods(db?.raw, 'sql') ||
+    (hasMethods(db, 'query', 'execute') && findSymbol(db, 'activitySource') !== undefined),
   claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
   open(db): Database {
     checkSupport(db, 'the client that `postgres()` of Prisma returns');
@@ -112,6 +115,6 @@ function textOf(plan: any): unknown {
 }
 
 /** Prisma doesn't register its symbols, so only their descriptions identify them. */
-function findSymbol(object: unknown, description: string): symbol | undefined {
-  return Object.getOwnPropertySymbols(object ?? {}).find((symbol) => symbol.description === description);
+function findSymbol(object: object, description: string): symbol | undefined {
+  return Object.getOwnPropertySymbols(object).find((symbol) => symbol.description === description);
 }
