@@ -20,7 +20,9 @@ export interface SoakResult {
 }
 
 const KEYS = ['a', 'b', 'c'];
+/** Much shorter than the default, so that locks expire during the faults. */
 const TTL_MS = 1000;
+const LONG_TTL_MS = 20 * TTL_MS;
 const LONGEST_SAMPLE_MS = 5000;
 const SAMPLES = 12;
 const MIN_FAULTS = 2;
@@ -43,6 +45,7 @@ export async function soak(name: StoreName, forMs: number, seed: number): Promis
         ledger: ledger!.url,
         keys: KEYS,
         ttlMs: TTL_MS,
+        longTtlMs: store.allowsLongTtl ? LONG_TTL_MS : TTL_MS,
         sampleMs: Math.min(LONGEST_SAMPLE_MS, forMs / SAMPLES),
         seed: seed + index + 1,
       };
@@ -127,6 +130,6 @@ async function leftovers(store: TestedStore): Promise<string[]> {
     left = await store.leftovers();
     if (left.length > 0) throw new Error(left.join());
   };
-  await eventually(empty, { everyMs: 200 }).catch(() => undefined); // the leftovers are returned below
+  await eventually(empty, { everyMs: 200, timeoutMs: 2 * LONG_TTL_MS }).catch(() => undefined); // the leftovers are returned below
   return left.map((what) => `left over: ${what}`);
 }

@@ -1,6 +1,9 @@
 import { Redis } from 'ioredis';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
+import { on } from '../../support/on-redis.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import type { Prng } from '../simulation/prng.js';
@@ -42,7 +45,7 @@ export class RandomFaults {
   }
 }
 
-export const STORES = ['memory', 'one Redis', 'three nodes', 'Postgres', 'fallback'] as const;
+export const STORES = ['memory', 'one Redis', 'three nodes', 'Postgres', 'fallback', 'one Redis and fallback'] as const;
 export type StoreName = (typeof STORES)[number];
 
 /** The servers of one store, with their possible faults. */
@@ -52,6 +55,8 @@ export interface TestedStore {
   readonly processes: number;
   readonly managers: number;
   readonly faults: readonly Fault[];
+  /** Whether a ttl above the quarantine is safe under these faults. */
+  readonly allowsLongTtl?: true;
   /** Returns the locks that are left on the servers. */
   leftovers(): Promise<string[]>;
   stop(): Promise<void>;
@@ -80,24 +85,27 @@ export async function startStore(name: StoreName): Promise<TestedStore> {
     const leftovers = (): Promise<string[]> => leftoversOnPostgres(server);
     return { settings: { postgres: server.url }, ...many, faults, leftovers, stop: () => server.stop() };
   }
-  const nodes = await startRedisNodes(name === 'one Redis' ? 1 : 3);
+  const nodes = await startRedisNodes(name.startsWith('one Redis') ? 1 : 3);
   const each = nodes.flatMap((node, index) => [freeze(`node ${index}`, [node]), restart(`node ${index}`, [node])]);
   const all = freeze('all nodes', nodes);
   const settings = { nodes: nodes.map(({ url }) => url) };
   const onNodes = async (): Promise<string[]> => (await Promise.all(nodes.map(leftoversOnRedis))).flat();
-  if (name !== 'fallback') {
+  if (!name.endsWith('fallback')) {
     return { settings, ...many, faults: [...each, all], leftovers: onNodes, stop: () => stopAll(nodes) };
   }
   const server = await PostgresServer.start();
+  const isSingle = nodes.length === 1;
   return {
     settings: { ...settings, postgres: server.url },
     ...many,
+    ...(isSingle ? { allowsLongTtl: true } : {}),
     // Some outages are long enough for a failover.
     faults: [
       ...each,
       all,
       longer(all),
       longer(restart('all nodes', nodes)),
+      ...(isSingle ? nodes.flatMap(quickRestarts) : []),
       freeze('Postgres', [server]),
       restart('Postgres', [server]),
     ],
@@ -127,6 +135,26 @@ function restart(what: string, servers: readonly Server[]): Fault {
   };
 }
 
+/** The node is back before a failover begins, as under a supervisor. */
+function quickRestarts(node: RedisServer): Fault[] {
+  const withoutData: Fault = {
+    name: 'restart at once',
+    minMs: 0,
+    begin: () => node.restart(),
+    end: async () => undefined,
+  };
+  const withOldData: Fault = {
+    name: 'restart at once from a snapshot',
+    minMs: 0,
+    begin: async () => void (await on(node, (redis) => redis.save())),
+    end: async () => {
+      await node.restart();
+      await rm(join(node.folder, 'dump.rdb'));
+    },
+  };
+  return [withoutData, withOldData];
+}
+
 function longer(fault: Fault): Fault {
   return { ...fault, name: `${fault.name} for long`, minMs: 4000 };
 }
@@ -135,7 +163,8 @@ function longer(fault: Fault): Fault {
 async function leftoversOnRedis({ port }: RedisServer): Promise<string[]> {
   const client = new Redis(port, '127.0.0.1');
   try {
-    const keys = (await client.keys('lock:{*')).filter((key) => key !== 'lock:marker');
+    // With a fallback, each server keeps the id of its data for good.
+    const keys = (await client.keys('lock:{*')).filter((key) => key !== 'lock:{%probe}:data');
     const left = await Promise.all(
       keys.map(async (key) => {
         if (/\}$/.test(key)) return [`${key} on ${port}`];
