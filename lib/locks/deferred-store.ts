@@ -14,6 +14,7 @@ const MEMBERS = Object.keys({
   renew: true,
   renewMany: true,
   release: true,
+  takesTurns: true,
   transfer: true,
   raiseFence: true,
   markDone: true,

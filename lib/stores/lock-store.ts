@@ -53,6 +53,12 @@ export interface LockStore {
   release(key: string, owner: string, keepForMs?: number): Promise<boolean>;
 
   /**
+   * Set by the stores of this package that let processes take turns at a busy key. `release` and `onRelease` then get
+   * a fourth argument. A wrapper keeps the turns if it passes on all of these, and is also correct without them.
+   */
+  readonly takesTurns?: boolean;
+
+  /**
    * Optional, but required for `lock.transfer()` and `locks.resume()`. Makes `newOwner` the owner of a held key, until
    * `ttlMs` from now. The key is never free in between, and keeps its fencing token. If the promise rejects, either
    * owner may hold the key.

@@ -45,9 +45,18 @@ interface ActiveFault {
 export class FaultyStore implements LockStore {
   /** How often each method was called, including the calls that failed. */
   readonly calls = {
-    ...{ acquire: 0, renew: 0, release: 0, transfer: 0 },
-    ...{ raiseFence: 0, markDone: 0, isDone: 0, inspect: 0, list: 0, forceRelease: 0 },
-    ...{ appendToLog: 0, readLogs: 0 },
+    acquire: 0,
+    renew: 0,
+    release: 0,
+    transfer: 0,
+    raiseFence: 0,
+    markDone: 0,
+    isDone: 0,
+    inspect: 0,
+    list: 0,
+    forceRelease: 0,
+    appendToLog: 0,
+    readLogs: 0,
   } satisfies Record<StoreMethod, number> as Record<StoreMethod | StoreVerb, number>;
   readonly transfer?: NonNullable<LockStore['transfer']>;
   readonly raiseFence?: NonNullable<LockStore['raiseFence']>;
@@ -115,7 +124,7 @@ export class FaultyStore implements LockStore {
         read: (queries) => this.#call('readLogs', () => logArchive.read(queries)),
       };
     }
-    if (inner.onRelease) this.onRelease = (key, wake, owner) => inner.onRelease!(key, wake, owner);
+    if (inner.onRelease) this.onRelease = (...args) => inner.onRelease!(...args);
     if (inner.takeHandOff) this.takeHandOff = (key, owner) => inner.takeHandOff!(key, owner);
     if (inner.leaveQueue) this.leaveQueue = (key, owner) => inner.leaveQueue!(key, owner);
     if (inner.onLoss) this.onLoss = (key, owner, lost) => inner.onLoss!(key, owner, lost);
@@ -154,8 +163,12 @@ export class FaultyStore implements LockStore {
     return this.#call('renew', () => this.inner.renew(key, owner, ttlMs));
   }
 
-  release(key: string, owner: string, keepForMs?: number): Promise<boolean> {
-    return this.#call('release', () => this.inner.release(key, owner, keepForMs));
+  get takesTurns(): boolean {
+    return this.inner.takesTurns === true;
+  }
+
+  release(...args: Parameters<LockStore['release']>): Promise<boolean> {
+    return this.#call('release', () => this.inner.release(...args));
   }
 
   async #call<T>(method: StoreMethod, execute: () => Promise<T>): Promise<T> {

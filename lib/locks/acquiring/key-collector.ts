@@ -34,7 +34,7 @@ export class KeyCollector {
   #isCancelled = false;
 
   constructor(
-    private readonly keys: Keys,
+    readonly keys: Keys,
     private readonly settings: LockSettings,
     private readonly acquirer: Acquirer,
     private readonly runtime: Runtime,

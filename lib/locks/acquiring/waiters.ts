@@ -9,11 +9,12 @@ import {
   runInBackground,
   type Runtime,
 } from '../../common/runtime.js';
-import type { LockStore } from '../../stores/lock-store.js';
+import type { TurnTakingStore } from '../../stores/support/turn-taking.js';
 import { AbortListeners } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { KeyCollector } from './key-collector.js';
+import { Turns, type NextCall } from './turns.js';
 import type { LockSettings } from '../lock.options.js';
 
 const BACKOFF = new Backoff(50, 1000, 1);
@@ -42,11 +43,14 @@ export class Waiters {
    */
   readonly #priorityQueues = new Map<string, WaitQueue>();
   readonly signals = new AbortListeners();
+  readonly turns: Turns;
 
   constructor(
     readonly runtime: Runtime,
-    readonly store: Pick<LockStore, 'onRelease' | 'leaveQueue' | 'shared'>,
-  ) {}
+    readonly store: Pick<TurnTakingStore, 'release' | 'takesTurns' | 'onRelease' | 'leaveQueue' | 'shared'>,
+  ) {
+    this.turns = new Turns(store, runtime, (key) => (this.#queues.size > 0 ? this.#queues.get(key)?.first : undefined));
+  }
 
   /**
    * Repeats attempts until one gets the lock. Rejects with the error of the last attempt when the wait is over, or with
@@ -64,7 +68,8 @@ export class Waiters {
   }
 
   /** Must be called when this process has released the key or lost it. */
-  onLocalRelease(key: string): void {
+  onLocalRelease(key: string, owner = ''): void {
+    if (this.turns.find(key)?.wasPassedOnBy(owner)) return;
     this.#priorityQueues.get(key)?.first?.onLocalRelease();
     this.#queues.get(key)?.first?.onLocalRelease();
   }
@@ -199,7 +204,7 @@ class WaitQueue {
 }
 
 /** One waiting call: first it waits for its turn in this process, then for the store. */
-class Waiter implements WaitingCall {
+class Waiter implements WaitingCall, NextCall {
   /** When the wait or the pause is over, on the monotonic clock. */
   dueAt: number;
   owner: string | undefined = undefined;
@@ -245,6 +250,15 @@ class Waiter implements WaitingCall {
     return this.settings.mode === 'shared';
   }
 
+  get canTakeOver(): boolean {
+    const isIdle = (this.#state === 'pausing' || this.#state === 'queued') && !this.isJoining;
+    return isIdle && !this.isReader && this.collector.keys.length === 1 && !this.waiters.hasPriorityQueue(this.key);
+  }
+
+  takeOver(): void {
+    runInBackground(() => this.#attempt());
+  }
+
   /** Joins the queue of its key, unless that is full, and makes an attempt if no other call waits. */
   start(): void {
     const queue = this.#queue;
@@ -252,6 +266,7 @@ class Waiter implements WaitingCall {
     if (queue.size >= this.settings.maxWaiting && !this.atFront) {
       return this.#fail(new LockBusyError(queue.key, undefined, 0, { waiting: queue.size }));
     }
+    if (queue.size === 0) this.waiters.turns.find(queue.key)?.waitBegan(this.waiters.runtime.clock.monotonic());
     queue.join(this);
     this.advance();
   }
@@ -323,10 +338,16 @@ class Waiter implements WaitingCall {
   #attempt(): void {
     const queue = this.#queue;
     const { collector, waiters } = this;
-    const isLast = waiters.runtime.clock.monotonic() >= this.#expiresAt;
+    const now = waiters.runtime.clock.monotonic();
+    const isLast = now >= this.#expiresAt;
     // Calls with priority go first. In the queue of the store, they already are before this one.
     if (!this.atFront && !this.joinsQueue && !isLast && waiters.hasPriorityQueue(this.key)) {
       return this.#pause(this.#queueCheckMs());
+    }
+    const standBackMs = waiters.turns.find(this.key)?.standBackMs(now) ?? 0;
+    if (standBackMs > 0 && !isLast) {
+      this.#pause(standBackMs);
+      return this.#listenForRelease();
     }
     this.#cancelRealTimer?.();
     this.#state = 'requesting';
@@ -349,6 +370,7 @@ class Waiter implements WaitingCall {
 
   #onOutcome(outcome: HeldLock | FailedAttempt, wasLast: boolean): void {
     const isRefused = isFailedAttempt(outcome);
+    if (isRefused) this.waiters.turns.find(this.key)?.refused();
     if (this.#state === 'ended') {
       if (!isRefused) void outcome.release();
       else if (this.#mayBeInStoreQueue(outcome)) this.waiters.store.leaveQueue?.(this.key, this.owner!);
@@ -373,6 +395,7 @@ class Waiter implements WaitingCall {
     this.#queue.queuedOwner = undefined;
     this.resolve(lock);
     this.#end(true);
+    this.waiters.turns.granted(this.key);
   }
 
   /** The call has got the key that it waited for, and lacks another one. */
@@ -412,7 +435,9 @@ class Waiter implements WaitingCall {
     }
   }
 
-  #pauseMsAfter({ retryAfterMs, shared }: FailedAttempt): number {
+  #pauseMsAfter({ kind, retryAfterMs, shared }: FailedAttempt): number {
+    // An early retry could take the key from the process whose turn is next.
+    if (kind === 'busy' && this.waiters.turns.find(this.key)?.othersComeFirst) return this.#queueCheckMs();
     if (!this.#isInStoreQueue) return BACKOFF.pauseMs(this.#failures++, this.waiters.runtime.random);
     // The standby of an election waits for months. A release wakes it, and the refusal says when a crash frees the key.
     const isStandby = this.settings.isElection && retryAfterMs !== undefined && !shared;
@@ -425,8 +450,13 @@ class Waiter implements WaitingCall {
   }
 
   #listenForRelease(): void {
-    const owner = this.joinsQueue ? this.owner : undefined;
-    this.#unsubscribe ??= this.waiters.store.onRelease?.(this.key, () => this.wake(), owner);
+    const { store, turns, runtime } = this.waiters;
+    const { key } = this;
+    const wake = (): void => this.wake();
+    const onReported = (owner: string): void => turns.find(key)?.releaseReported(owner, runtime.clock.monotonic());
+    this.#unsubscribe ??= turns.isEnabled
+      ? store.onRelease?.(key, wake, undefined, onReported)
+      : store.onRelease?.(key, wake, this.joinsQueue ? this.owner : undefined);
   }
 
   #stopListening(): void {
@@ -451,9 +481,11 @@ class Waiter implements WaitingCall {
   #leaveQueue(hasKey: boolean): void {
     const queue = this.#queue;
     this.#cancelRealTimer?.();
-    this.#stopListening();
     if (hasKey) queue.recordAnswer(undefined);
     queue.leave(this, hasKey);
+    // The next call continues the subscription, by which other processes see that this one still waits.
+    if (this.#unsubscribe && queue.first && this.waiters.turns.isEnabled) queue.first.#listenForRelease();
+    this.#stopListening();
     this.waiters.onLeave(queue);
   }
 }

@@ -24,7 +24,10 @@ export class StoreClient {
   /** While a batch is collected: the locks to renew, by ttl. */
   #batch: Map<number, RenewedLock[]> | undefined;
 
-  constructor(private readonly store: LockStore) {}
+  constructor(
+    private readonly store: LockStore,
+    private readonly turns?: Pick<LockStore, 'release'>,
+  ) {}
 
   /** Calls `onLost` when the store itself notices that the lock is lost. Undefined if the store can't notice. */
   get onLoss(): ((lock: StoredLock, onLost: (reason?: LossReason) => void) => () => void) | undefined {
@@ -54,7 +57,8 @@ export class StoreClient {
   /** @returns whether all keys were still held by this lock */
   release(lock: StoredLock, keepForMs: number): Promise<boolean> {
     const keepFor = keepForMs > 0 ? Math.ceil(keepForMs) : undefined;
-    const methods = methodsFor(this.store, lock);
+    const isPlain = keepFor === undefined && lock.mode === 'exclusive' && lock.keys.length === 1;
+    const methods = isPlain && this.turns ? this.turns : methodsFor(this.store, lock);
     return forEachKey(lock, (key, owner) => methods.release(key, owner, keepFor));
   }
 

@@ -1,6 +1,7 @@
 import type { Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import type { StoreContext } from '../lock-store.js';
+import type { TurnRelease } from '../support/turn-taking.js';
 import { LISTEN_FOR_STATE_CHANGES } from './failover-table.js';
 import { ForceReleaseListener, LISTEN_FOR_FORCE_RELEASES } from './force-release.js';
 import { KeyedMutex, settled } from '../support/keyed-mutex.js';
@@ -11,7 +12,14 @@ import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './ses
 import { ReconnectingSession, type SessionListener } from './session/reconnecting-session.js';
 import type { Session, Statement } from './session/session.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
-import { RELEASE, RELEASE_KEEPING, UNDO_ACQUIRE, UNMARK_POSTGRES_ONLY } from './sql/statements.js';
+import {
+  PASS_ON,
+  RELEASE,
+  RELEASE_COUNTING,
+  RELEASE_KEEPING,
+  UNDO_ACQUIRE,
+  UNMARK_POSTGRES_ONLY,
+} from './sql/statements.js';
 
 /** How to acquire a key. Calls with the same object share a refusal. */
 export interface Attempt {
@@ -57,6 +65,9 @@ export class AdvisoryLocks implements SessionListener {
   readonly releases = new ReleaseNotifications();
   /** That of the present session. */
   idleLimit: IdleLimit | undefined = undefined;
+  /** Only set during `passOn`. The attempt at this lock also releases it, and leaves its answer here. */
+  #passing: { readonly lock: AdvisoryId; answer?: Promise<readonly Row[]> } | undefined;
+  #mayCountWaiters = true;
   #stateListener: (() => void) | undefined;
   readers: Readers | undefined = undefined;
   readonly attempts = new KeyedMutex<AttemptOutcome>((outcome) => 'row' in outcome && !outcome.row['token']);
@@ -91,7 +102,10 @@ export class AdvisoryLocks implements SessionListener {
     const session = this.connection.sessionFor(key);
     try {
       const parameters = [id.lock, readableKey(key), owner, ...values];
-      const [row = {}] = await session.query(statement, parameters, { neededMs: ttlMs });
+      const passing = this.#passing?.lock === id.lock ? this.#passing : undefined;
+      const answer = session.query(passing ? PASS_ON : statement, parameters, { neededMs: ttlMs });
+      if (passing) passing.answer = answer;
+      const [row = {}] = await answer;
       // The answer and the end of the connection can arrive in one packet.
       if (session.lostReason) throw session.lostReason;
       if (!row['token']) return { row };
@@ -123,14 +137,14 @@ export class AdvisoryLocks implements SessionListener {
   }
 
   /** Releases a lock, keeps its key for `keepForMs`, and wakes waiters. */
-  async release(held: HeldAdvisoryLock, keepForMs: number): Promise<void> {
+  async release(held: HeldAdvisoryLock, keepForMs: number, turn?: TurnRelease): Promise<void> {
     const { key, id, owner } = held;
     const session = this.connection.sessionFor(key);
     this.held.remove(held);
     const released =
       keepForMs > 0
         ? this.query(key, RELEASE_KEEPING, [id.lock, readableKey(key), owner, keepForMs])
-        : this.query(key, RELEASE, [id.lock, id.waiters, held.postgresOnly]);
+        : this.#sendRelease(held, turn?.needsCount === true);
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
     this.idleLimit?.lockEnded(held);
@@ -138,12 +152,52 @@ export class AdvisoryLocks implements SessionListener {
       this.#undo(session, id.lock, held.postgresOnly, error);
       throw error;
     });
-    if (row?.['released'] !== 't') {
-      const reason = new Error('the session no longer had a lock that it was to release');
-      session.abort(reason);
-      throw this.connection.toUnavailable(key, reason);
-    }
+    this.#checkReleased(session, key, row);
+    if (row?.['notified'] != null) turn?.othersWait?.(row['waiting'] ? Number(row['waiting']) : undefined);
     this.releases.wake(id.lock);
+  }
+
+  #sendRelease({ key, id, postgresOnly }: HeldAdvisoryLock, needsCount: boolean): Promise<readonly Row[]> {
+    const release = (): Promise<readonly Row[]> => this.query(key, RELEASE, [id.lock, id.waiters, postgresOnly]);
+    if (!needsCount || !this.#mayCountWaiters || postgresOnly) return release();
+    const released = this.#onSession(key, (session) =>
+      session.query(RELEASE_COUNTING, [id.lock, id.waiters]).catch((error: Error & { readonly code?: string }) => {
+        // The role may not read `pg_locks`, and the statement has not begun.
+        if (error.code !== '42501') throw error;
+        this.#mayCountWaiters = false;
+        return release();
+      }),
+    );
+    // An attempt between the two statements would take the lock a second time.
+    return this.attempts.block(id.lock, released);
+  }
+
+  /** Releases a lock with the statement of the attempt that `acquireNext` makes, or alone if it makes none. */
+  async passOn(held: HeldAdvisoryLock, acquireNext: () => void): Promise<void> {
+    const session = this.connection.sessionFor(held.key);
+    this.held.remove(held);
+    this.#passing = { lock: held.id.lock };
+    const passing = this.#passing;
+    try {
+      acquireNext();
+    } finally {
+      this.#passing = undefined;
+    }
+    if (!passing.answer) return this.release(held, 0);
+    this.idleLimit?.lockEnded(held);
+    try {
+      this.#checkReleased(session, held.key, (await passing.answer)[0]);
+    } catch (error) {
+      // An attempt that has failed frees the key. A locked table only concerns that attempt.
+      if (!isLockTimeout(error)) throw this.connection.toUnavailable(held.key, error);
+    }
+  }
+
+  #checkReleased(session: Session, key: string, row: Row | undefined): void {
+    if (row?.['released'] === 't') return;
+    const reason = new Error('the session no longer had a lock that it was to release');
+    session.abort(reason);
+    throw this.connection.toUnavailable(key, reason);
   }
 
   /** Releases a lock after a statement failed, which may or may not have taken or released it. */
@@ -158,7 +212,7 @@ export class AdvisoryLocks implements SessionListener {
     const { settings, idleLimitMs, runtime } = this.connection;
     this.idleLimit = new IdleLimit(session, settings, idleLimitMs, runtime.timers);
     session.onNotification = (channel, lock) => {
-      if (channel === this.connection.names.releases) return this.releases.wake(lock);
+      if (channel === this.connection.names.releases) return this.releases.wake(lock, true);
       if (channel === this.connection.names.stateChanges) return this.#stateListener?.();
       this.readers?.checkForcedRelease(session, lock).catch(() => undefined); // the locks then end with their leases
       const held = this.held.find(lock);

@@ -3,6 +3,7 @@ import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport } from
 import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, QueueEntry } from '../lock-store.js';
 import type { SharedLocks, StoreContext } from '../lock-store.js';
 import type { HeldKeys } from '../support/held-keys.js';
+import type { TurnRelease } from '../support/turn-taking.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
 import { BasePostgresStore } from './base.store.js';
 import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
@@ -67,10 +68,15 @@ export class PostgresStore extends BasePostgresStore implements FallbackStore {
     return held ? this.#locks.renew(held, ttlMs, (session) => session.ping()) : false;
   }
 
-  async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
+  get takesTurns(): boolean {
+    return true;
+  }
+
+  async release(key: string, owner: string, keepForMs = 0, turn?: TurnRelease): Promise<boolean> {
     const held = this.findOwned(key, owner);
     if (!held) return false;
-    await this.#locks.release(held, keepForMs);
+    if (turn?.acquireNext && keepForMs === 0) await this.#locks.passOn(held, turn.acquireNext);
+    else await this.#locks.release(held, keepForMs, turn);
     return true;
   }
 
@@ -97,8 +103,11 @@ export class PostgresStore extends BasePostgresStore implements FallbackStore {
     return forceRelease(key, owner, this.connection, this.#locks);
   }
 
-  onRelease(key: string, wake: () => void): () => void {
-    return this.#locks.releases.subscribe(this.connection.idOf(key), wake);
+  onRelease(key: string, wake: () => void, _owner?: string, onReported?: (releasedBy: string) => void): () => void {
+    return this.#locks.releases.subscribe(this.connection.idOf(key), (isNotified) => {
+      if (isNotified) onReported?.('');
+      wake();
+    });
   }
 
   close(): Promise<void> {

@@ -2,9 +2,12 @@ import type { Session } from './session/session.js';
 import type { AdvisoryId, LockId } from './sql/schema.js';
 import { LISTEN_FOR_RELEASES, START_WAITING, STOP_WAITING } from './sql/statements.js';
 
+/** Gets whether the notification of a release is the reason. */
+type Wake = (isNotified: boolean) => void;
+
 interface WaitingKey {
   readonly id: LockId;
-  readonly wakeCallbacks: Set<() => void>;
+  readonly wakeCallbacks: Set<Wake>;
   /** The session that shows others that this process waits. */
   session: Session | undefined;
 }
@@ -19,7 +22,7 @@ export class ReleaseNotifications {
   #listeningSession: Session | undefined;
 
   /** Calls `wake` when the key may have been released. Returns the unsubscribe function. */
-  subscribe(id: LockId, wake: () => void): () => void {
+  subscribe(id: LockId, wake: Wake): () => void {
     let waiting = this.#waiting.get(id.lock);
     if (!waiting) {
       waiting = { id, wakeCallbacks: new Set([wake]), session: undefined };
@@ -30,8 +33,8 @@ export class ReleaseNotifications {
     return () => this.#unsubscribe(waiting, wake);
   }
 
-  wake(lock: AdvisoryId): void {
-    for (const wake of [...(this.#waiting.get(lock)?.wakeCallbacks ?? [])]) wake();
+  wake(lock: AdvisoryId, isNotified = false): void {
+    for (const wake of [...(this.#waiting.get(lock)?.wakeCallbacks ?? [])]) wake(isNotified);
   }
 
   sessionOpened(session: Session): void {
@@ -61,10 +64,10 @@ export class ReleaseNotifications {
     }
     if (waiting.wakeCallbacks.size === 0) return this.#stopWaiting(waiting);
     // The key may have been released before other sessions could see that this process waits.
-    for (const wake of [...waiting.wakeCallbacks]) wake();
+    for (const wake of [...waiting.wakeCallbacks]) wake(false);
   }
 
-  #unsubscribe(waiting: WaitingKey, wake: () => void): void {
+  #unsubscribe(waiting: WaitingKey, wake: Wake): void {
     if (!waiting.wakeCallbacks.delete(wake) || waiting.wakeCallbacks.size > 0) return;
     if (this.#waiting.get(waiting.id.lock) === waiting) this.#waiting.delete(waiting.id.lock);
     this.#stopWaiting(waiting);

@@ -22,10 +22,12 @@ import {
 import { describeUncoveredReplicas } from '../support/replica-coverage.js';
 import { mergeLogs, replicatedArchive, type LogArchive, type SharedLogs } from '../support/shared-logs.js';
 import { TokenProposer } from '../support/token-proposer.js';
+import type { TurnRelease } from '../support/turn-taking.js';
 import { type LockNode, type NodeRequest, type HandOffListener, WRITING_PING, IGNORE_REPLY } from './node/lock-node.js';
 import { READER_SECRET } from './node/lua.js';
 import { onceQuorumNotified } from './pubsub/release-notifications.js';
 import { AcquireRequest } from './quorum/acquire-request.js';
+import { LastRelease } from './quorum/last-release.js';
 import { LockListing } from './quorum/lock-listing.js';
 import { forceRelease, inspectKey, IsDoneRequest } from './quorum/quorum-read.js';
 import { MajorityVote, NodeGroup } from './quorum/quorum-request.js';
@@ -169,16 +171,35 @@ export class RedlockStore implements PrimaryStore {
     }
   }
 
-  release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
-    return this.#release({ verb: 'release', key, owner, ttlMs: keepForMs, minToken: 0 });
+  /** A single node has a queue instead, whose order a turn would break. */
+  get takesTurns(): boolean {
+    return this.#group.nodes.length > 1;
+  }
+
+  release(key: string, owner: string, keepForMs = 0, turn?: TurnRelease): Promise<boolean> {
+    const request: NodeRequest = { verb: 'release', key, owner, ttlMs: keepForMs, minToken: 0 };
+    if (!turn || keepForMs > 0) return this.#release(request);
+    const { acquireNext, othersWait } = turn;
+    if (acquireNext) {
+      return this.batch(() => {
+        const released = this.#release({ ...request, verb: 'undo' });
+        acquireNext();
+        return released;
+      });
+    }
+    // Processes that stand back make no attempts, so only a process that has waited itself knows that they may listen.
+    const hasWaited = this.#group.nodes.some((node) => node.isSubscribed?.(key));
+    return this.#release(hasWaited ? { ...request, alwaysPublishes: true } : request, othersWait);
   }
 
   /** Ends the lock of the owner that sends the request. */
-  #release(request: NodeRequest): Promise<boolean> {
+  #release(request: NodeRequest, othersWait?: (processes: number) => void): Promise<boolean> {
     // A look-up would hash the owner, even in an empty map.
     const renewal = this.#renewals.size > 0 ? this.#renewals.get(request.owner) : undefined;
     if (renewal) renewal.mayRepair = false;
-    return new MajorityVote(this.#group, request).send();
+    return (
+      othersWait ? new LastRelease(this.#group, request, othersWait) : new MajorityVote(this.#group, request)
+    ).send();
   }
 
   transfer(key: string, owner: string, newOwner: string, ttlMs: number): Promise<boolean> {
@@ -211,9 +232,12 @@ export class RedlockStore implements PrimaryStore {
     }
   }
 
-  onRelease(key: string, wake: () => void, owner?: string): () => void {
+  onRelease(key: string, wake: () => void, owner?: string, onReported?: (releasedBy: string) => void): () => void {
     if (owner !== undefined && this.#handOffs) return this.#handOffs.listen(owner, wake);
-    const listener = onceQuorumNotified(this.#group.quorum, wake);
+    const listener = onceQuorumNotified(this.#group.quorum, (releasedBy) => {
+      if (releasedBy !== undefined) onReported?.(releasedBy);
+      wake();
+    });
     const unsubscribes = this.#group.nodes.map((node) => node.onRelease?.(key, listener));
     return () => unsubscribes.forEach((unsubscribe) => unsubscribe?.());
   }
@@ -292,7 +316,8 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
       onReply: (_, reply) => {
         const { offsetMs } = node.clock ?? {};
         const answered = {
-          ...{ node: name, latencyMs: clock.monotonic() - sentAt },
+          node: name,
+          latencyMs: clock.monotonic() - sentAt,
           ...(offsetMs === undefined ? {} : { clockOffsetMs: offsetMs }),
         };
         if (reply.status !== 'quarantined') return resolve({ ...answered, state: 'up' });

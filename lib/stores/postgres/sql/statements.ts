@@ -59,6 +59,21 @@ from attempt left join granted using (id) order by place`,
   },
 };
 
+/**
+ * Like `ACQUIRE`, after the release of the lock that this session has on the key. Notifies nobody, and returns no row if
+ * the session doesn't have that lock.
+ */
+export const PASS_ON: Statement = {
+  name: 'lock_pass_on',
+  text: (names) => `
+with release as materialized (select pg_advisory_unlock($1::bigint) as released),
+attempt as materialized (select released, pg_try_advisory_lock($1::bigint) as locked from release where released),
+${grant(names, CLOCK_US, 'from attempt where locked')}
+select released, (select token from granted) as token,
+  case when locked and not exists (select from granted) then pg_advisory_unlock($1::bigint) end as unlocked
+from attempt`,
+};
+
 /** Returns the `many` of a statement that calls one function for the id $1. */
 const forEachId = (name: string, expression: string): Statement => ({
   name,
@@ -329,6 +344,25 @@ export const advisoryLocks = (mode: 'ExclusiveLock' | 'ShareLock'): string => `
   select ((classid::bigint << 32) | objid::bigint) as id, pid from pg_locks
   where locktype = 'advisory' and objsubid = 1 and granted and mode = '${mode}'
     and database = (select oid from pg_database where datname = current_database())`;
+
+/**
+ * Like `RELEASE`, and counts the other sessions that wait, before one of them gets the key. Reading `pg_locks` briefly
+ * blocks the lock table, so only a busy key does that, and not each time. $1: id of the lock, $2: id of its waiters.
+ */
+export const RELEASE_COUNTING: Statement = {
+  name: 'lock_release_counting',
+  lockTable: 'frees',
+  text: (names) => `
+with others as materialized (
+  select count(*) as waiting from (${advisoryLocks('ShareLock')}) as waiter
+  where waiter.id = $2::bigint and pid <> pg_backend_pid()
+),
+release as materialized (select waiting, pg_advisory_unlock($1::bigint) as released from others)
+select released, waiting,
+  case when released and not pg_try_advisory_xact_lock($2::bigint)
+    then pg_notify('${names.releases}', $1::bigint::text) end as notified
+from release`,
+};
 
 /** Keeps new readers away from the key $1, if readers hold it. */
 export const ANNOUNCE_WRITER: Statement = {

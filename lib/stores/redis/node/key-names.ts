@@ -98,9 +98,24 @@ export function handOffRoot(root: string): string {
 
 /** How many names each request needs, in the order of `pushKeyNames`. */
 export const NAME_COUNTS: Record<NodeVerb, number> = {
-  ...{ acquire: 2, raiseFence: 2, renew: 2, repair: 2, transfer: 2, ping: 2 },
-  ...{ queue: 3, leave: 3, release: 3, markDone: 5, isDone: 5, inspect: 5 },
-  ...{ share: 7, renewShared: 7, unshare: 7, undo: 7, announceWriter: 5, withdrawWriter: 5 },
+  acquire: 2,
+  raiseFence: 2,
+  renew: 2,
+  repair: 2,
+  transfer: 2,
+  ping: 2,
+  queue: 3,
+  leave: 3,
+  release: 3,
+  markDone: 5,
+  isDone: 5,
+  inspect: 5,
+  share: 7,
+  renewShared: 7,
+  unshare: 7,
+  undo: 7,
+  announceWriter: 5,
+  withdrawWriter: 5,
 };
 
 export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = '', owner = ''): void {

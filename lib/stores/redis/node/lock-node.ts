@@ -8,7 +8,8 @@ import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
  * - `raiseFence` raises the last token of a held key, so that a majority of the nodes has the same.
  * - `renew` extends a lock. `repair` restores it on a node that lost it.
  * - `transfer` makes `newOwner` the owner of a lock.
- * - `release` ends a lock and notifies the waiters. `undo` removes an unsuccessful attempt, without a notification.
+ * - `release` ends a lock and notifies the waiters. Its `token` is the number of subscribers that it has notified.
+ *   `undo` removes an unsuccessful attempt, without a notification.
  * - `markDone` remembers that the work of a lock is done. `isDone` returns whether it is.
  * - `share`, `renewShared` and `unshare` are the `queue`, `renew` and `release` of readers, who hold a key together.
  *   `announceWriter` keeps new readers away for a while, because an exclusive attempt waits. `withdrawWriter` ends that.
@@ -47,6 +48,8 @@ export interface NodeRequest {
   readonly minToken: number;
   /** For a `queue` or `share`. Without a place, the attempt does not join the queue, but the release of the key is published. */
   readonly queuePlace?: QueuePlace;
+  /** For a `release`: publishes it, also if no refused attempt has asked for that. Only without a queue. */
+  readonly alwaysPublishes?: boolean;
   /** For a `transfer`. */
   readonly newOwner?: string;
   /** For a `markDone` or `isDone`: the name of the work. */

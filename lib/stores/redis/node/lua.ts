@@ -230,14 +230,20 @@ export const BODIES: Record<NodeVerb, string> = {
   if redis.call('PTTL', fence) < tonumber(fenceMs) then redis.call('PEXPIRE', fence, fenceMs) end
   return 0`,
 
+  // `lockMs` is `publish` for a request with `alwaysPublishes`.
   release: `
   if redis.call('GET', lock) ~= owner then return { 0, 0 } end
-  if lockMs ~= '0' then
+  if lockMs ~= '0' and lockMs ~= 'publish' then
     redis.call('DEL', lock)
     redis.call('SET', lock, 'released/' .. owner, 'PX', lockMs)
     return 0
   end
-  local entries = redis.call('GET', queue)${HAND_OVER}
+  local entries = redis.call('GET', queue)
+  if entries == '' or not entries and lockMs == 'publish' then
+    redis.call('DEL', lock, queue)
+    local receivers = redis.pcall('PUBLISH', queue, owner)
+    return type(receivers) == 'number' and receivers or 0
+  end${HAND_OVER}
   return 0`,
 
   undo: `

@@ -81,7 +81,7 @@ export function isPermissionError(reason: string): boolean {
  * release or to transfer is gone, or the attempt itself holds the key.
  */
 export function mayBeRefusedAsRepeated({ verb, owner }: NodeRequest, reply: NodeReply): boolean {
-  const isRelease = verb === 'release' || verb === 'unshare' || verb === 'transfer';
+  const isRelease = verb === 'release' || verb === 'undo' || verb === 'unshare' || verb === 'transfer';
   return reply.status === 'no' && (isRelease || reply.holder?.owner === owner);
 }
 

@@ -78,13 +78,13 @@ export class ReplyParser {
       case 'share':
         return value === minToken;
       case 'renew':
+      case 'release':
         return value >= 0;
       case 'inspect':
       case 'isDone':
       case 'ping':
         return false;
       case 'transfer':
-      case 'release':
       case 'undo':
       case 'leave':
       case 'repair':

@@ -84,7 +84,7 @@ export class ReleaseNotifications {
 const MAX_COUNTED = 64;
 
 /** Calls `wake` when `quorum` nodes have reported the same release, because the key is not free before. */
-export function onceQuorumNotified(quorum: number, wake: () => void): ReleaseListener {
+export function onceQuorumNotified(quorum: number, wake: ReleaseListener): ReleaseListener {
   const counts = new Map<string | undefined, number>();
   return (owner) => {
     if (counts.size >= MAX_COUNTED) counts.clear();
@@ -93,6 +93,6 @@ export function onceQuorumNotified(quorum: number, wake: () => void): ReleaseLis
     if (count !== quorum) return;
     // An owner releases once, but notifications may be lost again, and readers release a key again.
     if (owner === undefined || owner === READERS) counts.delete(owner);
-    wake();
+    wake(owner);
   };
 }

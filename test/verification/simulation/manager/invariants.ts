@@ -333,9 +333,10 @@ export class CheckedStore extends RedlockStore {
     );
   }
 
-  override release(key: string, owner: string, keepForMs?: number): Promise<boolean> {
+  override release(...args: Parameters<RedlockStore['release']>): Promise<boolean> {
+    const [key, owner] = args;
     this.#released.add(`${key} ${owner}`);
-    return super.release(key, owner, keepForMs);
+    return super.release(...args);
   }
 
   override transfer(key: string, owner: string, newOwner: string, ttlMs: number): Promise<boolean> {
@@ -350,7 +351,9 @@ export class CheckedStore extends RedlockStore {
   #observe(request: RenewalRequest): RenewalRequest {
     const { key, owner, renewals } = request;
     return {
-      ...{ key, owner, renewals },
+      key,
+      owner,
+      renewals,
       get hasEnded() {
         return request.hasEnded;
       },

@@ -38,6 +38,10 @@ export interface Mutation {
   readonly shared?: true;
   /** Many jobs transfer their lock, and any instance resumes it. */
   readonly transfers?: true;
+  /** Many jobs wait for one key, and hold it briefly, so that instances take turns. */
+  readonly hotKey?: true;
+  /** Some locks have 20 times the default ttl, and `minHold` can exceed that. */
+  readonly longTtl?: true;
   /** Instances don't run jobs, but elect a leader. */
   readonly leader?: true;
   /** About half of the instances receive their messages from a replica. */
@@ -62,6 +66,8 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on one Redis', nodes: 1, runs: 400 },
   { name: 'manager on three nodes', nodes: 3, runs: 100 },
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
+  { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
+  { name: 'manager with a long ttl and a longer minHold', runs: 100, longTtl: true },
   { name: 'manager with once on one Redis', nodes: 1, runs: 200, once: true },
   { name: 'manager with once on three nodes', nodes: 3, runs: 100, once: true },
   { name: 'manager with slots on one Redis', nodes: 1, runs: 200, slots: true },
@@ -162,7 +168,8 @@ function withLateTimers({ clock, random, timers }: SimulatedProcess): Runtime {
 function withLostTimers({ clock, random, timers }: SimulatedProcess): Runtime {
   const ignore = (): void => undefined;
   return {
-    ...{ clock, random },
+    clock,
+    random,
     timers: { start: (callback, delayMs) => timers.start(random.fraction() < 0.02 ? ignore : callback, delayMs) },
   };
 }
@@ -204,12 +211,16 @@ function withUnconfirmedMarks(connection: NodeConnection): LockNode {
 /** The code with one rule missing. Some runs must violate an invariant, or the simulation is useless. */
 export const MUTATIONS: readonly Scenario[] = [
   {
-    ...{ name: 'manager, INCR on each node and the maximum at the client', nodes: 3, runs: 400 },
-    ...{ dataLoss: false, Node: UnwrittenTokenNode },
+    name: 'manager, INCR on each node and the maximum at the client',
+    nodes: 3,
+    runs: 400,
+    dataLoss: false,
+    Node: UnwrittenTokenNode,
   },
   { name: 'manager, renewal that creates the lock again', runs: 0, Node: RecreatingRenewalNode },
   {
-    ...{ name: 'manager, lease calculated from the reply', runs: 200 },
+    name: 'manager, lease calculated from the reply',
+    runs: 200,
     useLock: (lock, ttlMs, process) => new LeaseFromReply(lock, ttlMs, process),
   },
   { name: 'manager without quarantine', runs: 200, quarantine: false },
@@ -221,13 +232,19 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'manager with once, mark written at the grant', runs: 100, once: true, marksWork: 'at the grant' },
   { name: 'manager with once, mark left by failed work', runs: 100, once: true, marksWork: 'after a failure' },
   {
-    ...{ name: 'manager with once, mark confirmed by a minority', nodes: 3, runs: 1000, once: true, dataLoss: false },
+    name: 'manager with once, mark confirmed by a minority',
+    nodes: 3,
+    runs: 1000,
+    once: true,
+    dataLoss: false,
     connection: withUnconfirmedMarks,
   },
   { name: 'manager with slots, release without owner check', runs: 100, slots: true, Node: UncheckedReleaseNode },
   { name: 'manager with slots, without quarantine', runs: 400, slots: true, quarantine: false },
   {
-    ...{ name: 'manager with slots, lease calculated from the reply', runs: 200, slots: true },
+    name: 'manager with slots, lease calculated from the reply',
+    runs: 200,
+    slots: true,
     useLock: (lock, ttlMs, process) => new LeaseFromReply(lock, ttlMs, process),
   },
   { name: 'manager with readers, without quarantine', runs: 400, shared: true, quarantine: false },

@@ -99,7 +99,7 @@ const INVALID: [NodeVerb, unknown][] = [
   ['renew', 0.5],
   ['renew', [0, 7]],
   ['renew', [2, 5]],
-  ['release', 1],
+  ['release', -1],
   ['release', [0, 1]],
   ['release', [1, 0]],
   ['release', []],
@@ -183,7 +183,7 @@ describe('ReplyParser', () => {
         const expected = VERBS.filter((verb) => {
           if (verb === 'acquire' || verb === 'queue') return isInteger(reply, PROPOSAL);
           if (verb === 'share') return reply === PROPOSAL;
-          if (verb === 'renew') return isInteger(reply, 0);
+          if (verb === 'renew' || verb === 'release') return isInteger(reply, 0);
           if (verb === 'ping') return isPair(reply, 0);
           if (verb === 'isDone') return isPair(reply, 1);
           return verb !== 'inspect' && typeof reply === 'number' && reply === 0;

@@ -1,0 +1,188 @@
+import { hasFakeTimers, type Runtime } from '../../common/runtime.js';
+import type { TurnRelease, TurnTakingStore } from '../../stores/support/turn-taking.js';
+
+/** For how long a process passes a key on among its own calls. A call waits this long for each other process. */
+const TURN_MS = 20;
+/**
+ * How long a process leaves a free key to the others: half as long as its own turn took, within these limits. That
+ * covers the longer way of a distant process, and is lost time if the others no longer want the key.
+ */
+const SHORTEST_HEAD_START_MS = 10;
+const LONGEST_HEAD_START_MS = 50;
+/** How long a process relies on the number of waiting processes, if the store needs time to count them. */
+const COUNT_VALID_MS = 100;
+/** A key that is forgotten only makes its next call compete like a new one. */
+const MAX_KEYS = 1024;
+
+/** The first call of this process that waits for a key. */
+export interface NextCall {
+  /** Whether it wants just this key for itself, and has no attempt under way. */
+  readonly canTakeOver: boolean;
+  takeOver(): void;
+  wake(): void;
+}
+
+/** The last turn of this process at one key. Times are on the monotonic clock. */
+class Turn {
+  /** `ending`: the last release of the turn is under way, and its answer tells who else waits. */
+  #state: 'holding' | 'passing' | 'ending' | 'over' = 'over';
+  #startedAt: number | undefined;
+  /** The owner whose release was sent last, and whether the next attempt went with it. */
+  #released: { readonly owner: string; readonly wasPassedOn: boolean } | undefined;
+  #otherProcesses = 0;
+  #countedAt = Number.NEGATIVE_INFINITY;
+  /** How many other processes get the key before this one competes again. */
+  #turnsOfOthers = 0;
+  #headStartMs = 0;
+  #standsBackUntil = Number.NEGATIVE_INFINITY;
+
+  granted(now: number): void {
+    if (this.#state !== 'passing') this.#startedAt = now;
+    this.#state = 'holding';
+    this.#turnsOfOthers = 0;
+  }
+
+  continuesAt(now: number): boolean {
+    return this.#state === 'holding' && now - this.#startedAt! < TURN_MS;
+  }
+
+  passedOn(owner: string): void {
+    this.#state = 'passing';
+    this.#released = { owner, wasPassedOn: true };
+  }
+
+  wasPassedOnBy(owner: string): boolean {
+    return this.#released?.owner === owner && this.#released.wasPassedOn;
+  }
+
+  /** Another process has come between a release and the attempt that went with it, or the store has failed. */
+  refused(): void {
+    if (this.#state === 'passing') this.#state = 'over';
+  }
+
+  lastReleaseSent(owner: string, now: number): void {
+    const tookMs = this.#state === 'holding' ? now - this.#startedAt! : 0;
+    this.#headStartMs = Math.min(LONGEST_HEAD_START_MS, Math.max(SHORTEST_HEAD_START_MS, tookMs / 2));
+    this.#state = 'ending';
+    this.#released = { owner, wasPassedOn: false };
+    this.#turnsOfOthers = 0;
+  }
+
+  needsCountAt(now: number): boolean {
+    return this.#otherProcesses > 0 && now - this.#countedAt > COUNT_VALID_MS;
+  }
+
+  othersWait(processes: number | undefined, now: number): void {
+    if (processes !== undefined) this.#countedAt = now;
+    this.#otherProcesses = Math.max(1, processes ?? this.#otherProcesses);
+    this.#turnsOfOthers = this.#otherProcesses;
+    this.#standsBackUntil = now + this.#headStartMs;
+  }
+
+  lastReleaseAnswered(): void {
+    if (this.#state === 'ending') this.#state = 'over';
+  }
+
+  releaseReported(owner: string, now: number): void {
+    if (this.#state !== 'over' || owner === this.#released?.owner || this.#turnsOfOthers === 0) return;
+    this.#turnsOfOthers--;
+    this.#standsBackUntil = now + this.#headStartMs;
+  }
+
+  /** A process that has stopped waiting has missed releases, and owes the others nothing more. */
+  waitBegan(now: number): void {
+    if (now >= this.#standsBackUntil) this.#turnsOfOthers = 0;
+  }
+
+  standBackMs(now: number): number {
+    if (this.#state === 'ending') return this.#headStartMs;
+    return this.#turnsOfOthers > 0 ? this.#standsBackUntil - now : 0;
+  }
+
+  get othersComeFirst(): boolean {
+    return this.#turnsOfOthers > 0;
+  }
+
+  get isIdle(): boolean {
+    return this.#state === 'over' && this.#turnsOfOthers === 0;
+  }
+}
+
+/**
+ * Lets processes take turns at a key whose store has no queue, where the nearest process would win each race.
+ *
+ * During its turn, a process sends each release together with the attempt of its next call. The last release learns how
+ * many other processes wait. After that many releases, the process competes again at once. Until then, it gives the
+ * others a head start. Only the order depends on this: the store still decides each grant.
+ */
+export class Turns {
+  /** Only keys that more than one call has wanted. */
+  readonly #turns = new Map<string, Turn>();
+
+  constructor(
+    private readonly store: Pick<TurnTakingStore, 'release' | 'takesTurns'>,
+    private readonly runtime: Runtime,
+    private readonly nextCall: (key: string) => NextCall | undefined,
+  ) {}
+
+  /** A head start would not end while the clock of a test stands still. */
+  get isEnabled(): boolean {
+    return this.store.takesTurns === true && !hasFakeTimers(this.runtime);
+  }
+
+  find(key: string): Turn | undefined {
+    return this.#turns.size > 0 ? this.#turns.get(key) : undefined;
+  }
+
+  /** Must be called when a waiting call has got the key, and has left its queue. */
+  granted(key: string): void {
+    if (this.isEnabled) this.#ifWanted(key)?.granted(this.#now());
+  }
+
+  /** Releases an exclusive lock on one key. */
+  release(key: string, owner: string): Promise<boolean> {
+    if (!this.isEnabled) return this.store.release(key, owner, undefined);
+    const turn = this.#ifWanted(key);
+    const next = this.nextCall(key);
+    if (next?.canTakeOver && turn?.continuesAt(this.#now())) {
+      const acquireNext = (): void => {
+        turn.passedOn(owner);
+        // A store that wraps another one may have delayed the release.
+        if (next.canTakeOver) next.takeOver();
+        else this.nextCall(key)?.wake();
+      };
+      return this.store.release(key, owner, undefined, { acquireNext });
+    }
+    turn?.lastReleaseSent(owner, this.#now());
+    const release: TurnRelease = {
+      needsCount: turn?.needsCountAt(this.#now()) ?? false,
+      othersWait: (processes) => {
+        const known = turn ?? this.#add(key);
+        if (!turn) known.lastReleaseSent(owner, this.#now());
+        known.othersWait(processes, this.#now());
+        known.lastReleaseAnswered();
+      },
+    };
+    const released = this.store.release(key, owner, undefined, release);
+    if (!turn) return released;
+    return released.finally(() => {
+      turn.lastReleaseAnswered();
+      if (turn.isIdle && this.#turns.get(key) === turn) this.#turns.delete(key);
+    });
+  }
+
+  #ifWanted(key: string): Turn | undefined {
+    return this.find(key) ?? (this.nextCall(key) && this.#add(key));
+  }
+
+  #add(key: string): Turn {
+    if (this.#turns.size >= MAX_KEYS) this.#turns.delete(this.#turns.keys().next().value!);
+    const turn = new Turn();
+    this.#turns.set(key, turn);
+    return turn;
+  }
+
+  #now(): number {
+    return this.runtime.clock.monotonic();
+  }
+}
