@@ -1,7 +1,7 @@
 import { openServerQueue } from './contenders/bare-handoff.js';
 import { openBareRedis } from './contenders/bare-redis.js';
 import type { Contender } from './contenders/contender.js';
-import { openAcquire, openDecorated, openOtherBuild } from './contenders/fenced-lock.js';
+import { openAcquire, openDecorated, openOnPostgres, openOtherBuild } from './contenders/fenced-lock.js';
 import { MAIN_PEERS, PEERS } from './contenders/peers.js';
 
 /** The baseline of most scenarios. */
@@ -13,13 +13,21 @@ export const DECORATED: Contender = { id: 'fenced-lock: @WithLock', open: openDe
 
 export const OTHER_BUILD: Contender = { id: 'other build', open: openOtherBuild };
 
+/** Its only URL is that of the database. */
+export const ON_POSTGRES: Contender = { id: 'fenced-lock: PostgreSQL', open: openOnPostgres };
+
 const FAST_POLL_MS = 5;
+
+/** This package, and others that poll at their default interval. */
+export const POLLING_CONTENDERS: readonly Contender[] = [
+  FENCED_LOCK,
+  ...MAIN_PEERS.map((peer) => withPolling(peer, 'default')),
+];
 
 /** The first one is the baseline. The scenario itself checks that the contenders exclude. */
 export const HANDOFF_CONTENDERS: readonly Contender[] = [
   { id: 'server queue', open: openServerQueue },
-  FENCED_LOCK,
-  ...MAIN_PEERS.map((peer) => withPolling(peer, 'default')),
+  ...POLLING_CONTENDERS,
   ...MAIN_PEERS.map((peer) => withPolling(peer, FAST_POLL_MS)),
 ];
 
@@ -39,7 +47,7 @@ function withPolling(peer: Contender, pollMs: number | 'default'): Contender {
 
 /** Finds a contender in a worker process, which receives only ids. */
 export function findContender(id: string): Contender {
-  const all = [BARE_REDIS, FENCED_LOCK, DECORATED, OTHER_BUILD, ...PEERS, ...HANDOFF_CONTENDERS];
+  const all = [BARE_REDIS, FENCED_LOCK, DECORATED, OTHER_BUILD, ON_POSTGRES, ...PEERS, ...HANDOFF_CONTENDERS];
   const contender = all.find((candidate) => candidate.id === id);
   if (!contender) throw new Error(`there is no contender with the id ${id}`);
   return contender;

@@ -97,7 +97,9 @@ async function runInProcess({ name, nodes = 0, server }: Scenario): Promise<Tabl
     otherServer = server && (await startServer(server));
     const urls = redis.map(({ url }) => url);
     const settings: ScenarioSettings = {
-      ...{ ...scale, urls, serverUrl: otherServer?.url ?? '' },
+      ...scale,
+      urls,
+      serverUrl: otherServer?.url ?? '',
       ...(otherServer?.serviceAccount === undefined ? {} : { serviceAccount: otherServer.serviceAccount }),
       ...(against === undefined ? {} : { otherClone: resolve(against) }),
     };

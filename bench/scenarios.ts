@@ -42,6 +42,12 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/handoff.js')).handOff(settings),
   },
   {
+    name: 'hot-key',
+    nodes: 3,
+    server: 'postgres',
+    run: async (settings) => (await import('./scenarios/hot-key.js')).competeBehindDelay(settings),
+  },
+  {
     name: 'renewal',
     run: async (settings) => (await import('./scenarios/renewal.js')).renewLocks(settings),
   },

@@ -78,13 +78,18 @@ export class WorkerGroup {
     processes: number,
     contenders: readonly Contender[],
     options: ClientOptions,
+    optionsOfLast = options,
   ): Promise<WorkerGroup> {
     const contenderIds = contenders.map(({ id }) => id);
     const [first, ready] = await startWorker({ contenderIds, options, checksExclusion: true });
     const openIds = ready.contenders.map(({ id }) => id);
     const others = await Promise.all(
-      Array.from({ length: processes - 1 }, () =>
-        startWorker({ contenderIds: openIds, options, checksExclusion: false }),
+      Array.from({ length: processes - 1 }, (_, index) =>
+        startWorker({
+          contenderIds: openIds,
+          options: index === processes - 2 ? optionsOfLast : options,
+          checksExclusion: false,
+        }),
       ),
     );
     return new WorkerGroup([first, ...others.map(([worker]) => worker)], ready);

@@ -48,8 +48,8 @@ export async function startApplication(options: DistributedLockModuleOptions, bu
 }
 
 export function redisOptions({ urls }: Pick<ClientOptions, 'urls'>): DistributedLockModuleOptions {
-  // The defaults of one node. Without a quarantine, fresh nodes grant locks at once. The timeout tolerates a busy machine.
-  return { nodes: [...urls], quarantine: 0, nodeTimeout: '1s' };
+  // Several fresh nodes would grant no locks during their quarantine. One node has none by default.
+  return { nodes: [...urls], quarantine: 0 };
 }
 
 const TTL = `${TTL_MS}ms`;
@@ -75,6 +75,9 @@ export function acquireClient(
 
 export const openAcquire: OpenClient = async (options) =>
   acquireClient(await startApplication(redisOptions(options)), options);
+
+export const openOnPostgres: OpenClient = async (options) =>
+  acquireClient(await startApplication({ store: postgres(options.urls[0]!) }), options);
 
 export const openOtherBuild: OpenClient = async (options) => {
   const build = (await import(options.otherBuild!)) as Build;

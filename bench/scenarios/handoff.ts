@@ -7,8 +7,8 @@ import { scaleContenders, scaleOperations, scaleRounds, type ScenarioSettings } 
 import type { Row, Table } from '../table.js';
 import { WorkerGroup, type Grant, type OpenContender } from '../worker-group.js';
 
-const PROCESSES = 4;
-const CALLERS = 64;
+export const PROCESSES = 4;
+export const CALLERS = 64;
 const SAMPLE_MS = 800;
 /** Enough for some thousand grants in each process. With fewer, the figures mostly show how fast code is compiled. */
 const WARM_UP_MS = 2000;
@@ -61,7 +61,7 @@ export async function handOff(settings: ScenarioSettings, comparison: Comparison
 }
 
 /** Returns all grants of the key in their order. */
-async function compete(
+export async function compete(
   group: WorkerGroup,
   contender: OpenContender,
   durationMs: number,
@@ -78,7 +78,7 @@ async function compete(
     .sort((a, b) => a.acquiredAt - b.acquiredAt);
 }
 
-function summarize(name: string, grants: readonly Grant[], durationMs: number): HandoffSample {
+export function summarize(name: string, grants: readonly Grant[], durationMs: number): HandoffSample {
   let handOffs = 0;
   grants.forEach((grant, index) => {
     const previous = grants[index - 1];

@@ -100,7 +100,8 @@ async function measureInstance(count: number, client: Redis, admin: Redis): Prom
 
 function startApplication(count: number, client: Redis): Promise<INestApplicationContext> {
   const providers = Array.from({ length: count }, (_, index) => jobClass(`Job${index}`));
-  const lockModule = build.DistributedLockModule.forRoot({ nodes: [client], nodeTimeout: '10s', quarantine: 0 });
+  // This scenario counts requests. A timeout while all jobs start in one process would add repeated ones.
+  const lockModule = build.DistributedLockModule.forRoot({ nodes: [client], nodeTimeout: '10s' });
   @Module({ imports: [ScheduleModule.forRoot(), lockModule], providers })
   class ApplicationModule {}
   return NestFactory.createApplicationContext(ApplicationModule, { logger: false });
