@@ -78,11 +78,42 @@ export interface FutureTokens {
   list(limit: number): Promise<readonly KeyToken[]>;
 }
 
+/** The server that answers for a Redis node. It may have forgotten locks if one of its ids has changed. */
+export interface RedisIdentity {
+  /** The address of the node. */
+  readonly node: string;
+  /** Changes with each start of a server. Undefined if the server does not reveal it. */
+  readonly runId?: string | undefined;
+  /** Changes when the server loses all its data. */
+  readonly dataId: string;
+}
+
+export interface IdentitySource {
+  /** The server of the present connection. Undefined until that is read. */
+  readonly present: RedisIdentity | undefined;
+  /** Reads it now and for each new connection. Calls `onChange` when `present` has a new value. */
+  watch(onChange: () => void): Promise<void>;
+  /** Reads it again. Never rejects. */
+  read(): Promise<void>;
+}
+
+export interface PrimaryNode {
+  /** Whether the node is disconnected or hanging. */
+  readonly isDown?: boolean;
+  /** Missing for a Cluster, which has many servers. */
+  readonly identity?: IdentitySource | undefined;
+}
+
 /** A store that a `FallbackStore` can replace: Redis. */
 export interface PrimaryStore extends LockStore {
   raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean>;
   /** Lets this instance propose only tokens above `fencingToken` and, if given, `lead` µs ahead of its clock. */
   proposeAbove(fencingToken: number, lead?: number): void;
+  /**
+   * From now on, a reply counts as a failure of its node if `findDoubt` returns a reason for that.
+   * @returns the nodes that have an `identity`
+   */
+  screenReplies?(findDoubt: (node: PrimaryNode) => string | undefined): readonly PrimaryNode[];
   /** Whether a grant counts only after replicas have it. Its release then must not be sent before its reply. */
   readonly waitsForReplicas?: boolean;
 }
@@ -141,6 +172,12 @@ export interface FallbackStore extends LockStore {
    * state to POSTGRES if all registered instances have confirmed that. Returns the failover state after that.
    */
   confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord>;
+
+  /**
+   * Records the servers on which the locks of this instance rely. Returns those of the other registered instances,
+   * unless their last report is older than a lease and the longest ttl.
+   */
+  registerServers?(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]>;
 
   /** Removes an instance that has no lock on Redis any more, and will get none. */
   signOff(instance: string): Promise<void>;

@@ -8,6 +8,7 @@ import { FailoverLease } from './failover-lease.js';
 import type { FailoverSettings } from './failover.options.js';
 import { FailoverStore } from './failover.store.js';
 import { RedisComparison, RedisHealth } from './redis-health.js';
+import { RestartGuard } from './restart-guard.js';
 
 /**
  * Combines two open stores, and reads the failover state once before it returns.
@@ -28,11 +29,11 @@ export async function connectFailover(
     throw new LockOptionsError('fallback', fallback, remedy);
   }
   const context = { instance: `${hostname()}/${runtime.random.id()}`, ttlMs, settings, runtime, log };
-  const { store, coordinator, health } = createFailover(redis, fallback, context);
+  const { store, coordinator } = createFailover(redis, fallback, context);
   await coordinator.start();
   redis.observe?.({
-    nodeDown: () => void health.probe(),
-    nodeUp: () => void health.probe(),
+    nodeDown: () => coordinator.probe(),
+    nodeUp: () => coordinator.probe(),
     failoverStateChanged: () => undefined,
   });
   return store;
@@ -58,6 +59,7 @@ export function createFailover(
   const compareRedis = (record: FailoverRecord): void => {
     comparison.compare(record).catch(() => undefined); // compared again after the next read
   };
-  const coordinator = new FailoverCoordinator(lease, fallback, health, context, compareRedis);
+  const guard = new RestartGuard(redis, fallback, lease, instance, runtime);
+  const coordinator = new FailoverCoordinator(lease, guard, fallback, health, context, compareRedis);
   return { store: new FailoverStore(redis, fallback, coordinator, runtime), coordinator, health };
 }

@@ -8,6 +8,7 @@ import type { FailoverLease } from './failover-lease.js';
 import { failoverError, nextTransition } from './failover-state.js';
 import type { FailoverSettings } from './failover.options.js';
 import type { RedisHealth } from './redis-health.js';
+import type { RestartGuard } from './restart-guard.js';
 import { SilentInstances } from './silent-instances.js';
 
 const REFRESHES_PER_LEASE = 3;
@@ -31,6 +32,8 @@ export interface LocalLocks {
   reserve(epoch: number): Promise<boolean>;
   /** Copies the tokens from the future to Redis. Resolves with their keys, or with undefined if that has failed. */
   copyFutureTokens(): Promise<readonly string[] | undefined>;
+  /** Returns the oldest `generation` of the `RestartGuard` on which one of them relies. */
+  oldestGeneration(): number;
 }
 
 /** Sends the reports of this instance, which renew its lease, and changes the failover state when they call for it. */
@@ -53,6 +56,7 @@ export class FailoverCoordinator {
 
   constructor(
     readonly lease: FailoverLease,
+    readonly guard: RestartGuard,
     private readonly fallback: FallbackStore,
     private readonly health: RedisHealth,
     private readonly context: FailoverContext,
@@ -84,8 +88,15 @@ export class FailoverCoordinator {
    */
   async start(): Promise<void> {
     this.health.onChange = () => this.#schedule();
-    this.fallback.onStateChange(() => void this.refresh().catch(() => undefined)); // logged; the timer tries again
+    const refresh = (): void => void this.refresh().catch(() => undefined); // logged; the timer tries again
+    this.fallback.onStateChange(refresh);
+    await this.guard.start(refresh);
     await this.#readAndSchedule();
+  }
+
+  /** Checks Redis, but not before the first report, because no reply of Redis counts until then. */
+  probe(): void {
+    if (this.lease.record && !this.#stopped) void this.health.probe();
   }
 
   /** Stops the use of Redis. Then the other instances don't wait for this one any more. */
@@ -123,7 +134,7 @@ export class FailoverCoordinator {
   }
 
   async #readAndSchedule(): Promise<void> {
-    void this.health.probe();
+    this.probe();
     const record = await this.refresh().catch(() => undefined); // logged; the timer tries again
     if (record) this.onRefresh?.(record);
     this.#schedule();
@@ -142,6 +153,8 @@ export class FailoverCoordinator {
     const longestMs = settings.leaseMs / REFRESHES_PER_LEASE;
     const shortMs = Math.min(RECOUNT_MS * (0.5 + runtime.random.fraction() / 2), longestMs);
     if (record?.state === 'DRAINING' && this.#drainedEpoch !== record.epoch) return shortMs;
+    // Short locks on the previous server end soon. Then its successor counts without a failover.
+    if (record?.state === 'REDIS' && this.health.isFailing && this.guard.doubtedNodes > 0) return shortMs;
     const { certainForMs = longestMs } = this.health;
     if (certainForMs >= longestMs) return longestMs;
     return certainForMs < 0 ? Math.min(-certainForMs, longestMs) : shortMs;
@@ -156,10 +169,15 @@ export class FailoverCoordinator {
     try {
       if (this.#stopped) throw new Error('the store is closed');
       const sentAt = now(this.context.runtime.clock);
+      const isFirst = !this.lease.record;
       const record = this.#update(await this.fallback.sendReport(this.#createReport()));
       if (this.#stopped) return record;
       this.lease.reportAccepted(sentAt);
       this.#expired = this.#silentInstances.update(record);
+      const { doubtedNodes } = this.guard;
+      await this.guard.update(record, () => this.#locks!.oldestGeneration());
+      if (this.#stopped) return record;
+      if (isFirst || doubtedNodes !== this.guard.doubtedNodes) this.probe();
       const next = nextTransition(record, this.lease.haveRedisLocksExpired, this.health.downReason);
       if (next) return await this.#changeState(record, next.to, next.reason);
       return record.state === 'DRAINING' ? await this.#drain(record) : record;

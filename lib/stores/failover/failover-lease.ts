@@ -10,6 +10,7 @@ export class FailoverLease {
   /** When this instance first saw the present epoch, on the monotonic clock. */
   #epochSeenAt = 0;
   #redisLease: Deadline | undefined;
+  #lastReport: Deadline | undefined;
   #hasReadFailed = false;
 
   constructor(
@@ -29,6 +30,11 @@ export class FailoverLease {
   /** Whether the last read of the state REDIS is still valid. */
   get lasts(): boolean {
     return (this.#redisLease?.remaining ?? 0) > 0;
+  }
+
+  /** Whether the last report, in any state, is less than a lease old. */
+  get hasRecentReport(): boolean {
+    return (this.#lastReport?.remaining ?? 0) > 0;
   }
 
   /** Whether this instance may request a lock with this ttl on Redis without another read. */
@@ -81,8 +87,8 @@ export class FailoverLease {
 
   /** Only a report renews the lease, because other instances wait for those whose report they have. */
   reportAccepted(sentAt: Timestamp): void {
-    if (this.record?.state !== 'REDIS') return;
-    this.#redisLease = new Deadline(this.clock, sentAt, validityMs(this.settings.leaseMs));
+    this.#lastReport = new Deadline(this.clock, sentAt, validityMs(this.settings.leaseMs));
+    if (this.record?.state === 'REDIS') this.#redisLease = this.#lastReport;
   }
 
   end(): void {

@@ -8,6 +8,8 @@ export class FailoverLock {
   redisOwner: string | undefined;
   /** The fence of the key on Redis, if it is above the token of the lock. */
   redisFence = 0;
+  /** The `generation` of the `RestartGuard` in which Redis has last confirmed the lock. */
+  generation = 0;
   isReleased = false;
   /** Whether the holder has lost the lock. It may still be taken on Redis, but must not move to PostgreSQL. */
   isLost = false;
@@ -23,6 +25,12 @@ export class FailoverLock {
     readonly owner: string,
     public token: number,
   ) {}
+
+  /** Records that Redis has granted or renewed the lock, in reply to a request of this generation. */
+  recordRedis(redisOwner: string, generation: number): void {
+    this.redisOwner = redisOwner;
+    this.generation = Math.max(this.generation, generation);
+  }
 
   /** Records that PostgreSQL has the lock. `subscribe` gets the function to call when PostgreSQL loses it. */
   recordPostgres(location: 'both' | 'postgres', subscribe?: (lost: () => void) => () => void): void {
@@ -68,7 +76,8 @@ const SWEEP_EVERY = 1024;
 export class FailoverLocks {
   readonly #locks = new Map<string, FailoverLock>();
   /** When each released key becomes free on Redis, on the monotonic clock. */
-  readonly #keptUntil = new Map<string, number>();
+  readonly #kept = new Map<string, { readonly until: number; readonly generation: number }>();
+  readonly #attempts = new Set<{ readonly generation: number }>();
   #added = 0;
 
   constructor(private readonly clock: Clock) {}
@@ -102,19 +111,36 @@ export class FailoverLocks {
   }
 
   /** Records that a released key stays taken on Redis for `keepForMs` from now. */
-  keep(key: string, keepForMs: number): void {
-    this.#keptUntil.set(key, this.clock.monotonic() + keepForMs);
+  keep({ key, generation }: FailoverLock, keepForMs: number): void {
+    this.#kept.set(key, { until: this.clock.monotonic() + keepForMs, generation });
   }
 
   forgetKept(key: string): void {
-    this.#keptUntil.delete(key);
+    this.#kept.delete(key);
   }
 
   /** The released keys that are still taken on Redis. */
   get keptKeys(): readonly KeptKey[] {
     this.#sweep();
     const now = this.clock.monotonic();
-    return [...this.#keptUntil].map(([key, until]) => ({ key, remainingMs: until - now }));
+    return [...this.#kept].map(([key, { until }]) => ({ key, remainingMs: until - now }));
+  }
+
+  /** Records an attempt on Redis, which may become a lock, until the returned function is called. */
+  attemptStarted(generation: number): () => void {
+    const attempt = { generation };
+    this.#attempts.add(attempt);
+    return () => void this.#attempts.delete(attempt);
+  }
+
+  /** Returns the oldest generation of all attempts, locks and released keys on Redis, or Infinity if there are none. */
+  findOldestGeneration(): number {
+    this.#sweep();
+    const onRedis = [...this.#locks.values()].filter(({ redisOwner, isLost }) => redisOwner !== undefined && !isLost);
+    return [...this.#attempts, ...onRedis, ...this.#kept.values()].reduce(
+      (oldest, { generation }) => Math.min(oldest, generation),
+      Number.POSITIVE_INFINITY,
+    );
   }
 
   #sweep(): void {
@@ -124,7 +150,7 @@ export class FailoverLocks {
       lock.forgetPostgres();
       this.remove(lock);
     }
-    for (const [key, until] of this.#keptUntil) if (until <= now) this.#keptUntil.delete(key);
+    for (const [key, { until }] of this.#kept) if (until <= now) this.#kept.delete(key);
   }
 }
 

@@ -16,6 +16,8 @@
  * DRAINING can also return to REDIS, and BOTH to POSTGRES. After the latter, all holders already have their advisory lock.
  * Their next renewal marks it as a lock that only PostgreSQL has, or fails.
  *
+ * A Redis server that may have forgotten locks counts as down in every state: see `RestartGuard`.
+ *
  * NOTIFY tells the other instances of each change at once. An instance that reads the state only after two changes reports
  * only the second one.
  */

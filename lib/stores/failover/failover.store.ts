@@ -62,6 +62,7 @@ export class FailoverStore implements LockStore {
     coordinator.attach({
       reserve: (epoch) => this.#reserveLocks(epoch),
       copyFutureTokens: () => this.#tokens.copyToRedis(),
+      oldestGeneration: () => this.#locks.findOldestGeneration(),
     });
     if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
@@ -113,7 +114,9 @@ export class FailoverStore implements LockStore {
       const { key, owner } = request;
       const lock = this.#locks.find(key, owner);
       const isOnlyOnRedis = lock?.location === 'redis' && lock.redisOwner === owner;
-      if (isOnlyOnRedis && this.redis.renewMany && this.lease.mayRenewOnRedis) {
+      // A batch doesn't say when it has succeeded, so a lock changes its generation with a renewal of its own.
+      const isCurrent = lock?.generation === this.coordinator.guard.generation;
+      if (isOnlyOnRedis && isCurrent && this.redis.renewMany && this.lease.mayRenewOnRedis) {
         this.#locks.extend(lock, ttlMs);
         onRedis.push(request);
       } else {
@@ -131,7 +134,7 @@ export class FailoverStore implements LockStore {
     const { redisOwner, location } = lock;
     lock.forgetPostgres();
     const fromRedis = redisOwner === undefined ? undefined : this.redis.release(key, redisOwner, keepForMs);
-    if (location === 'redis' && keepForMs) this.#locks.keep(key, keepForMs);
+    if (location === 'redis' && keepForMs) this.#locks.keep(lock, keepForMs);
     if (location === 'redis') return fromRedis ?? false;
     // PostgreSQL knows whether this owner had the lock. On Redis it expires if this release fails.
     fromRedis?.catch(() => undefined);
@@ -228,21 +231,24 @@ export class FailoverStore implements LockStore {
   async #acquireOnRedis(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
     const { epoch, tokenFloor = 0, tokenLead } = this.lease.record ?? {};
     this.redis.proposeAbove(tokenFloor, tokenLead);
-    let result: AcquireResult;
+    const { generation } = this.coordinator.guard;
+    const endAttempt = this.#locks.attemptStarted(generation);
     try {
-      result = await this.redis.acquire(key, owner, ttlMs, entry);
+      const result = await this.redis.acquire(key, owner, ttlMs, entry);
+      if (!result.acquired) return result;
+      const { fencingToken } = result;
+      const isValid = this.lease.isGrantValid(epoch, fencingToken);
+      if (!isValid && !(await this.#tokens.confirmGrant(epoch, key, fencingToken, ttlMs))) {
+        this.redis.release(key, owner).catch(() => undefined); // it expires
+        throw failoverError(key, 'Redis granted the lock, but no longer decides');
+      }
+      this.#locks.add(key, owner, fencingToken, ttlMs).recordRedis(owner, generation);
+      return result;
     } catch (error) {
       throw asTemporary(error);
+    } finally {
+      endAttempt();
     }
-    if (!result.acquired) return result;
-    const { fencingToken } = result;
-    const isValid = this.lease.isGrantValid(epoch, fencingToken);
-    if (!isValid && !(await this.#tokens.confirmGrant(epoch, key, fencingToken, ttlMs))) {
-      this.redis.release(key, owner).catch(() => undefined); // it expires
-      throw failoverError(key, 'Redis granted the lock, but no longer decides');
-    }
-    this.#locks.add(key, owner, fencingToken, ttlMs).redisOwner = owner;
-    return result;
   }
 
   /** Returns undefined if the failover state has changed. In BOTH, Redis must grant the lock as well. */
@@ -283,7 +289,7 @@ export class FailoverStore implements LockStore {
 
   async #renewOnRedis(lock: FailoverLock, ttlMs: number): Promise<boolean> {
     if (!this.lease.mayRenewOnRedis && !this.lease.mayMigrate) await this.coordinator.readState(lock.key);
-    if (this.lease.mayRenewOnRedis) return this.redis.renew(lock.key, lock.redisOwner!, ttlMs);
+    if (this.lease.mayRenewOnRedis) return this.#sendRenewalToRedis(lock, ttlMs);
     if (this.lease.mayMigrate) return this.#migrate(lock, ttlMs);
     throw failoverError(lock.key, 'Redis renews no locks at the moment');
   }
@@ -300,7 +306,17 @@ export class FailoverStore implements LockStore {
       this.postgres.release(key, owner).catch(() => undefined); // it expires
       return this.#renewOnRedis(lock, ttlMs);
     }
-    return allTrue([this.postgres.renew(key, owner, ttlMs), this.redis.renew(key, lock.redisOwner!, ttlMs)]);
+    const onRedis = this.#requireRecentReport(lock).then(() => this.#sendRenewalToRedis(lock, ttlMs));
+    return allTrue([this.postgres.renew(key, owner, ttlMs), onRedis]);
+  }
+
+  async #sendRenewalToRedis(lock: FailoverLock, ttlMs: number): Promise<boolean> {
+    const { key, redisOwner } = lock;
+    if (redisOwner === undefined) throw failoverError(key, 'the failover state has just changed');
+    const { generation } = this.coordinator.guard;
+    const isRenewed = await this.redis.renew(key, redisOwner, ttlMs);
+    if (isRenewed && lock.redisOwner === redisOwner) lock.recordRedis(redisOwner, generation);
+    return isRenewed;
   }
 
   /** Renews a lock that only PostgreSQL has, and takes it on Redis as well if Redis grants it. */
@@ -360,12 +376,24 @@ export class FailoverStore implements LockStore {
   /** Takes a lock on Redis that PostgreSQL has. */
   async #takeOnRedis(lock: FailoverLock, ttlMs: number): Promise<AcquireResult> {
     const redisOwner = `${lock.owner}/${this.runtime.random.id()}`;
-    const result = await this.#tokens.acquireOnRedis(lock, redisOwner, ttlMs);
-    if (!result.acquired) return result;
-    lock.redisOwner = redisOwner;
-    lock.redisFence = result.fencingToken;
-    if (lock.isReleased) this.redis.release(lock.key, redisOwner).catch(() => undefined); // it expires
-    return result;
+    await this.#requireRecentReport(lock);
+    const { generation } = this.coordinator.guard;
+    const endAttempt = this.#locks.attemptStarted(generation);
+    try {
+      const result = await this.#tokens.acquireOnRedis(lock, redisOwner, ttlMs);
+      if (!result.acquired) return result;
+      lock.recordRedis(redisOwner, generation);
+      lock.redisFence = result.fencingToken;
+      if (lock.isReleased) this.redis.release(lock.key, redisOwner).catch(() => undefined); // it expires
+      return result;
+    } finally {
+      endAttempt();
+    }
+  }
+
+  /** The other instances respect the registered servers of this one only for a lease and a ttl after its last report. */
+  async #requireRecentReport({ key }: FailoverLock): Promise<void> {
+    if (!this.lease.hasRecentReport) await this.coordinator.readState(key);
   }
 
   /** Records that PostgreSQL has a lock, or releases it there if its holder has released it in the meantime. */

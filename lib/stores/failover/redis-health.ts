@@ -8,7 +8,7 @@ const LONGEST_PROBE_TTL_MS = 5000;
 
 /** Checks whether Redis grants locks: a server that responds can still be read-only, full or in quarantine. */
 export class RedisHealth {
-  /** The last result, and since when it is the same, on the monotonic clock. Both are undefined while it is unclear. */
+  /** The last result, and since when it is the same, on the monotonic clock. Both are undefined before the first. */
   #works: boolean | undefined;
   #since: number | undefined;
   #probing: Promise<void> | undefined;
@@ -30,6 +30,10 @@ export class RedisHealth {
   get state(): 'up' | 'down' | 'unsure' {
     if (this.certainForMs === undefined || this.certainForMs < 0) return 'unsure';
     return this.#works ? 'up' : 'down';
+  }
+
+  get isFailing(): boolean {
+    return this.#works === false;
   }
 
   /** For how long `state` has been 'up' or 'down'. Negative: the time until then, if nothing changes. */
@@ -64,7 +68,7 @@ export class RedisHealth {
       this.#setResult(true, sentAt);
       this.downReason = undefined;
     } catch (error) {
-      this.#setResult(isInQuarantine(error) ? undefined : false, sentAt);
+      this.#setResult(false, sentAt);
       this.downReason = describeCauses(error);
     }
   }
@@ -77,21 +81,16 @@ export class RedisHealth {
     throw new LockUnavailableError(key, causes);
   }
 
-  #setResult(works: boolean | undefined, at: number): void {
+  #setResult(works: boolean, at: number): void {
     if (this.#works === works) return;
     this.#works = works;
-    this.#since = works === undefined ? undefined : at;
+    this.#since = at;
     this.onChange?.();
   }
 }
 
 export function probeKey(instance: string): string {
   return `nestjs-fenced-lock:probe:${instance}`;
-}
-
-/** Nodes leave quarantine within one ttl, which is sooner than locks could move to PostgreSQL. */
-function isInQuarantine(error: unknown): boolean {
-  return error instanceof LockUnavailableError && error.causes.every(({ untilMs }) => untilMs !== undefined);
 }
 
 /** Omits the key of the probe and the advice for it, which mean nothing in the log. */

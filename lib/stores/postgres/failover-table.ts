@@ -1,4 +1,5 @@
-import type { FailoverRecord, InstanceReport, SilentInstance } from '../fallback-store.js';
+import { withClockDrift } from '../../common/deadline.js';
+import type { FailoverRecord, InstanceReport, RedisIdentity, SilentInstance } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
 import { limitLockWaits } from './session/session-setup.js';
@@ -239,6 +240,35 @@ select key, token from ${names.fences}
 where token > (select greatest(token_ceiling + ${HEADROOM_US}, ${CLOCK_US} + ${MAX_LEAD_US}) from ${names.failover})
 order by token desc limit $1::int`,
 };
+
+const serversId = (instance: string): string => `hashtextextended('the Redis servers of ' || ${instance}, 0)`;
+
+/**
+ * The servers of an instance are the `owner` of a row that belongs to no key. So existing tables need no migration, and
+ * the row is deleted like that of an unused key. $1: instance, $2: its servers, as JSON.
+ */
+const REGISTER_SERVERS: Statement = {
+  name: 'lock_register_servers',
+  text: (names) => `
+with registered as (
+  insert into ${names.fences} (id, key, token, owner) values (${serversId('$1::text')}, '', ${CLOCK_US}, $2::text)
+  on conflict (id) do update set token = excluded.token, owner = excluded.owner
+)
+select distinct fence.owner as servers
+from ${names.instances} as other join ${names.fences} as fence on fence.id = ${serversId('other.instance')}
+where other.instance <> $1::text and other.seen_at > clock_timestamp() - (
+  select (lease_ms + ttl_ms) * ${withClockDrift(1000) / 1000} * interval '1 ms' from ${names.failover}
+)`,
+};
+
+export async function registerServers(
+  session: Session,
+  instance: string,
+  servers: readonly RedisIdentity[],
+): Promise<RedisIdentity[]> {
+  const rows = await session.query(REGISTER_SERVERS, [instance, JSON.stringify(servers)]);
+  return rows.flatMap((row) => JSON.parse(row['servers']!) as RedisIdentity[]);
+}
 
 /** Removes the row of an instance that has stopped. */
 export const SIGN_OFF: Statement = { text: (names) => `delete from ${names.instances} where instance = $1::text` };

@@ -1,12 +1,12 @@
 import type { Runtime } from '../../common/runtime.js';
-import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport } from '../fallback-store.js';
+import type { FailoverRecord, FallbackStore, FutureTokens, InstanceReport, RedisIdentity } from '../fallback-store.js';
 import type { AcquireResult, FailoverState, KeyPage, KeyQuery, LockState, QueueEntry } from '../lock-store.js';
 import type { SharedLocks, StoreContext } from '../lock-store.js';
 import type { HeldKeys } from '../support/held-keys.js';
 import type { TurnRelease } from '../support/turn-taking.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
 import { BasePostgresStore } from './base.store.js';
-import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
+import { changeState, confirmDrained, registerServers, sendReport, SIGN_OFF } from './failover-table.js';
 import { LIST_FUTURE_TOKENS, RECORD_FUTURE_TOKEN } from './failover-table.js';
 import { forceRelease } from './force-release.js';
 import type { PostgresSettings } from './postgres.options.js';
@@ -183,6 +183,10 @@ export class PostgresStore extends BasePostgresStore implements FallbackStore {
 
   confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {
     return this.#onFailoverTable((session) => confirmDrained(session, epoch, instance, reason));
+  }
+
+  registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
+    return this.#onFailoverTable((session) => registerServers(session, instance, servers));
   }
 
   async signOff(instance: string): Promise<void> {

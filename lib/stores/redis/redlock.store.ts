@@ -1,7 +1,7 @@
 import { formatDuration } from '../../common/format-duration.js';
 import { anyResults } from '../../common/promises.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
-import type { PrimaryStore } from '../fallback-store.js';
+import type { PrimaryNode, PrimaryStore } from '../fallback-store.js';
 import { smallestOffset } from '../support/server-clock.js';
 import {
   type AcquireResult,
@@ -223,6 +223,11 @@ export class RedlockStore implements PrimaryStore {
     this.#tokens.proposeAbove(fencingToken, lead);
   }
 
+  screenReplies(findDoubt: (node: PrimaryNode) => string | undefined): readonly PrimaryNode[] {
+    this.#group.screenReplies(findDoubt);
+    return this.#group.nodes.filter(({ identity }) => identity !== undefined);
+  }
+
   batch<T>(sendRequests: () => T): T {
     for (const node of this.#group.nodes) node.cork?.();
     try {
@@ -249,7 +254,11 @@ export class RedlockStore implements PrimaryStore {
 
   async checkHealth(): Promise<StoreHealth> {
     const { nodes, quorum } = this.#group;
-    const checks = nodes.map((node) => checkNode(node, this.#group.timeoutMs('ping', 0), this.runtime.clock));
+    const checks = nodes.map(async (node): Promise<NodeHealth> => {
+      const health = await checkNode(node, this.#group.timeoutMs('ping', 0), this.runtime.clock);
+      const reason = health.state === 'up' ? this.#group.doubtAbout(node) : undefined;
+      return reason === undefined ? health : { ...health, state: 'quarantine', reason };
+    });
     return toStoreHealth(await Promise.all(checks), quorum);
   }
 

@@ -24,7 +24,7 @@ export class Instance {
   coordinator!: FailoverCoordinator;
   store!: FailoverStore;
 
-  static async start(lab: PostgresLab, { url }: RedisServer, name: string): Promise<Instance> {
+  static async start(lab: PostgresLab, servers: RedisServer | RedisServer[], name: string): Promise<Instance> {
     const instance = new Instance();
     const { clock } = systemRuntime;
     const { aheadMs } = instance;
@@ -33,7 +33,9 @@ export class Instance {
       clock: { wall: () => clock.wall() + aheadMs.wall, monotonic: () => clock.monotonic() + aheadMs.monotonic },
     };
     const log = (): void => undefined;
-    const redis = await connectRedis({ nodes: [url], ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
+    const nodes = [servers].flat().map(({ url }) => url);
+    // A busy machine must not fail a step, and new nodes must grant at once.
+    const redis = await connectRedis({ nodes, ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
     const postgres = await lab.open();
     const settings = toFailoverSettings({ lease: `${LEASE_MS}ms` });
     const withoutTimers = { ...runtime, timers: { ...runtime.timers, start: () => () => undefined } };
@@ -42,7 +44,8 @@ export class Instance {
     Object.defineProperty(health, 'state', { get: () => instance.redis });
     Object.assign(instance, { store, coordinator, lease: coordinator.lease });
     lab.onEnd(() => instance.store.close());
-    await instance.coordinator.refresh();
+    await coordinator.guard.start(() => undefined);
+    await coordinator.refresh();
     return instance;
   }
 

@@ -18,6 +18,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{%log}:<log>:<number> an entry of a log in the archive
  *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:{%probe}:<name>       written for a moment, to check the replicas
+ *   lock:{%probe}:data         a random id of the data of this server, only with a fallback
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
  *   lock:protocol              the highest protocol version that an instance has used here
@@ -66,6 +67,10 @@ export function archiveNames(root: string, log: string, count: number): string[]
 /** Returns a name that no lock has. The empty key would not do, because `{}` is no hash tag. */
 export function probeName(root: string, suffix = ''): string {
   return `${root}{%probe${suffix}}`;
+}
+
+export function dataIdName(root: string): string {
+  return `${probeName(root)}:data`;
 }
 
 const ANY_SPECIAL = /[%{}]/;

@@ -1,3 +1,4 @@
+import type { PrimaryNode } from '../../fallback-store.js';
 import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
@@ -173,10 +174,8 @@ export interface NodeLogs {
 }
 
 /** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */
-export interface LockNode {
+export interface LockNode extends PrimaryNode {
   readonly name: string;
-  /** Whether the node is disconnected or hanging. */
-  readonly isDown?: boolean;
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */

@@ -243,7 +243,7 @@ export async function checkProtocol(
 }
 
 /** The fields of INFO that matter for locks. Services that resemble Redis may leave out some of them. */
-interface ServerInfo {
+export interface ServerInfo {
   /** Each process of a server has its own id. */
   readonly runId?: string | undefined;
   readonly version?: string | undefined;
@@ -255,7 +255,7 @@ interface ServerInfo {
 const RUN_ID = /^(?!0+$)[0-9a-f]{40}$/;
 
 /** Returns empty fields if the user may not run INFO. */
-async function readServerInfo(server: Server): Promise<ServerInfo> {
+export async function readServerInfo(server: Pick<Server, 'info'>): Promise<ServerInfo> {
   const reply = await server.info?.().catch(() => undefined);
   const info = typeof reply === 'string' ? reply : '';
   const field = (name: string): string | undefined => new RegExp(`^${name}:([^\\r\\n]+)`, 'm').exec(info)?.[1];

@@ -15,6 +15,7 @@ import { toNodeFailure } from '../node/node-errors.js';
 /** The independent nodes of one store. */
 export class NodeGroup {
   readonly quorum: number;
+  #findDoubt: ((node: LockNode) => string | undefined) | undefined;
 
   constructor(
     readonly nodes: readonly LockNode[],
@@ -22,6 +23,15 @@ export class NodeGroup {
     readonly clock: Pick<Clock, 'wall'>,
   ) {
     this.quorum = Math.floor(nodes.length / 2) + 1;
+  }
+
+  screenReplies(findDoubt: (node: LockNode) => string | undefined): void {
+    this.#findDoubt = findDoubt;
+  }
+
+  /** Returns why the replies of this node don't count at present, if they don't. */
+  doubtAbout(node: LockNode): string | undefined {
+    return this.#findDoubt?.(node);
   }
 
   /** Returns how long a node may take to reply, in ms: at most a third of the ttl, if the request sets one. */
@@ -82,6 +92,8 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
   }
 
   onReply(node: LockNode, reply: NodeReply): void {
+    const doubt = this.group.doubtAbout(node);
+    if (doubt !== undefined && needsTrust(this.request, reply)) return this.onFailure(node, doubt);
     // The first `push` to an empty array would reserve room for 17 votes.
     if (reply.status === 'yes' && this.yes.length === 0) this.yes = [{ node, reply }];
     else if (reply.status === 'yes') this.yes.push({ node, reply });
@@ -118,6 +130,11 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
       this.reject(error);
     }
   }
+}
+
+/** A look at a key decides nothing, and a release has freed the key whatever else the node has forgotten. */
+function needsTrust({ verb }: NodeRequest, { status }: NodeReply): boolean {
+  return verb !== 'inspect' && !(verb === 'release' && status === 'yes');
 }
 
 function toQuarantineFailure(node: string, untilMs: number): NodeFailure {

@@ -61,7 +61,9 @@ export class BatchRenewal implements BatchRenewalHandler {
     }
   }
 
-  onRenewed(_node: LockNode, refused: readonly number[]): void {
+  onRenewed(node: LockNode, refused: readonly number[]): void {
+    const doubt = this.group.doubtAbout(node);
+    if (doubt !== undefined) return this.onFailure(node, doubt);
     const { quorum } = this.group;
     const isDecided = this.#replies >= quorum;
     this.#replies++;

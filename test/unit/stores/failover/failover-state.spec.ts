@@ -113,7 +113,7 @@ describe('FailoverCoordinator and its FailoverLease', () => {
   it('confirms a DRAINING once all locks are reserved, and tries that again soon', async () => {
     const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     const reserveLocks = jest.fn(async () => false);
-    coordinator.attach({ reserve: reserveLocks, copyFutureTokens: async () => [] });
+    coordinator.attach({ reserve: reserveLocks, copyFutureTokens: async () => [], oldestGeneration: () => 0 });
     postgres.changeTo('DRAINING');
     await coordinator.refresh();
     expect(postgres.confirmations).toEqual([]);
@@ -138,7 +138,7 @@ describe('FailoverCoordinator and its FailoverLease', () => {
   it('still reads the state while it can not confirm a DRAINING, and logs the reason once', async () => {
     const { coordinator, postgres, runtime, log } = await FailoverSetup.start();
     const reserve = async (): Promise<boolean> => Promise.reject(new Error('out of shared memory'));
-    coordinator.attach({ reserve, copyFutureTokens: async () => [] });
+    coordinator.attach({ reserve, copyFutureTokens: async () => [], oldestGeneration: () => 0 });
     postgres.changeTo('DRAINING');
     expect((await coordinator.refresh()).state).toBe('DRAINING');
     await runtime.advance(LEASE_MS);

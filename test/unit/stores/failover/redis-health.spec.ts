@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockUnavailableError, type NodeFailure } from '../../../../lib/common/errors.js';
+import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { toFailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
 import { RedisHealth } from '../../../../lib/stores/failover/redis-health.js';
@@ -36,27 +36,17 @@ describe('RedisHealth', () => {
     }
   });
 
-  it('does not call Redis down while all that keeps it is a quarantine, which is over sooner than a switch', async () => {
+  it('calls Redis down during its quarantine, so that PostgreSQL grants locks meanwhile', async () => {
     const runtime = new ManualRuntime();
     const redis = new PrimaryStandIn(runtime);
     const health = new RedisHealth(redis, toFailoverSettings(), 'pod-1', runtime);
     const acquire = jest.spyOn(redis, 'acquire');
     const quarantine = { node: 'a', reason: 'in quarantine', untilMs: runtime.clock.wall() + 30_000 };
-    const failing = async (...causes: NodeFailure[]): Promise<void> => {
-      acquire.mockRejectedValue(new LockUnavailableError('probe', causes));
-      for (const ms of [0, 60_000]) {
-        await runtime.advance(ms);
-        await health.probe();
-      }
-    };
-    await failing(quarantine, { ...quarantine, node: 'b' });
-    expect(health.state).toBe('unsure');
-    expect(health.downReason).toContain('in quarantine');
-    await failing(quarantine, { node: 'b', reason: 'not connected' });
+    acquire.mockRejectedValue(new LockUnavailableError('probe', [quarantine]));
+    await health.probe();
+    await runtime.advance(3000);
     expect(health.state).toBe('down');
-    // Nor is it up before it is over.
-    await failing(quarantine);
-    expect(health.state).toBe('unsure');
+    expect(health.downReason).toContain('in quarantine');
   });
 
   it('leaves no lock of its own behind', async () => {

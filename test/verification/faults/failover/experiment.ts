@@ -62,7 +62,10 @@ export class Experiment {
     const proxies = await Promise.all(INSTANCES.map(() => this.lab.openProxies()));
     const settings = (index: number): Omit<InstanceSettings, 'nodes' | 'postgres'> => ({
       ...(index === 2 ? this.#third : this.settings),
-      ...{ ledger: this.lab.database.url, shortKeys: this.shortKeys, longKeys: this.longKeys, mutation: this.mutation },
+      ledger: this.lab.database.url,
+      shortKeys: this.shortKeys,
+      longKeys: this.longKeys,
+      mutation: this.mutation,
     });
     this.instances = await Promise.all(
       INSTANCES.map((name, index) => InstanceProcess.start(name, proxies[index]!, settings(index))),

@@ -52,19 +52,16 @@ async function evaluate(name: string, experiment: Experiment, problems: readonly
   const count = (pattern: RegExp): number => audited.filter((text) => pattern.test(text)).length;
   const gap = (of: readonly InstanceHold[]): number => longestGap(of, faultStartedAt, recoveredAt);
   return {
-    ...{
-      name,
-      holds: holds.length,
-      gapMs: gap(holds),
-      instanceGapMs: Math.max(...instances.map((instance) => gap(instance.holds))),
-    },
-    ...{ recoveryMs: recoveredAt - faultEndedAt, lostLocks: holds.filter(({ lost }) => lost).length },
+    name,
+    holds: holds.length,
+    gapMs: gap(holds),
+    instanceGapMs: Math.max(...instances.map((instance) => gap(instance.holds))),
+    recoveryMs: recoveredAt - faultEndedAt,
+    lostLocks: holds.filter(({ lost }) => lost).length,
     states: allChanges(instances).map(({ to }) => to),
-    ...{
-      overlaps: count(/^two holders|still held/),
-      lostUpdates: count(/lost updates/),
-      fallingTokens: count(/^equal tokens|did not rise/),
-    },
+    overlaps: count(/^two holders|still held/),
+    lostUpdates: count(/lost updates/),
+    fallingTokens: count(/^equal tokens|did not rise/),
     violations: [...audited, ...findMissedStateChanges(instances), ...problems],
   };
 }

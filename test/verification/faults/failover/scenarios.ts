@@ -237,6 +237,21 @@ const longJob: FailoverScenario = {
   },
 };
 
+/** All nodes restart without data, sooner than they count as down. */
+const quickRestart: FailoverScenario = {
+  name: 'a lock is held while Redis restarts at once',
+  settings: { ttlMs: 10_000, failoverAfterMs: 1500, postgresTimeoutMs: 3000 },
+  run: async (experiment) => {
+    const [holder] = experiment.instances as [InstanceProcess];
+    await holder.execute({ do: 'hold', key: experiment.shortKeys[0]! });
+    await duringFault(experiment, REDIS.killed, experiment.instances, async () => undefined);
+    await experiment.waitUntilServed(experiment.instances, experiment.faultStartedAt, 'POSTGRES');
+    await experiment.waitForRecovery();
+    assert.equal(await holder.execute<Outcome>({ do: 'write' }), 'written');
+    assert.equal(await holder.execute<boolean>({ do: 'release' }), true);
+  },
+};
+
 /** The lease of the third instance in the next scenario. It lasts longer than the locks of the others on Redis. */
 const LONG_LEASE_MS = 4000;
 
@@ -292,4 +307,5 @@ export const SCENARIOS: readonly FailoverScenario[] = [
   postgresRestart,
   frozenHolder,
   longJob,
+  quickRestart,
 ];

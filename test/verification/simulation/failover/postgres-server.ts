@@ -1,4 +1,5 @@
-import type { FailoverRecord, InstanceReport } from '../../../../lib/stores/fallback-store.js';
+import { withClockDrift } from '../../../../lib/common/deadline.js';
+import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import type { FailoverState } from '../../../../lib/stores/lock-store.js';
 import { EPOCH_MS } from '../timeline.js';
 
@@ -50,6 +51,7 @@ export class SimulatedPostgres {
   protected tokenLead = 0;
   protected tokenCeiling = 0;
   readonly #instances = new Map<string, RegisteredInstance>();
+  readonly #servers = new Map<string, readonly RedisIdentity[]>();
   readonly #locks = new Map<string, Lock>();
   readonly #fences = new Map<string, Fence>();
   readonly #done = new Set<string>();
@@ -207,6 +209,13 @@ export class SimulatedPostgres {
     return this.changeState(epoch, 'POSTGRES', reason);
   }
 
+  registerServers(instance: string, servers: readonly RedisIdentity[]): RedisIdentity[] {
+    this.#servers.set(instance, servers);
+    const since = this.nowMs - withClockDrift(this.#record.leaseMs + this.#record.ttlMs);
+    const others = [...this.#instances].filter(([name, { seenAt }]) => name !== instance && seenAt > since);
+    return others.flatMap(([name]) => this.#servers.get(name) ?? []);
+  }
+
   signOff(instance: string): void {
     this.#instances.delete(instance);
   }
@@ -268,7 +277,10 @@ export class SimulatedPostgres {
     const count = (redis: InstanceReport['redis']): number => reports.filter((report) => report.redis === redis).length;
     const { tokenFloor, tokenLead, tokenCeiling } = this;
     return {
-      ...{ ...this.#record, tokenFloor, tokenLead, tokenCeiling },
+      ...this.#record,
+      tokenFloor,
+      tokenLead,
+      tokenCeiling,
       instances: { all: reports.length, down: count('down'), up: count('up') },
     };
   }

@@ -4,6 +4,7 @@ import type {
   FallbackStore,
   FutureTokens,
   InstanceReport,
+  RedisIdentity,
 } from '../../../../lib/stores/fallback-store.js';
 import type { AcquireResult, FailoverState, LockState } from '../../../../lib/stores/lock-store.js';
 import type { NetworkLink } from '../network-link.js';
@@ -154,6 +155,10 @@ export class SimulatedPostgresStore implements FallbackStore {
 
   confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {
     return this.#query((session) => this.server.confirmDrained(session, epoch, instance, reason));
+  }
+
+  registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
+    return this.#query(() => this.server.registerServers(instance, servers));
   }
 
   signOff(instance: string): Promise<void> {

@@ -1,22 +1,36 @@
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
-import type { FailoverRecord, InstanceReport } from '../../../../lib/stores/fallback-store.js';
+import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import { SimulatedPostgres, type RegisteredInstance } from './postgres-server.js';
+import { defaultSettings, hastySettings } from './settings.js';
 
 export interface Scenario {
   readonly name: string;
   readonly nodes: number;
+  readonly chooseSettings: typeof defaultSettings;
+  /** The only state in which Redis restarts with old or no data. Default: any state, in half of the runs. */
+  readonly losesDataIn?: 'REDIS' | 'DRAINING' | 'POSTGRES';
+  readonly noticesRestarts: boolean;
   readonly FailoverLeaseClass: typeof FailoverLease;
   readonly Postgres: typeof SimulatedPostgres;
   /** The number of runs in `THOROUGH=1 npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
   readonly runs: number;
 }
 
-const correct = { nodes: 1, FailoverLeaseClass: FailoverLease, Postgres: SimulatedPostgres };
+const correct = {
+  nodes: 1,
+  chooseSettings: hastySettings,
+  noticesRestarts: true,
+  FailoverLeaseClass: FailoverLease,
+  Postgres: SimulatedPostgres,
+};
+const withDefaults = { ...correct, chooseSettings: defaultSettings };
 
 /** The correct protocol. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'failover from one Redis', runs: 24, ...correct },
   { name: 'failover from three Redis nodes', runs: 12, ...correct, nodes: 3 },
+  { name: 'failover with defaults from one Redis', runs: 24, ...withDefaults },
+  { name: 'failover with defaults from three Redis nodes', runs: 12, ...withDefaults, nodes: 3 },
 ];
 
 /** Reports that there are no leases and locks on Redis to wait for. */
@@ -94,6 +108,13 @@ class WithoutCompletedWork extends SimulatedPostgres {
   override rememberDone(): void {}
 }
 
+/** Each instance knows only the Redis servers of its own locks. */
+class WithoutServersOfOthers extends SimulatedPostgres {
+  override registerServers(): RedisIdentity[] {
+    return [];
+  }
+}
+
 /** The protocol with one rule missing. Some runs must violate an invariant, or the simulation is useless. */
 export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without waiting for leases and locks', runs: 100, ...correct, Postgres: WithoutDraining },
@@ -118,4 +139,12 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without token floor', runs: 100, ...correct, Postgres: WithoutTokenFloor },
   { name: 'failover without token lead', runs: 500, ...correct, Postgres: WithoutTokenLead },
   { name: 'failover with completed work only on Redis', runs: 100, ...correct, Postgres: WithoutCompletedWork },
+  { name: 'failover without the servers of others', runs: 100, ...withDefaults, Postgres: WithoutServersOfOthers },
+  ...(['REDIS', 'DRAINING', 'POSTGRES'] as const).map((losesDataIn) => ({
+    name: `failover that misses a restart in ${losesDataIn}`,
+    runs: 100,
+    ...withDefaults,
+    losesDataIn,
+    noticesRestarts: false,
+  })),
 ];

@@ -9,6 +9,7 @@ import { EPOCH_MS, Timeline } from '../timeline.js';
 import { ModelNode } from '../tokens/model-node.js';
 import { Instance, type InstanceSettings } from './instance.js';
 import type { SimulatedPostgres } from './postgres-server.js';
+import { SimulatedRedis } from './redis-server.js';
 import type { Scenario } from './scenarios.js';
 
 export interface FailoverRunResult extends RunResult {
@@ -24,11 +25,6 @@ const KEYS = ['a', 'b', 'c'];
 const CLOCK_RATE_ERROR = 0.004_97;
 const WEEKS_MS = 2e9;
 
-interface SimulatedNode {
-  readonly node: ModelNode;
-  readonly server: Server;
-}
-
 interface StartedInstance {
   readonly process: SimulatedProcess;
   readonly links: readonly NetworkLink[];
@@ -42,7 +38,7 @@ class Simulation {
   returns = 0;
   readonly #timeline = new Timeline();
   readonly #prng: Prng;
-  readonly #nodes: readonly SimulatedNode[];
+  readonly #nodes: readonly SimulatedRedis[];
   readonly #dataLoss: boolean;
   readonly #networkDelays;
   readonly #settings: InstanceSettings;
@@ -50,40 +46,41 @@ class Simulation {
   readonly #instances: StartedInstance[];
   #started = 0;
   #epoch = 1;
+  #state = 'REDIS';
+  readonly #losesDataIn: Scenario['losesDataIn'];
 
   constructor(
     seed: number,
-    { nodes, FailoverLeaseClass, Postgres }: Scenario,
+    { nodes, chooseSettings, losesDataIn, noticesRestarts, FailoverLeaseClass, Postgres }: Scenario,
     private readonly trace: Trace | undefined,
   ) {
     const prng = (this.#prng = new Prng(seed));
     // After data loss, tokens depend on wall clocks. So these runs set no wall clocks, and compare tokens only if the attempts are further apart than the clocks differ.
-    this.#dataLoss = prng.chance(0.5);
+    this.#dataLoss = prng.chance(0.5) || losesDataIn !== undefined;
+    this.#losesDataIn = losesDataIn;
     const tokensRiseAfterMs = this.#dataLoss ? 2 * CLOCK_RATE_ERROR * END_MS + 2 : 0;
     this.grants = new InvariantChecker({ uniqueTokens: !this.#dataLoss, tokensRiseAfterMs });
-    const ttls = prng.pick([[300], [900], [300, 1200]]);
+    const settings = chooseSettings(nodes, prng);
     this.#networkDelays = { rate: prng.fraction() ** 3 * 0.2, maxMs: prng.pick([100, 1000, 4000]) };
     this.#settings = {
+      ...settings,
       keys: KEYS.slice(0, prng.pick([1, 2, 3])),
-      ttls,
       failover: {
-        available: false,
-        leaseMs: prng.pick([300, 600]),
-        failoverAfterMs: prng.pick([0, 100, 300]),
-        returnAfterMs: prng.pick([0, 100, 400]),
+        ...settings.failover,
         onStateChange: ({ from, to, epoch, reason }) => this.#onStateChange(from, to, epoch, reason),
       },
       FailoverLeaseClass,
+      noticesRestarts,
     };
-    const nodeSettings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: Math.max(...ttls) };
-    this.#nodes = Array.from({ length: nodes }, () => {
+    const nodeSettings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: settings.quarantineMs };
+    this.#nodes = Array.from({ length: nodes }, (_, index) => {
       const clockRate = this.#randomClockRate();
       const node = new ModelNode(nodeSettings, () => Math.floor(EPOCH_MS + this.#timeline.nowMs * clockRate));
       node.endQuarantine();
-      return { node, server: { frozen: false, down: false } };
+      return new SimulatedRedis(`n${index}`, node);
     });
     const clockRate = this.#randomClockRate();
-    this.postgres = new Postgres(() => this.#timeline.nowMs * clockRate, Math.max(...ttls));
+    this.postgres = new Postgres(() => this.#timeline.nowMs * clockRate, Math.max(...settings.ttls));
     this.#instances = Array.from({ length: INSTANCES }, () => this.#startInstance());
     this.#scheduleFault();
   }
@@ -100,6 +97,7 @@ class Simulation {
 
   #scheduleFault(): void {
     this.#timeline.schedule(this.#prng.between(20, 1200), () => {
+      for (const node of this.#nodes) if (this.#prng.chance(0.3)) node.saveSnapshot();
       this.#startFault();
       this.#scheduleFault();
     });
@@ -141,16 +139,19 @@ class Simulation {
     }
   }
 
-  #failNodes(nodes: readonly SimulatedNode[], atEnd: (callback: () => void) => void): void {
+  #failNodes(nodes: readonly SimulatedRedis[], atEnd: (callback: () => void) => void): void {
     const fault = this.#prng.pick(['frozen', 'down'] as const);
-    const losesData = this.#dataLoss && fault === 'down' && this.#prng.chance(0.6);
-    this.trace?.(`${nodes.length} Redis nodes are ${fault}${losesData ? ', with data loss' : ''}`);
-    for (const { server } of nodes) server[fault] = true;
+    this.trace?.(`${nodes.length} Redis nodes are ${fault}`);
+    for (const node of nodes) node[fault] = true;
     atEnd(() => {
-      this.trace?.(`${nodes.length} Redis nodes work again`);
-      for (const { node, server } of nodes) {
-        server[fault] = false;
-        if (losesData) node.forgetAll();
+      const mayLoseData = this.#dataLoss && (this.#losesDataIn ?? this.#state) === this.#state;
+      const data = mayLoseData ? this.#prng.pick(['no', 'old', 'all'] as const) : 'all';
+      // Otherwise only the network was down.
+      const restarts = fault === 'down' && (data !== 'all' || this.#prng.chance(0.5));
+      this.trace?.(`${nodes.length} Redis nodes ${restarts ? `restart with ${data} data` : 'work again'}`);
+      for (const node of nodes) {
+        node[fault] = false;
+        if (restarts) node.restart(data);
       }
     });
   }
@@ -161,10 +162,15 @@ class Simulation {
     const process = new SimulatedProcess(`p${++this.#started}`, this.#randomClockRate(), timeline, prng);
     const connect = (server: Server): NetworkLink =>
       new NetworkLink(process, server, timeline, prng, this.#networkDelays);
-    const nodes = this.#nodes.map(({ node, server }) => ({ node, link: connect(server) }));
+    const nodes = this.#nodes.map((server) => ({ server, link: connect(server) }));
     const postgres = { server: this.postgres, link: connect(this.postgres) };
     const environment = {
-      ...{ timeline, prng, nodes, postgres, grants: this.grants, confirmedWork: this.#confirmedWork },
+      timeline,
+      prng,
+      nodes,
+      postgres,
+      grants: this.grants,
+      confirmedWork: this.#confirmedWork,
       onLease: (lease: Lease) => this.#onLease(lease),
     };
     new Instance(process, this.#settings, environment, (message) => this.trace?.(`${process.name}: ${message}`));
@@ -178,6 +184,7 @@ class Simulation {
   #onStateChange(from: string | undefined, to: string, epoch: number, reason: string): void {
     if (epoch <= this.#epoch) return;
     this.#epoch = epoch;
+    this.#state = to;
     this.trace?.(`${from} -> ${to} (${epoch}): ${reason}`);
     if (from === 'BOTH' && to === 'REDIS') this.returns++;
   }

@@ -1,0 +1,143 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { Redis } from 'ioredis';
+import { eventually } from '../../support/eventually.js';
+import { RedisServer, type RedisServerOptions } from '../../support/redis-server.js';
+import { PostgresLab } from '../postgres/postgres-lab.js';
+import { changeTo, Instance, TTL_MS } from './instances.js';
+
+const FORGOTTEN = 'may have forgotten locks';
+
+let lab: PostgresLab;
+
+beforeAll(async () => void (lab = await PostgresLab.start()), 60_000);
+afterEach(async () => {
+  await lab.endTest();
+  await lab.admin.query('truncate distributed_lock_failover, distributed_lock_instance, distributed_lock_fence');
+});
+afterAll(() => lab.stop());
+
+async function startRedis(options?: RedisServerOptions): Promise<RedisServer> {
+  const server = await RedisServer.start(options);
+  lab.onEnd(() => server.stop());
+  return server;
+}
+
+async function command({ port }: RedisServer, name: string, ...args: string[]): Promise<void> {
+  const client = new Redis(port, '127.0.0.1', { enableReadyCheck: false });
+  await client.call(name, ...args).finally(() => client.disconnect());
+}
+
+/** Waits until each instance is connected to a new server, and has reported since. */
+async function noticeRestart(...instances: Instance[]): Promise<void> {
+  for (const { store, coordinator } of instances) {
+    await eventually(async () => {
+      const { nodes } = await store.checkHealth();
+      expect(nodes.filter(({ reason }) => reason?.includes(FORGOTTEN))).toHaveLength(1);
+    });
+    await coordinator.refresh();
+  }
+}
+
+async function report(...instances: Instance[]): Promise<void> {
+  for (const { coordinator } of instances) await coordinator.refresh();
+}
+
+const attempt = ({ store }: Instance, key = 'held') => store.acquire(key, 'second', TTL_MS);
+
+describe('With a fallback, a Redis that has restarted', () => {
+  it.each([
+    { kind: 'without data', args: [], hasSnapshot: false },
+    { kind: 'from a snapshot', args: [], hasSnapshot: true },
+    { kind: 'without data or INFO', args: ['--user', 'default', 'on', 'nopass', '~*', '&*', '+@all', '-info'] },
+  ])('$kind decides nothing until it has the held locks again', async ({ args, hasSnapshot }) => {
+    const redis = await startRedis({ args });
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+    if (hasSnapshot) await command(redis, 'SAVE');
+    await holder.hold('held');
+    await redis.restart();
+    await noticeRestart(holder, other);
+    const newcomer = await Instance.start(lab, redis, 'c');
+
+    await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
+    await expect(attempt(newcomer)).rejects.toThrow(FORGOTTEN);
+    // A refusal would end the lock.
+    await expect(holder.store.renew('held', 'owner', TTL_MS)).rejects.toThrow(FORGOTTEN);
+
+    await changeTo('POSTGRES', holder, other, newcomer);
+    expect(await attempt(other)).toMatchObject({ acquired: false });
+    await other.nextToken('free');
+    expect(await holder.store.renew('held', 'owner', TTL_MS)).toBe(true);
+    await changeTo('BOTH', holder, other, newcomer);
+    expect(await holder.store.renew('held', 'owner', TTL_MS)).toBe(true);
+    await changeTo('REDIS', holder, other, newcomer);
+    expect(await attempt(other)).toMatchObject({ acquired: false });
+    await other.nextToken('free');
+  });
+
+  it.each(['DRAINING', 'POSTGRES'] as const)('during %s grants no key of a holder that is frozen', async (state) => {
+    const redis = await startRedis();
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+    await holder.hold('held');
+    if (state === 'POSTGRES') await changeTo(state, holder, other);
+    await lab.admin.query('update distributed_lock_failover set state = $1, epoch = epoch + 1', [state]);
+    await redis.restart();
+    await noticeRestart(other);
+    // Even if the others wrongly report that Redis works.
+    await lab.admin.query("update distributed_lock_instance set redis = 'up'");
+    await changeTo('REDIS', other);
+    await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
+  });
+
+  it('grants no key that minHold keeps', async () => {
+    const redis = await startRedis();
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+    await holder.hold('held');
+    await holder.store.release('held', 'owner', TTL_MS);
+    await redis.restart();
+    await noticeRestart(holder, other);
+    await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
+  });
+
+  it('counts without a failover once the earlier locks have ended', async () => {
+    const redis = await startRedis();
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+    await holder.hold('held');
+    await redis.restart();
+    await noticeRestart(holder, other);
+    await expect(holder.store.release('held', 'owner')).rejects.toThrow(FORGOTTEN);
+    await report(holder, other);
+    expect(await attempt(other)).toMatchObject({ acquired: true });
+    expect(other.lease.record?.epoch).toBe(1);
+  });
+
+  it('counts at once for a new instance if the earlier ones have been silent for a lease and a ttl', async () => {
+    const redis = await startRedis();
+    await (await Instance.start(lab, redis, 'a')).hold('held');
+    await redis.restart();
+    await lab.admin.query("update distributed_lock_instance set seen_at = seen_at - interval '21 min'");
+    expect(await attempt(await Instance.start(lab, redis, 'b'))).toMatchObject({ acquired: true });
+  });
+
+  it('has no vote among three nodes until the locks have been renewed on the others', async () => {
+    const nodes = await Promise.all([startRedis(), startRedis(), startRedis()]);
+    const [holder, other] = [await Instance.start(lab, nodes, 'a'), await Instance.start(lab, nodes, 'b')];
+    await holder.hold('held');
+    await nodes[0].restart();
+    await noticeRestart(holder, other);
+    await other.nextToken('free');
+    expect(await other.store.checkHealth()).toMatchObject({ status: 'degraded' });
+
+    expect(await holder.store.renew('held', 'owner', TTL_MS)).toBe(true);
+    await report(holder, other);
+    expect(await other.store.checkHealth()).toMatchObject({ status: 'up' });
+  });
+});
+
+it('With a fallback, a new connection to the same Redis interrupts no lock', async () => {
+  const redis = await startRedis();
+  const instance = await Instance.start(lab, redis, 'a');
+  await instance.hold('held');
+  await command(redis, 'CLIENT', 'KILL', 'TYPE', 'normal');
+  await eventually(() => instance.nextToken('free'));
+  expect(await instance.store.renew('held', 'owner', TTL_MS)).toBe(true);
+});

@@ -1,0 +1,95 @@
+import type { IdentitySource, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
+import type { LockNode } from '../../../../lib/stores/redis/node/lock-node.js';
+import { promisedNode } from '../../../unit/stores/redis/promised.js';
+import type { NetworkLink, Server } from '../network-link.js';
+import type { SimulatedProcess } from '../simulated-process.js';
+import type { ModelNode } from '../tokens/model-node.js';
+
+/** A Redis server that can restart with all, old or no data. */
+export class SimulatedRedis implements Server {
+  frozen = false;
+  down = false;
+  restarts = 0;
+  #dataLosses = 0;
+  #restoreSnapshot: () => void;
+
+  constructor(
+    readonly name: string,
+    readonly node: ModelNode,
+  ) {
+    this.#restoreSnapshot = node.snapshot();
+  }
+
+  get identity(): RedisIdentity {
+    return { node: this.name, runId: String(this.restarts), dataId: String(this.#dataLosses) };
+  }
+
+  saveSnapshot(): void {
+    this.#restoreSnapshot = this.node.snapshot();
+  }
+
+  restart(data: 'all' | 'old' | 'no'): void {
+    this.restarts++;
+    if (data === 'old') this.#restoreSnapshot();
+    if (data !== 'no') return;
+    this.#dataLosses++;
+    this.node.forgetAll();
+    this.saveSnapshot();
+  }
+}
+
+/** Like a real client, it learns of a new server before it passes on the first reply of that server. */
+class SimulatedIdentity implements IdentitySource {
+  present: RedisIdentity | undefined;
+  #onChange: (() => void) | undefined;
+
+  constructor(
+    private readonly server: SimulatedRedis,
+    private readonly link: NetworkLink,
+  ) {
+    this.present = server.identity;
+  }
+
+  async watch(onChange: () => void): Promise<void> {
+    this.#onChange = onChange;
+  }
+
+  async read(): Promise<void> {
+    this.link.send(
+      () => this.server.identity,
+      (identity) => this.answeredBy(identity),
+    );
+  }
+
+  answeredBy(identity: RedisIdentity): void {
+    if (Number(identity.runId) <= Number(this.present?.runId)) return;
+    this.present = identity;
+    this.#onChange?.();
+  }
+}
+
+export function connectToRedis(server: SimulatedRedis, link: NetworkLink, process: SimulatedProcess): LockNode {
+  const identity = new SimulatedIdentity(server, link);
+  const node = promisedNode(server.name, (request, timeoutMs, onLateReply) => {
+    if (link.isDisconnected) return Promise.reject(new Error('not connected'));
+    return new Promise((resolve, reject) => {
+      let timedOut = false;
+      const cancel = process.timers.start(() => {
+        timedOut = true;
+        reject(new Error('no answer in time'));
+      }, timeoutMs);
+      link.send(
+        () => ({ reply: server.node.serve(request), sender: server.identity }),
+        ({ reply, sender }) => {
+          cancel();
+          // The replies of one server all arrive before those of its successor.
+          if (Number(sender.runId) < Number(identity.present?.runId)) return reject(new Error('connection lost'));
+          identity.answeredBy(sender);
+          if (timedOut) onLateReply(reply);
+          else resolve(reply);
+        },
+      );
+    });
+  });
+  return Object.defineProperties(node, { identity: { value: identity }, isDown: { get: () => link.isDisconnected } });
+}

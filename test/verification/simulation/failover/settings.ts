@@ -1,0 +1,50 @@
+import { toDefaultSettings } from '../../../../lib/locks/lock.options.js';
+import { toFailoverSettings, type FailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
+import { toNodeTimes } from '../../../../lib/stores/redis/open-redlock.js';
+import type { Prng } from '../prng.js';
+
+/** A run is this many times faster than reality, so that it contains several failovers. */
+const TIME_SCALE = 20;
+
+export interface Settings {
+  /** The first is the ttl of `defaults`. */
+  readonly ttls: readonly number[];
+  readonly nodeTimeoutMs: number;
+  readonly quarantineMs: number;
+  readonly failover: FailoverSettings;
+}
+
+/** The defaults of `forRoot`. Some locks have a ttl of 4 or 20 times the default. */
+export function defaultSettings(nodes: number, prng: Prng): Settings {
+  const { ttlMs } = toDefaultSettings({});
+  const { nodeTimeoutMs, quarantineMs } = toNodeTimes(nodes, { ttlMs });
+  const failover = toFailoverSettings();
+  return {
+    ttls: prng.pick([[1], [1, 4], [1, 4], [1, 1, 1, 20]]).map((factor) => (factor * ttlMs) / TIME_SCALE),
+    nodeTimeoutMs: nodeTimeoutMs / TIME_SCALE,
+    quarantineMs: quarantineMs / TIME_SCALE,
+    failover: {
+      ...failover,
+      leaseMs: failover.leaseMs / TIME_SCALE,
+      failoverAfterMs: failover.failoverAfterMs / TIME_SCALE,
+      returnAfterMs: failover.returnAfterMs / TIME_SCALE,
+    },
+  };
+}
+
+/** Shorter times than by default, so that locks expire and the state changes during more of the faults. */
+export function hastySettings(nodes: number, prng: Prng): Settings {
+  const defaults = defaultSettings(nodes, prng);
+  const ttls = prng.pick([[300], [900], [300, 1200]]);
+  return {
+    ttls,
+    nodeTimeoutMs: defaults.nodeTimeoutMs,
+    quarantineMs: toNodeTimes(nodes, { ttlMs: ttls[0]! }).quarantineMs,
+    failover: {
+      ...defaults.failover,
+      leaseMs: prng.pick([300, 600]),
+      failoverAfterMs: prng.pick([0, 100, 300]),
+      returnAfterMs: prng.pick([0, 100, 400]),
+    },
+  };
+}
