@@ -91,14 +91,16 @@ function block(ms: number): void {
 }
 
 /**
- * Returns the stack traces of the library's timers. It omits two that belong to no lock: one keeps a subscription open
- * for a second, and one remembers for two seconds that a key in PostgreSQL has no readers.
+ * Returns the stack traces of the library's timers. It omits three that belong to no lock: one keeps a subscription
+ * open for a second, one remembers for two seconds that a key in PostgreSQL has no readers, and one checks for a minute
+ * whether a primary has been replaced.
  */
 async function libraryTimers(): Promise<string[]> {
   const frames = (await timers.active()).map(ownFrames);
   return frames.filter(
     (text) =>
-      /\/(lib|bench\/node_modules\/(?!ioredis))/.test(text) && !/release-notifications|#keepAnnouncement/.test(text),
+      /\/(lib|bench\/node_modules\/(?!ioredis))/.test(text) &&
+      !/release-notifications|#keepAnnouncement|#scheduleFollowUp/.test(text),
   );
 }
 
