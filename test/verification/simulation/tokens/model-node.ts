@@ -205,9 +205,9 @@ export class ModelNode {
     return DONE;
   }
 
-  protected release({ key, owner, ttlMs }: NodeRequest): NodeReply {
-    if (ttlMs > 0) this.write(this.locks, key, `released/${owner}`, ttlMs);
-    else this.#handOff(key, owner);
+  protected release({ key, owner, ttlMs, alwaysPublishes }: NodeRequest): NodeReply {
+    if (ttlMs === 0) return { status: 'yes', token: this.#handOff(key, owner, alwaysPublishes) };
+    this.write(this.locks, key, `released/${owner}`, ttlMs);
     return DONE;
   }
 
@@ -403,12 +403,13 @@ export class ModelNode {
     return DONE;
   }
 
-  /** Hands the key to the first waiting attempt, or deletes the lock. */
-  #handOff(key: string, owner: string): void {
+  /** Hands the key to the first waiting attempt, or deletes the lock. Returns how many subscribers learn that it is free. */
+  #handOff(key: string, owner: string, alwaysPublishes = false): number {
     const queue = this.queue(key);
-    if (queue) return this.#handOffToFirst(key, owner);
-    this.locks.delete(key);
-    if (queue !== undefined) this.#notifyRelease(key, owner);
+    if (queue) this.#handOffToFirst(key, owner);
+    else if (queue !== undefined || alwaysPublishes) return this.#notifyRelease(key, owner);
+    else this.locks.delete(key);
+    return 0;
   }
 
   /** Skips attempts whose process is no longer subscribed. */
@@ -420,7 +421,7 @@ export class ModelNode {
       this.write(this.locks, key, first.owner, first.ms);
       isHandedOver = this.#wake(first) > 0;
     }
-    if (!isHandedOver) return this.#notifyRelease(key, releasedBy);
+    if (!isHandedOver) return void this.#notifyRelease(key, releasedBy);
     this.#writeQueue(key, entries);
   }
 
@@ -430,10 +431,10 @@ export class ModelNode {
     return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
   }
 
-  #notifyRelease(key: string, owner: string): void {
+  #notifyRelease(key: string, owner: string): number {
     this.locks.delete(key);
     this.#queues.delete(key);
-    this.#publish(releaseChannel(key), owner);
+    return this.#publish(releaseChannel(key), owner);
   }
 
   /** Returns the number of subscribers that the server counts. */
