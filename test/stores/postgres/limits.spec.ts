@@ -125,6 +125,17 @@ describe('PostgresStore while another session locks its tables', () => {
     expect(await lab.advisoryLocks()).toBe(locks);
   });
 
+  it('frees a key whose release was sent together with an attempt that fails', async () => {
+    const store = await lab.open({}, impatientUrl());
+    await store.acquire('k', 'first', TTL_MS);
+    await migrate(LOCK_TABLES);
+    let next: Promise<unknown> | undefined;
+    const acquireNext = () => void (next = store.acquire('k', 'second', TTL_MS).catch(String));
+    expect(await store.release('k', 'first', 0, { acquireNext })).toBe(true);
+    expect(await next).toMatch(TIMED_OUT);
+    await eventually(async () => expect(await lab.advisoryLocks()).toBe(0));
+  });
+
   it.each(['session', 'transaction'] as const)('renews before the statements that wait, in %s mode', async (mode) => {
     const options = { connection: impatientUrl(), mode, timeout: '20s' };
     const store = await connectPostgres(options, { ttlMs: 1000, log: () => undefined });
@@ -140,4 +151,14 @@ describe('PostgresStore while another session locks its tables', () => {
     expect(failures).toBe(8);
     expect(await store.release('held', 'o')).toBe(true);
   });
+});
+
+it('releases a busy key for a role that may not count its waiters in pg_locks', async () => {
+  await lab.open();
+  await lab.rows(`create role limited login; grant all on all tables in schema public to limited;
+    revoke select on pg_locks from public`);
+  const store = await lab.open({}, `postgres://limited@127.0.0.1:${lab.server.port}/postgres`);
+  await store.acquire('k', 'o', TTL_MS);
+  expect(await store.release('k', 'o', 0, { needsCount: true })).toBe(true);
+  expect(await lab.advisoryLocks()).toBe(0);
 });
