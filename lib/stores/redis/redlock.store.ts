@@ -63,7 +63,7 @@ export class RedlockStore implements PrimaryStore {
   /** Renewals that wait for replies, by owner. */
   readonly #renewals = new Map<string, RenewRequest>();
   readonly #tokens: TokenProposer;
-  #hasWarnedAboutTtl = false;
+  #hasWarnedAboutLongLock = false;
   /** Only for a single node. Several would each hand the key to another waiter, and none would get a majority. */
   readonly #handOffs: HandOffListener | undefined;
   /** @deprecated Returns no grant. Claim a reserved key with `acquire` and `previousOwner`. */
@@ -123,7 +123,7 @@ export class RedlockStore implements PrimaryStore {
   }
 
   acquire(key: string, owner: string, ttlMs: number, queueEntry?: QueueEntry): Promise<AcquireResult> {
-    this.#warnAboutLongTtl(ttlMs);
+    this.#warnAboutLongLock(ttlMs, 'ttl');
     if (!queueEntry) {
       const minToken = this.#tokens.propose();
       return new AcquireRequest(this.#group, { verb: 'acquire', key, owner, ttlMs, minToken }).send();
@@ -136,7 +136,7 @@ export class RedlockStore implements PrimaryStore {
 
   readonly shared: SharedLocks = {
     acquire: (key, owner, ttlMs, queueEntry) => {
-      this.#warnAboutLongTtl(ttlMs);
+      this.#warnAboutLongLock(ttlMs, 'ttl');
       const { queuePlace } = queueEntry
         ? this.#chooseWaiting(key, owner, ttlMs, queueEntry, READER_SECRET)
         : WITHOUT_NOTIFICATION;
@@ -178,6 +178,7 @@ export class RedlockStore implements PrimaryStore {
 
   release(key: string, owner: string, keepForMs = 0, turn?: TurnRelease): Promise<boolean> {
     const request: NodeRequest = { verb: 'release', key, owner, ttlMs: keepForMs, minToken: 0 };
+    this.#warnAboutLongLock(keepForMs, 'minHold');
     if (!turn || keepForMs > 0) return this.#release(request);
     const { acquireNext, othersWait } = turn;
     if (acquireNext) {
@@ -294,13 +295,13 @@ export class RedlockStore implements PrimaryStore {
     return WITHOUT_NOTIFICATION;
   }
 
-  #warnAboutLongTtl(ttlMs: number): void {
+  #warnAboutLongLock(ms: number, option: 'ttl' | 'minHold'): void {
     const { quarantineMs, log } = this.settings;
-    if (ttlMs <= quarantineMs || quarantineMs === 0 || this.#hasWarnedAboutTtl) return;
-    this.#hasWarnedAboutTtl = true;
+    if (ms <= quarantineMs || quarantineMs === 0 || this.#hasWarnedAboutLongLock) return;
+    this.#hasWarnedAboutLongLock = true;
     log(
-      `A lock has a ttl of ${ttlMs} ms, which is longer than the quarantine of ${quarantineMs} ms. If a node restarts without its data, a second caller ` +
-        'can get such a lock while it is still held. Set `quarantine` to the longest ttl in use.',
+      `A lock has a ${option} of ${ms} ms, which is longer than the quarantine of ${quarantineMs} ms. If a node restarts without its data, a second caller ` +
+        'can get such a lock while it is still held. Set `quarantine` to the longest ttl or minHold in use.',
     );
   }
 }

@@ -255,3 +255,12 @@ describe('RedlockStore on a single node with a queue', () => {
     expect(expected.size).toBe(0);
   });
 });
+
+it('A RedlockStore warns once about a minHold that is longer than the quarantine', async () => {
+  const warnings: string[] = [];
+  const node = promisedNode('n', async (request) => models[0]!.serve(request));
+  const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 1000, log: (line: string) => void warnings.push(line) };
+  const quarantined = new RedlockStore([node], settings, systemRuntime);
+  for (const keepForMs of [1000, 2000, 3000]) await quarantined.release('a', 'owner', keepForMs);
+  expect(warnings).toEqual([expect.stringContaining('a minHold of 2000 ms, which is longer than the quarantine')]);
+});
