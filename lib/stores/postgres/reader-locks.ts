@@ -103,11 +103,11 @@ export class ReaderLocks implements SharedLocks, Readers {
     try {
       const [row = {}] = await session.query(ACQUIRE_SHARED, [id.lock, readableKey(key)], { neededMs: ttlMs });
       // The answer and the end of the connection can arrive in one packet.
-      if (session.lostReason) throw session.lostReason;
+      throwIfLost(session);
       if (!row['token']) return { row };
       const held = this.#add(key, id, owner, ttlMs, Number(row['token']));
       await this.locks.idleLimit?.cover(held, ttlMs);
-      if (session.lostReason) throw session.lostReason;
+      throwIfLost(session);
       return { row };
     } catch (error) {
       if (!(error instanceof NotSentError) && !isLockTimeout(error)) this.#undo(session, id.lock, error as Error);
@@ -238,4 +238,8 @@ export class ReaderLocks implements SharedLocks, Readers {
     const id = this.locks.connection.idOf(key);
     return { ...id, lock: `${id.lock} ${owner}` };
   }
+}
+
+function throwIfLost({ lostReason }: Session): void {
+  if (lostReason) throw lostReason;
 }

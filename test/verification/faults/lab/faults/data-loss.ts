@@ -28,7 +28,8 @@ export class RedisWithFakeClock {
     const settings = [
       `LD_PRELOAD=libc_malloc_debug.so.0:${library}`,
       `FAKETIME_TIMESTAMP_FILE=${join(folder, 'offset')}`,
-      'FAKETIME_CACHE_DURATION=1', 'FAKETIME_DONT_FAKE_MONOTONIC=1',
+      'FAKETIME_CACHE_DURATION=1',
+      'FAKETIME_DONT_FAKE_MONOTONIC=1',
     ];
     await writeFile(wrapper, `#!/bin/sh\nexec env ${settings.join(' ')} ${findRedisServer()} "$@"\n`, { mode: 0o755 });
     const before = process.env['REDIS_SERVER_BIN'];
