@@ -19,13 +19,16 @@ const OUTCOMES: Record<number, string> = {
 /** One long job holds its lock all the time, while short jobs take and release another one. */
 export const redisOutage =
   (redis: readonly LocalRedis[]): Scenario =>
-  async ({ startInstances, waitUntilReady, bank, report }) => {
+  async ({ startInstances, waitUntilReady, bank, report, signal: interrupted }) => {
     report.scenario(
       TITLE,
       'Three more instances with forRoot({ nodes, fallback: postgres(…) }): locks move to PostgreSQL and back.',
     );
     const failover = new FailoverHistory(report);
     const instances = await startInstances(['shop-4', 'shop-5', 'shop-6'], (change) => failover.add(change));
+    // The nodes begin with a quarantine for this namespace, in which PostgreSQL grants the locks.
+    await waitUntil(() => failover.state === 'REDIS', interrupted);
+    failover.forgetEarlierStates();
     report.startTimeline();
     const jobs = new OutageJobs(instances, bank, report, failover);
     const interruptions: Check[] = [];
@@ -95,6 +98,10 @@ class FailoverHistory {
     this.states.push(to);
     const [cause = ''] = reason.split('; ');
     if (from) this.report.event('locks', `${to}: ${cause}`);
+  }
+
+  forgetEarlierStates(): void {
+    this.states.splice(0, this.states.length - 1);
   }
 
   check(): Check {
