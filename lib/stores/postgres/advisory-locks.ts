@@ -138,23 +138,38 @@ export class AdvisoryLocks implements SessionListener {
 
   /** Releases a lock, keeps its key for `keepForMs`, and wakes waiters. */
   async release(held: HeldAdvisoryLock, keepForMs: number, turn?: TurnRelease): Promise<void> {
-    const { key, id, owner } = held;
+    const { key, id } = held;
     const session = this.connection.sessionFor(key);
     this.held.remove(held);
     const released =
       keepForMs > 0
-        ? this.query(key, RELEASE_KEEPING, [id.lock, readableKey(key), owner, keepForMs])
+        ? this.attempts.block(id.lock, this.#sendReleaseKeeping(held, keepForMs))
         : this.#sendRelease(held, turn?.needsCount === true);
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
     this.idleLimit?.lockEnded(held);
     const [row] = await released.catch((error: Error) => {
-      this.#undo(session, id.lock, held.postgresOnly, error);
+      const isKeptHere = keepForMs > 0 && this.held.find(id.lock) !== undefined;
+      if (!isKeptHere) this.#undo(session, id.lock, held.postgresOnly, error);
       throw error;
     });
     this.#checkReleased(session, key, row);
     if (row?.['notified'] != null) turn?.othersWait?.(row['waiting'] ? Number(row['waiting']) : undefined);
     this.releases.wake(id.lock);
+  }
+
+  /** If a locked table can't record that the key is kept, this process holds its lock for that time instead. */
+  #sendReleaseKeeping({ key, id, owner }: HeldAdvisoryLock, keepForMs: number): Promise<readonly Row[]> {
+    const { clock } = this.connection.runtime;
+    const keptUntil = clock.monotonic() + keepForMs;
+    return this.#onSession(key, (session) =>
+      session.query(RELEASE_KEEPING, [id.lock, readableKey(key), owner, keepForMs]).catch((error: unknown) => {
+        if (isLockTimeout(error) && !session.lostReason) {
+          this.held.add({ key, id, owner: `released/${owner}`, postgresOnly: false }, keptUntil - clock.monotonic());
+        }
+        throw error;
+      }),
+    );
   }
 
   #sendRelease({ key, id, postgresOnly }: HeldAdvisoryLock, needsCount: boolean): Promise<readonly Row[]> {

@@ -104,9 +104,20 @@ describe('PostgresStore while another session locks its tables', () => {
     expect(await store.renew('held', 'o', TTL_MS)).toBe(true);
     expect(await store.release('held', 'o')).toBe(true);
     expect(await store.shared.release('read', 'first')).toBe(true);
-    expect(await lab.advisoryLocks()).toBe(0);
+    await eventually(async () => expect(await lab.advisoryLocks()).toBe(0));
     await finish();
     expect(await store.acquire('free', 'o', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it.each([LOCK_TABLES, LOCK_ROWS])('keeps a key for minHold that was released during: %s', async (sql) => {
+    const [store, other] = [await lab.open({}, impatientUrl()), await lab.open()];
+    await store.acquire('kept for long', 'o', TTL_MS);
+    const finish = await migrate(sql);
+    await expect(store.release('kept for long', 'o', 600_000)).rejects.toThrow(TIMED_OUT);
+    await finish();
+    for (const each of [store, other]) {
+      expect(await each.acquire('kept for long', 'next', TTL_MS)).toMatchObject({ acquired: false });
+    }
   });
 
   it.each([LOCK_TABLES, LOCK_ROWS])('keeps the locks of a failover during: %s', async (sql) => {
