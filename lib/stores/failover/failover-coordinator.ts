@@ -1,4 +1,5 @@
 import { now } from '../../common/deadline.js';
+import { formatDuration } from '../../common/format-duration.js';
 import { messageOf } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import { TOKENS_PER_MS } from '../../common/token-time.js';
@@ -50,6 +51,8 @@ export class FailoverCoordinator {
   #drainedEpoch: number | undefined;
   /** The last epoch of DRAINING in which it could not confirm that. */
   #failedEpoch: number | undefined;
+  /** The last epoch of DRAINING in which it has logged that it waits for silent instances. */
+  #waitingEpoch: number | undefined;
   readonly #silentInstances: SilentInstances;
   #expired: readonly SilentInstance[] = [];
   readonly #observers = new Set<(change: FailoverStateChange) => void>();
@@ -205,6 +208,7 @@ export class FailoverCoordinator {
       const reason = 'no instance has locks only on Redis any more';
       const next = await this.fallback.confirmDrained(epoch, instance, reason);
       this.#drainedEpoch = epoch;
+      if (next.epoch === epoch) this.#logSilentInstances(record);
       return this.#update(next);
     } catch (error) {
       if (this.#failedEpoch !== epoch) {
@@ -213,6 +217,15 @@ export class FailoverCoordinator {
       this.#failedEpoch = epoch;
       return record;
     }
+  }
+
+  #logSilentInstances({ epoch, silent = [], leaseMs, ttlMs }: FailoverRecord): void {
+    if (silent.length === 0 || this.#waitingEpoch === epoch) return;
+    this.#waitingEpoch = epoch;
+    this.context.log(
+      `The change to PostgreSQL waits for instances that have crashed or are frozen, such as ${silent[0]!.instance}. ` +
+        `They may still hold locks, so no instance gets a new one for up to ${formatDuration(leaseMs + ttlMs)}.`,
+    );
   }
 
   #createReport(): InstanceReport {

@@ -8,7 +8,8 @@ import type { FailoverLease } from './failover-lease.js';
 const COMPARE_EVERY_MS = 60_000;
 const FIRST_READ_TIMEOUT_MS = 1000;
 
-const MAY_HAVE_FORGOTTEN = 'it has restarted or was replaced, and may have forgotten locks that are still held';
+const MAY_HAVE_FORGOTTEN =
+  'it has restarted or was replaced, and may have forgotten locks that are still held (nothing has to be repaired)';
 const NOT_REGISTERED = 'its server is not registered in PostgreSQL yet';
 
 interface GuardedNode {

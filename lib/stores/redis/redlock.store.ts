@@ -258,7 +258,7 @@ export class RedlockStore implements PrimaryStore {
     const checks = nodes.map(async (node): Promise<NodeHealth> => {
       const health = await checkNode(node, this.#group.timeoutMs('ping', 0), this.runtime.clock);
       const reason = health.state === 'up' ? this.#group.doubtAbout(node) : undefined;
-      return reason === undefined ? health : { ...health, state: 'quarantine', reason };
+      return reason === undefined ? health : { node: node.name, state: 'down', reason };
     });
     return toStoreHealth(await Promise.all(checks), quorum);
   }

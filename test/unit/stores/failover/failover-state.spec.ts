@@ -124,6 +124,15 @@ describe('FailoverCoordinator and its FailoverLease', () => {
     expect(lease.record?.state).toBe('DRAINING');
   });
 
+  it('logs once for how long a DRAINING waits for a silent instance', async () => {
+    const { coordinator, postgres, log } = await FailoverSetup.start();
+    postgres.changeTo('DRAINING');
+    postgres.row = { ...postgres.row, silent: [{ instance: 'crashed-pod', seenAt: '1' }] };
+    await coordinator.refresh();
+    await coordinator.refresh();
+    expect(log.filter((line) => line.includes('waits for'))).toEqual([expect.stringMatching(/crashed-pod.* 36 s/)]);
+  });
+
   it('confirms a DRAINING at each read, because another instance may have signed off', async () => {
     const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     postgres.changeTo('DRAINING');
