@@ -28,6 +28,12 @@ export class RedisMonitor {
     return new RedisMonitor(socket);
   }
 
+  /** Reports the commands only after `work`. Parsing many can block this process for longer than a request may take. */
+  async pauseDuring(work: () => Promise<unknown>): Promise<void> {
+    this.socket.pause();
+    await work().finally(() => this.socket.resume());
+  }
+
   disconnect(): void {
     this.socket.destroy();
   }

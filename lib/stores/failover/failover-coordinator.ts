@@ -97,7 +97,7 @@ export class FailoverCoordinator {
     await this.#readAndSchedule();
   }
 
-  /** Checks Redis, but not before the first report, because no reply of Redis counts until then. */
+  /** Checks Redis, but not before the first report, because replies fail until its servers are registered. */
   probe(): void {
     if (this.lease.record && !this.#stopped) void this.health.probe();
   }

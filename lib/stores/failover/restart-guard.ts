@@ -88,7 +88,8 @@ export class RestartGuard {
 
   #findDoubt(node: PrimaryNode): string | undefined {
     const guarded = this.#nodes.get(node);
-    if (!guarded || this.lease.ignoresLease) return undefined;
+    // Without the failover state, the lease keeps this instance from using Redis, unless its policy ignores that.
+    if (!guarded || !this.lease.record || this.lease.ignoresLease) return undefined;
     const { registered, state } = guarded;
     const { present } = node.identity!;
     if (state === 'contested' || state === 'outdated') return MAY_HAVE_FORGOTTEN;

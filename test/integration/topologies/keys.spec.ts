@@ -92,7 +92,7 @@ describe('The Redis keys that the scripts use', () => {
       const keys = name === 'DEL' ? args : args.slice(0, 1);
       strays.push(...keys.filter((key) => !given.includes(key)).map((key) => `${name} ${key}`));
     });
-    await work();
+    await monitor.pauseDuring(work);
     await on(server, (redis) => redis.echo('over'));
     await ended;
     monitor.disconnect();
