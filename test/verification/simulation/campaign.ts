@@ -17,9 +17,6 @@ export interface CampaignResult<R extends RunResult = RunResult> {
   readonly failed: readonly R[];
 }
 
-/** Runs take turns, because each mostly waits for promises. They share nothing, so this doesn't change their results. */
-const PARALLEL_RUNS = 64;
-
 /** Runs a scenario with consecutive seeds, and stops early after `maxFailures` failed runs. */
 export async function campaign<R extends RunResult>(
   simulate: Simulate<R>,
@@ -29,18 +26,11 @@ export async function campaign<R extends RunResult>(
 ): Promise<CampaignResult<R>> {
   const runs: R[] = [];
   const failed: R[] = [];
-  let nextSeed = firstSeed;
-  const worker = async (): Promise<void> => {
-    while (nextSeed < firstSeed + count && failed.length < maxFailures) {
-      const run = await simulate(nextSeed++);
-      runs.push(run);
-      if (run.violations.length > 0) failed.push(run);
-    }
-  };
-  // Most mutations fail with one of the first seeds, so parallel runs would be wasted.
-  const parallel = maxFailures < Infinity ? 1 : PARALLEL_RUNS;
-  await Promise.all(Array.from({ length: parallel }, worker));
-  failed.sort((a, b) => a.seed - b.seed);
+  for (let seed = firstSeed; seed < firstSeed + count && failed.length < maxFailures; seed++) {
+    const run = await simulate(seed);
+    runs.push(run);
+    if (run.violations.length > 0) failed.push(run);
+  }
   return { runs, grants: runs.reduce((sum, { grants }) => sum + grants, 0), failed };
 }
 
