@@ -179,6 +179,12 @@ export interface FallbackStore extends LockStore {
    */
   registerServers?(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]>;
 
+  /**
+   * Returns the released keys that are still taken, except those whose owner starts with this text.
+   * @internal
+   */
+  listKeptKeys?(exceptOwnerPrefix: string): Promise<readonly string[]>;
+
   /** Removes an instance that has no lock on Redis any more, and will get none. */
   signOff(instance: string): Promise<void>;
 

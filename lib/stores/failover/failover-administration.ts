@@ -45,6 +45,13 @@ export class FailoverAdministration {
 
   async forceRelease(key: string, owner?: string): Promise<boolean> {
     const state = await this.#state(key);
+    if (state === 'REDIS' && this.coordinator.guard.keptKeys.mayBeForgotten(key)) {
+      // The key has another owner on each store, and the caller knows the one on Redis.
+      const isReleased = await this.#forceReleaseOnRedis(key, owner);
+      return (
+        (await this.postgres.require('forceRelease').forceRelease(key, isReleased ? undefined : owner)) || isReleased
+      );
+    }
     const releases: Promise<boolean>[] = [];
     if (state !== 'POSTGRES') releases.push(this.#forceReleaseOnRedis(key, owner));
     if (state !== 'REDIS') releases.push(this.postgres.require('forceRelease').forceRelease(key, owner));

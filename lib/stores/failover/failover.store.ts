@@ -28,8 +28,6 @@ import { FailoverTokens } from './failover-tokens.js';
 
 /** The failover state rarely changes. An attempt that finds it changed this often fails. */
 const MAX_STATE_CHANGES = 3;
-/** A released key needs a lock on PostgreSQL only for the two statements that keep it taken. */
-const MAX_KEEP_TTL_MS = 10_000;
 
 /** Keeps locks on Redis, and on PostgreSQL while Redis is unreachable. Locks move when they are renewed. */
 export class FailoverStore implements LockStore {
@@ -236,6 +234,8 @@ export class FailoverStore implements LockStore {
     try {
       const result = await this.redis.acquire(key, owner, ttlMs, entry);
       if (!result.acquired) return result;
+      const keptMs = this.coordinator.guard.keptKeys.mayBeForgotten(key) ? await this.#restoreKeptKey(key, owner) : 0;
+      if (keptMs > 0) return { acquired: false, released: true, retryAfterMs: keptMs };
       const { fencingToken } = result;
       const isValid = this.lease.isGrantValid(epoch, fencingToken);
       if (!isValid && !(await this.#tokens.confirmGrant(epoch, key, fencingToken, ttlMs))) {
@@ -248,6 +248,18 @@ export class FailoverStore implements LockStore {
       throw asTemporary(error);
     } finally {
       endAttempt();
+    }
+  }
+
+  /** Turns a grant of Redis into the rest of the `minHold` that PostgreSQL has for its key, and returns that time. */
+  async #restoreKeptKey(key: string, owner: string): Promise<number> {
+    try {
+      const keptMs = (await this.#unlessIgnored(key, this.coordinator.guard.keptKeys.readRemainingMs(key))) ?? 0;
+      if (keptMs > 0) await this.redis.release(key, owner, keptMs);
+      return keptMs;
+    } catch (error) {
+      this.redis.release(key, owner).catch(() => undefined); // it expires
+      throw error;
     }
   }
 
@@ -346,11 +358,9 @@ export class FailoverStore implements LockStore {
 
   /** Keys that were released with `keepForMs` also stay taken after a change to PostgreSQL. */
   async #keepOnPostgres(): Promise<void> {
+    const { keptKeys, registeredServers } = this.coordinator.guard;
     const keep = async ({ key, remainingMs }: KeptKey): Promise<void> => {
-      const owner = this.runtime.random.id();
-      // With a short ttl, because the server keeps the session of a frozen process for the longest ttl.
-      const { acquired } = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
-      if (acquired) await this.postgres.release(key, owner, remainingMs);
+      await keptKeys.keep(key, remainingMs, registeredServers);
       this.#locks.forgetKept(key);
     };
     await Promise.all(this.#locks.keptKeys.map(keep));

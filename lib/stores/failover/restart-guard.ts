@@ -3,6 +3,7 @@ import { messageOf } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { FailoverRecord, FallbackStore, PrimaryNode, PrimaryStore, RedisIdentity } from '../fallback-store.js';
 import type { FailoverLease } from './failover-lease.js';
+import { KeptKeys } from './kept-keys.js';
 
 /** How often an instance without any doubt compares its servers with those of the others. */
 const COMPARE_EVERY_MS = 60_000;
@@ -29,6 +30,7 @@ interface GuardedNode {
  * counts as down, so locks move to PostgreSQL as in any outage.
  */
 export class RestartGuard {
+  readonly keptKeys: KeptKeys;
   #generation = 0;
   readonly #nodes: ReadonlyMap<PrimaryNode, GuardedNode>;
   #lastComparison: { readonly epoch: number; readonly at: number } | undefined;
@@ -41,6 +43,7 @@ export class RestartGuard {
     private readonly instance: string,
     private readonly runtime: Runtime,
   ) {
+    this.keptKeys = new KeptKeys(fallback, runtime.random);
     const nodes = (fallback.registerServers && redis.screenReplies?.((node) => this.#findDoubt(node))) ?? [];
     this.#nodes = new Map(
       nodes.map((node) => [node, { registered: undefined, state: 'unconfirmed', outdatedSince: 0 }]),
@@ -50,6 +53,10 @@ export class RestartGuard {
   /** Rises when a registered server becomes outdated. A lock relies on the servers of the generation of its last request. */
   get generation(): number {
     return this.#generation;
+  }
+
+  get registeredServers(): readonly RedisIdentity[] {
+    return [...this.#nodes.values()].flatMap(({ registered }) => registered ?? []);
   }
 
   /** The number of nodes that answer, but whose replies don't count. */
@@ -74,10 +81,17 @@ export class RestartGuard {
   async update(record: FailoverRecord, oldestGeneration: () => number): Promise<void> {
     for (const [node, guarded] of this.#nodes) this.#followServer(node, guarded, oldestGeneration);
     if (!this.#needsComparison(record)) return;
-    const own = [...this.#nodes.values()].flatMap(({ registered }) => registered ?? []);
+    const own = this.registeredServers;
     try {
       const others = await this.fallback.registerServers!(this.instance, own);
-      for (const [node, guarded] of this.#nodes) compare(node, guarded, others);
+      const gainsTrust = (guarded: GuardedNode): boolean =>
+        guarded.state !== 'trusted' && compare(guarded, others) === 'trusted';
+      if ([...this.#nodes.values()].some(gainsTrust)) await this.keptKeys.load(own);
+      for (const [node, guarded] of this.#nodes) {
+        guarded.state = compare(guarded, others);
+        // A proxy can keep the connection through a restart. Then this instance is the one with the old server.
+        if (guarded.state === 'contested') void node.identity!.read();
+      }
       this.#lastComparison = { epoch: record.epoch, at: this.runtime.clock.monotonic() };
       this.#failure = undefined;
     } catch (error) {
@@ -126,12 +140,9 @@ export class RestartGuard {
   }
 }
 
-function compare(node: PrimaryNode, guarded: GuardedNode, others: readonly RedisIdentity[]): void {
-  const { registered, state } = guarded;
-  if (!registered || state === 'outdated') return;
-  guarded.state = others.some((other) => isOtherServer(other, registered)) ? 'contested' : 'trusted';
-  // A proxy can keep the connection through a restart. Then this instance is the one with the old server.
-  if (guarded.state === 'contested') void node.identity!.read();
+function compare({ registered, state }: GuardedNode, others: readonly RedisIdentity[]): GuardedNode['state'] {
+  if (!registered || state === 'outdated') return state;
+  return others.some((other) => isOtherServer(other, registered)) ? 'contested' : 'trusted';
 }
 
 /** Servers of different addresses are not compared, because two applications may share the failover state. */

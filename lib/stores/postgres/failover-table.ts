@@ -270,6 +270,11 @@ export async function registerServers(
   return rows.flatMap((row) => JSON.parse(row['servers']!) as RedisIdentity[]);
 }
 
+export const LIST_KEPT_KEYS: Statement = {
+  text: (names) => `
+select id, key from ${names.fences} where kept_until > clock_timestamp() and not starts_with(owner, $1::text)`,
+};
+
 /** Removes the row of an instance that has stopped. */
 export const SIGN_OFF: Statement = { text: (names) => `delete from ${names.instances} where instance = $1::text` };
 

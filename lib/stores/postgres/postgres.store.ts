@@ -7,10 +7,10 @@ import type { TurnRelease } from '../support/turn-taking.js';
 import { AdvisoryLocks, type Attempt, type HeldAdvisoryLock } from './advisory-locks.js';
 import { BasePostgresStore } from './base.store.js';
 import { changeState, confirmDrained, registerServers, sendReport, SIGN_OFF } from './failover-table.js';
-import { LIST_FUTURE_TOKENS, RECORD_FUTURE_TOKEN } from './failover-table.js';
+import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS, RECORD_FUTURE_TOKEN } from './failover-table.js';
 import { forceRelease } from './force-release.js';
 import type { PostgresSettings } from './postgres.options.js';
-import { listKeys, readLock, toLockState, toResult } from './query-results.js';
+import { listKeys, readLock, toExactKey, toLockState, toResult } from './query-results.js';
 import { ReaderLocks } from './reader-locks.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
@@ -187,6 +187,12 @@ export class PostgresStore extends BasePostgresStore implements FallbackStore {
 
   registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
     return this.#onFailoverTable((session) => registerServers(session, instance, servers));
+  }
+
+  /** @internal */
+  async listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {
+    const rows = await this.#onFailoverTable((session) => session.query(LIST_KEPT_KEYS, [exceptOwnerPrefix]));
+    return rows.map(({ id, key }) => toExactKey(key!, id!, this.connection));
   }
 
   async signOff(instance: string): Promise<void> {

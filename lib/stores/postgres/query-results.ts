@@ -96,7 +96,7 @@ function checkCursor(cursor: string): AdvisoryId {
 }
 
 /** Reverses `readableKey`. The id shows whether the text was escaped or is the key itself. */
-function toExactKey(text: string, id: AdvisoryId, connection: ReconnectingSession): string {
+export function toExactKey(text: string, id: AdvisoryId, connection: ReconnectingSession): string {
   const key = text.replace(/\\u([0-9a-f]{4})/g, (_, unit: string) => String.fromCharCode(Number.parseInt(unit, 16)));
   return key !== text && connection.idOf(key).lock === id ? key : text;
 }

@@ -133,6 +133,68 @@ describe('With a fallback, a Redis that has restarted', () => {
   });
 });
 
+describe('With a fallback, the minHold of an instance that has shut down', () => {
+  async function startKeeper(redis: RedisServer, key = 'held'): Promise<Instance> {
+    const keeper = await Instance.start(lab, redis, 'keeper');
+    await keeper.hold(key);
+    await keeper.store.release(key, 'owner', TTL_MS);
+    return keeper;
+  }
+
+  /** Returns the only instance after all have stopped and Redis has lost its data. */
+  async function restartAll(key?: string): Promise<Instance> {
+    const redis = await startRedis();
+    await (await startKeeper(redis, key)).store.close();
+    await redis.restart();
+    return Instance.start(lab, redis, 'newcomer');
+  }
+
+  it.each(['before', 'after'])('%s a restart of Redis stays in force, and stops no other key', async (order) => {
+    const redis = await startRedis();
+    const [keeper, other] = [await startKeeper(redis), await Instance.start(lab, redis, 'other')];
+    if (order === 'before') await keeper.store.close();
+    await redis.restart();
+    await noticeRestart(other);
+    if (order === 'after') await keeper.store.close();
+    await report(other);
+
+    expect(await attempt(other)).toMatchObject({ acquired: false, released: true });
+    const { remainingMs } = await other.store.inspect('held');
+    expect(remainingMs).toBeGreaterThan(TTL_MS / 2);
+    await other.nextToken('free');
+    expect(other.lease.record?.epoch).toBe(1);
+  });
+
+  it.each(['held', 'null \0'])('keeps the key %j if no instance has seen the restart', async (key) => {
+    expect(await attempt(await restartAll(key), key)).toMatchObject({ acquired: false, released: true });
+  });
+
+  it('ends with a forced release after a restart', async () => {
+    const instance = await restartAll();
+    expect(await instance.store.forceRelease!('held')).toBe(true);
+    expect(await attempt(instance)).toMatchObject({ acquired: true });
+  });
+
+  it('ends with a forced release of the owner that is shown, and of no other', async () => {
+    const instance = await restartAll();
+    await attempt(instance);
+    const { owner } = await instance.store.inspect('held');
+    expect(await instance.store.forceRelease!('held', 'stranger')).toBe(false);
+    expect(await instance.store.forceRelease!('held', owner)).toBe(true);
+    expect(await attempt(instance)).toMatchObject({ acquired: true });
+  });
+
+  it('does not come back with a deploy after a forced release', async () => {
+    const redis = await startRedis();
+    const keeper = await startKeeper(redis);
+    await (
+      await Instance.start(lab, redis, 'operator')
+    ).store.forceRelease!('held');
+    await keeper.store.close();
+    expect(await attempt(await Instance.start(lab, redis, 'newcomer'))).toMatchObject({ acquired: true });
+  });
+});
+
 it('With a fallback, a new connection to the same Redis interrupts no lock', async () => {
   const redis = await startRedis();
   const instance = await Instance.start(lab, redis, 'a');

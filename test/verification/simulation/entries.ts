@@ -3,6 +3,7 @@
  *
  * - Two leases of a key are never valid at the same time, as their holders calculate them, if the speeds of the clocks
  *   differ by at most 1 %. A paused process still relies on its lock.
+ * - A confirmed `minHold` counts as a lease in the campaigns `tokens` and `failover`.
  * - A key has at most as many holders as slots, also while instances use different numbers.
  * - An exclusive holder has no other holder beside it.
  * - `onLeadershipLost` runs once for each leadership, and has ended before the next leader starts, unless the lock was lost.

@@ -1,6 +1,6 @@
 import { withClockDrift } from '../../../../lib/common/deadline.js';
 import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
-import type { FailoverState } from '../../../../lib/stores/lock-store.js';
+import type { FailoverState, LockState } from '../../../../lib/stores/lock-store.js';
 import { EPOCH_MS } from '../timeline.js';
 
 /** One connection of an instance. */
@@ -20,6 +20,7 @@ interface Fence {
   token: number;
   /** The key stays locked until then, because of `minHold`. */
   keptUntil: number;
+  keptBy?: string;
 }
 
 export interface RegisteredInstance {
@@ -138,11 +139,22 @@ export class SimulatedPostgres {
     return true;
   }
 
-  release(session: Session, key: string, keepForMs: number): boolean {
+  release(session: Session, key: string, owner: string, keepForMs: number): boolean {
     if (this.#lock(key)?.session !== session) return false;
     this.#locks.delete(key);
-    if (keepForMs > 0) this.#fences.get(key)!.keptUntil = this.nowMs + keepForMs;
+    if (keepForMs > 0) Object.assign(this.#fences.get(key)!, { keptUntil: this.nowMs + keepForMs, keptBy: owner });
     return true;
+  }
+
+  inspect(key: string): LockState {
+    const remainingMs = Math.ceil((this.#fences.get(key) ?? NO_FENCE).keptUntil - this.nowMs);
+    return remainingMs > 0 ? { locked: true, released: true, remainingMs } : { locked: this.#lock(key) !== undefined };
+  }
+
+  listKeptKeys(exceptOwnerPrefix: string): string[] {
+    return [...this.#fences]
+      .filter(([, { keptUntil, keptBy }]) => keptUntil > this.nowMs && !keptBy?.startsWith(exceptOwnerPrefix))
+      .map(([key]) => key);
   }
 
   raiseFence(session: Session, key: string, token: number): boolean {

@@ -34,6 +34,8 @@ export class SimulatedPostgresStore implements FallbackStore {
     record: (epoch, key, token) => this.#query(() => this.server.recordFutureToken(epoch, key, token)),
     list: () => this.#query(() => this.server.listFutureTokens()),
   };
+  /** Rises when a query can't be sent, or the session is lost. */
+  failures = 0;
   readonly #locks = new Map<string, HeldLock>();
   readonly #queries: Query[] = [];
   #session: Session | undefined;
@@ -119,7 +121,7 @@ export class SimulatedPostgresStore implements FallbackStore {
     const lock = this.#lockOf(key, owner);
     if (!lock) return false;
     this.#removeLock(lock);
-    return this.#query((session) => this.server.release(session, key, keepForMs));
+    return this.#query((session) => this.server.release(session, key, owner, keepForMs));
   }
 
   async raiseFence(key: string, owner: string, token: number): Promise<boolean> {
@@ -169,8 +171,12 @@ export class SimulatedPostgresStore implements FallbackStore {
     this.server.stateListeners.add(() => this.link.push(listener));
   }
 
-  async inspect(): Promise<LockState> {
-    return { locked: false };
+  listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {
+    return this.#query(() => this.server.listKeptKeys(exceptOwnerPrefix));
+  }
+
+  inspect(key: string): Promise<LockState> {
+    return this.#query(() => this.server.inspect(key));
   }
 
   onLoss(key: string, owner: string, onLoss: () => void): () => void {
@@ -198,7 +204,10 @@ export class SimulatedPostgresStore implements FallbackStore {
   }
 
   #query<T>(run: (session: Session) => T): Promise<T> {
-    if (!this.#session || this.link.isDisconnected) return Promise.reject(new Error('not connected'));
+    if (!this.#session || this.link.isDisconnected) {
+      this.failures++;
+      return Promise.reject(new Error('not connected'));
+    }
     return new Promise<T>((resolve, reject) => {
       this.#queries.push({ run, resolve, reject });
       this.#sendNext();
@@ -236,6 +245,7 @@ export class SimulatedPostgresStore implements FallbackStore {
   #loseSession(reason: string): void {
     const session = this.#session;
     if (!session) return;
+    this.failures++;
     this.#session = undefined;
     this.#isBusy = false;
     // If the network drops this message, the server ends the session after its timeout.

@@ -21,7 +21,7 @@ export class SimulatedRedis implements Server {
   }
 
   get identity(): RedisIdentity {
-    return { node: this.name, runId: String(this.restarts), dataId: String(this.#dataLosses) };
+    return { node: this.name, runId: String(this.restarts), dataId: `${this.name}/${this.#dataLosses}` };
   }
 
   saveSnapshot(): void {

@@ -9,6 +9,8 @@ export interface Scenario {
   readonly chooseSettings: typeof defaultSettings;
   /** The only state in which Redis restarts with old or no data. Default: any state, in half of the runs. */
   readonly losesDataIn?: 'REDIS' | 'DRAINING' | 'POSTGRES';
+  /** The only faults are deploys and outages of Redis, and the work is short and often has a `minHold`. */
+  readonly isRoutine?: boolean;
   readonly noticesRestarts: boolean;
   readonly FailoverLeaseClass: typeof FailoverLease;
   readonly Postgres: typeof SimulatedPostgres;
@@ -24,6 +26,7 @@ const correct = {
   Postgres: SimulatedPostgres,
 };
 const withDefaults = { ...correct, chooseSettings: defaultSettings };
+const routine = { ...withDefaults, isRoutine: true };
 
 /** The correct protocol. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
@@ -31,6 +34,8 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'failover from three Redis nodes', runs: 12, ...correct, nodes: 3 },
   { name: 'failover with defaults from one Redis', runs: 24, ...withDefaults },
   { name: 'failover with defaults from three Redis nodes', runs: 12, ...withDefaults, nodes: 3 },
+  { name: 'failover during deploys from one Redis', runs: 24, ...routine },
+  { name: 'failover during deploys from three Redis nodes', runs: 12, ...routine, nodes: 3 },
 ];
 
 /** Reports that there are no leases and locks on Redis to wait for. */
@@ -115,6 +120,12 @@ class WithoutServersOfOthers extends SimulatedPostgres {
   }
 }
 
+class WithoutKeptKeys extends SimulatedPostgres {
+  override listKeptKeys(): string[] {
+    return [];
+  }
+}
+
 /** The protocol with one rule missing. Some runs must violate an invariant, or the simulation is useless. */
 export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without waiting for leases and locks', runs: 100, ...correct, Postgres: WithoutDraining },
@@ -132,7 +143,7 @@ export const MUTATIONS: readonly Scenario[] = [
     Postgres: WithoutReservedLocks,
   },
   { name: 'failover without a lease', runs: 100, ...correct, FailoverLeaseClass: WithoutFailoverLease },
-  { name: 'failover without confirming grants', runs: 0, ...correct, FailoverLeaseClass: WithoutConfirmation },
+  { name: 'failover without confirming grants', runs: 100, ...correct, FailoverLeaseClass: WithoutConfirmation },
   { name: 'failover with early migration of locks', runs: 0, ...correct, FailoverLeaseClass: WithEarlyMigration },
   { name: 'return despite locks only in Postgres', runs: 100, ...correct, Postgres: WithoutPostgresOnlyLocks },
   { name: 'failover without token ceiling', runs: 100, ...correct, Postgres: WithoutTokenCeiling },
@@ -140,6 +151,7 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without token lead', runs: 500, ...correct, Postgres: WithoutTokenLead },
   { name: 'failover with completed work only on Redis', runs: 100, ...correct, Postgres: WithoutCompletedWork },
   { name: 'failover without the servers of others', runs: 100, ...withDefaults, Postgres: WithoutServersOfOthers },
+  { name: 'failover without the minHold of stopped instances', runs: 100, ...routine, Postgres: WithoutKeptKeys },
   ...(['REDIS', 'DRAINING', 'POSTGRES'] as const).map((losesDataIn) => ({
     name: `failover that misses a restart in ${losesDataIn}`,
     runs: 100,

@@ -1,10 +1,13 @@
 import { toDefaultSettings } from '../../../../lib/locks/lock.options.js';
+import { DEFAULT_TIMEOUT_MS } from '../../../../lib/nest/application-shutdown.js';
 import { toFailoverSettings, type FailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
 import { toNodeTimes } from '../../../../lib/stores/redis/open-redlock.js';
 import type { Prng } from '../prng.js';
 
 /** A run is this many times faster than reality, so that it contains several failovers. */
 const TIME_SCALE = 20;
+
+export const SHUTDOWN_TIMEOUT_MS = DEFAULT_TIMEOUT_MS / TIME_SCALE;
 
 export interface Settings {
   /** The first is the ttl of `defaults`. */

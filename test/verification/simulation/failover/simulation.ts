@@ -24,10 +24,14 @@ const KEYS = ['a', 'b', 'c'];
 /** The highest error of a clock's speed, in both directions. So two clocks differ by the 1 % that leases allow for. */
 const CLOCK_RATE_ERROR = 0.004_97;
 const WEEKS_MS = 2e9;
+const NODE_FAULTS = ['all nodes', 'all nodes', 'one node'];
+const ALL_FAULTS = [...NODE_FAULTS, 'pause', 'network', 'network', 'postgres', 'death', 'deploy', 'clock'];
+const ROUTINE_FAULTS = [...NODE_FAULTS, 'deploy', 'deploy', 'deploy'];
 
 interface StartedInstance {
   readonly process: SimulatedProcess;
   readonly links: readonly NetworkLink[];
+  readonly application: Instance;
 }
 
 /** One run: instances, Redis nodes, a Postgres, and the network between them. */
@@ -51,17 +55,17 @@ class Simulation {
 
   constructor(
     seed: number,
-    { nodes, chooseSettings, losesDataIn, noticesRestarts, FailoverLeaseClass, Postgres }: Scenario,
+    { nodes, chooseSettings, losesDataIn, isRoutine = false, noticesRestarts, FailoverLeaseClass, Postgres }: Scenario,
     private readonly trace: Trace | undefined,
   ) {
     const prng = (this.#prng = new Prng(seed));
     // After data loss, tokens depend on wall clocks. So these runs set no wall clocks, and compare tokens only if the attempts are further apart than the clocks differ.
-    this.#dataLoss = prng.chance(0.5) || losesDataIn !== undefined;
+    this.#dataLoss = prng.chance(0.5) || isRoutine || losesDataIn !== undefined;
     this.#losesDataIn = losesDataIn;
     const tokensRiseAfterMs = this.#dataLoss ? 2 * CLOCK_RATE_ERROR * END_MS + 2 : 0;
     this.grants = new InvariantChecker({ uniqueTokens: !this.#dataLoss, tokensRiseAfterMs });
     const settings = chooseSettings(nodes, prng);
-    this.#networkDelays = { rate: prng.fraction() ** 3 * 0.2, maxMs: prng.pick([100, 1000, 4000]) };
+    this.#networkDelays = { rate: isRoutine ? 0 : prng.fraction() ** 3 * 0.2, maxMs: prng.pick([100, 1000, 4000]) };
     this.#settings = {
       ...settings,
       keys: KEYS.slice(0, prng.pick([1, 2, 3])),
@@ -71,6 +75,7 @@ class Simulation {
       },
       FailoverLeaseClass,
       noticesRestarts,
+      isRoutine,
     };
     const nodeSettings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: settings.quarantineMs };
     this.#nodes = Array.from({ length: nodes }, (_, index) => {
@@ -109,8 +114,7 @@ class Simulation {
     const { process, links } = instance;
     const durationMs = prng.fraction() ** 2 * prng.pick([500, 4000]);
     const atEnd = (callback: () => void): void => this.#timeline.schedule(durationMs, callback);
-    const kinds = ['all nodes', 'all nodes', 'one node', 'pause', 'network', 'network', 'postgres', 'death', 'clock'];
-    switch (prng.pick(kinds)) {
+    switch (prng.pick(this.#settings.isRoutine ? ROUTINE_FAULTS : ALL_FAULTS)) {
       case 'all nodes':
         return this.#failNodes(this.#nodes, atEnd);
       case 'one node':
@@ -129,14 +133,28 @@ class Simulation {
         this.postgres.frozen = true;
         return atEnd(() => (this.postgres.frozen = false));
       case 'death':
-        this.trace?.(`${process.name} dies`);
-        process.alive = false;
-        this.postgres.endSessionsOf(process.name);
-        return atEnd(() => (this.#instances[this.#instances.indexOf(instance)] = this.#startInstance()));
+        this.#end(process);
+        return atEnd(() => this.#replace(instance));
+      case 'deploy':
+        this.trace?.(`${process.name} shuts down`);
+        process.run(() => void instance.application.shutDown().then(() => this.#end(process)));
+        return this.#replace(instance);
       case 'clock':
         if (!this.#dataLoss) process.skewMs = prng.between(-1, 1) * prng.pick([0, 50, WEEKS_MS]);
         return;
     }
+  }
+
+  #end(process: SimulatedProcess): void {
+    this.trace?.(`${process.name} ends`);
+    process.alive = false;
+    this.postgres.endSessionsOf(process.name);
+  }
+
+  #replace(instance: StartedInstance): void {
+    const index = this.#instances.indexOf(instance);
+    // Another fault may have replaced it already.
+    if (index >= 0) this.#instances[index] = this.#startInstance();
   }
 
   #failNodes(nodes: readonly SimulatedRedis[], atEnd: (callback: () => void) => void): void {
@@ -173,8 +191,10 @@ class Simulation {
       confirmedWork: this.#confirmedWork,
       onLease: (lease: Lease) => this.#onLease(lease),
     };
-    new Instance(process, this.#settings, environment, (message) => this.trace?.(`${process.name}: ${message}`));
-    return { process, links: [...nodes, postgres].map(({ link }) => link) };
+    const application = new Instance(process, this.#settings, environment, (message) =>
+      this.trace?.(`${process.name}: ${message}`),
+    );
+    return { process, application, links: [...nodes, postgres].map(({ link }) => link) };
   }
 
   #randomClockRate(): number {
