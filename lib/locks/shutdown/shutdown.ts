@@ -99,8 +99,11 @@ export class Shutdown {
     for (const group of this.#groups) this.#limit(group);
     if (this.heldLocks.size > 0) {
       const locks = describeLocks([...this.heldLocks].map(({ key }) => key));
+      const tasks = [...this.#groups].flatMap(({ members }) => [...members]);
+      const sparesRequests = tasks.some((task) => this.#effectOn(task) === 'spares');
       this.log.info(
-        `Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end, and then asking it to stop.`,
+        `Waiting up to ${formatDuration(workingMs(timeoutMs))} for the work under ${locks} to end, and then asking it to stop.` +
+          (sparesRequests ? ' Open requests have no such limit, unless you set `shutdownTimeout`.' : ''),
       );
     }
     return this.#running.ended;
