@@ -418,13 +418,14 @@ export function toNodeFailures(error: unknown): readonly NodeFailure[] {
 }
 
 /** Reasons that have their own advice, or for which the nodes are not to blame. */
-const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$/;
+const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$|\(nothing has to be repaired\)$/;
 
 export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
-  if (causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason))) return `${reasons}.`;
   const hasEnd = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
-  return `${reasons}. ${hasEnd ? 'Try again after that.' : 'Check these nodes.'}`;
+  if (hasEnd) return `${reasons}. Try again after that.`;
+  const needsNoAdvice = causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason));
+  return needsNoAdvice ? `${reasons}.` : `${reasons}. Check these nodes.`;
 }
 
 function describeBusy(

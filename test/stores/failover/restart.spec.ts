@@ -88,6 +88,24 @@ describe('With a fallback, a Redis that has restarted', () => {
     await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
   });
 
+  it.each(['REDIS', 'DRAINING'])('shows no held key as free, and no former holder, in the state %s', async (state) => {
+    const redis = await startRedis();
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+    await holder.hold('released');
+    await command(redis, 'SAVE');
+    await holder.store.release('released', 'owner');
+    await holder.hold('held');
+    await lab.admin.query('update distributed_lock_failover set state = $1, epoch = epoch + 1', [state]);
+    await redis.restart();
+    await noticeRestart(other);
+
+    const withoutAdvice = /may have forgotten locks .*repaired\)\.$/;
+    await expect(other.store.inspect('held')).rejects.toThrow(withoutAdvice);
+    await expect(other.store.inspect('released')).rejects.toThrow(withoutAdvice);
+    await expect(other.store.forceRelease!('held')).rejects.toThrow(withoutAdvice);
+    await expect(other.store.list!({ prefix: 'held', limit: 10, cursor: 'r' })).rejects.toThrow(withoutAdvice);
+  });
+
   it('grants no key that minHold keeps', async () => {
     const redis = await startRedis();
     const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];

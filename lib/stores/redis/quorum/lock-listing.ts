@@ -1,4 +1,4 @@
-import { LockOptionsError, LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
+import { describeFailures, LockOptionsError, LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
 import type { KeyPage, KeyQuery, KeyState } from '../../lock-store.js';
 import { toNodeFailure, reasonOf } from '../node/node-errors.js';
 import { QuorumRead, type KeyView } from './quorum-read.js';
@@ -55,6 +55,8 @@ export class LockListing {
       let batch = await node.scan!(prefix, from, count);
       // The cursor contains all keys that don't fit into the page, and must stay short.
       if (batch.keys.length > room + MIN_SCAN_COUNT) batch = await node.scan!(prefix, from, MIN_SCAN_COUNT);
+      const doubt = this.group.doubtAbout(node);
+      if (doubt !== undefined) throw new Error(doubt);
       progress.found = [...new Set(batch.keys)];
       progress.scan = batch.cursor === '' ? null : batch.cursor;
     } catch (error) {
@@ -92,8 +94,7 @@ export class LockListing {
 }
 
 function listingFailed(keyOrPrefix: string, failures: readonly NodeFailure[]): LockUnavailableError {
-  const reasons = failures.map(({ node, reason }) => `${node}: ${reason}`).join('; ');
-  return new LockUnavailableError(keyOrPrefix, failures, `Locks could not be listed: ${reasons}. Check these nodes.`);
+  return new LockUnavailableError(keyOrPrefix, failures, `Locks could not be listed: ${describeFailures(failures)}`);
 }
 
 function goToNextNode(progress: Progress): void {

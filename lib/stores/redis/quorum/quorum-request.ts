@@ -132,9 +132,9 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
   }
 }
 
-/** A look at a key decides nothing, and a release has freed the key whatever else the node has forgotten. */
+/** A release has freed the key whatever else the node has forgotten. */
 function needsTrust({ verb }: NodeRequest, { status }: NodeReply): boolean {
-  return verb !== 'inspect' && !(verb === 'release' && status === 'yes');
+  return verb !== 'release' || status !== 'yes';
 }
 
 function toQuarantineFailure(node: string, untilMs: number): NodeFailure {
