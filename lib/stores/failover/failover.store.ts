@@ -134,9 +134,13 @@ export class FailoverStore implements LockStore {
     const fromRedis = redisOwner === undefined ? undefined : this.redis.release(key, redisOwner, keepForMs);
     if (location === 'redis' && keepForMs) this.#locks.keep(lock, keepForMs);
     if (location === 'redis') return fromRedis ?? false;
+    const fromPostgres = this.postgres.release(key, owner, keepForMs);
+    // Like a renewal, `minHold` needs both stores while another instance may still get the key from Redis alone.
+    const mayRedisDecide = this.lease.record?.state !== 'POSTGRES' && !this.lease.mayMigrate;
+    if (keepForMs && fromRedis && mayRedisDecide) return allTrue([fromPostgres, fromRedis]);
     // PostgreSQL knows whether this owner had the lock. On Redis it expires if this release fails.
     fromRedis?.catch(() => undefined);
-    return this.postgres.release(key, owner, keepForMs);
+    return fromPostgres;
   }
 
   async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
