@@ -16,49 +16,58 @@ export class FailoverAdministration {
 
   async inspect(key: string): Promise<LockState> {
     const state = await this.#state(key);
-    if (state === 'REDIS') return this.redis.require('inspect').inspect(key);
+    if (!this.#asksPostgres(state, key)) return this.redis.require('inspect').inspect(key);
     const onPostgres = await this.postgres.require('inspect').inspect(key);
-    return state === 'DRAINING' && !onPostgres.locked ? this.redis.require('inspect').inspect(key) : onPostgres;
+    return asksRedis(state) && !onPostgres.locked ? this.redis.require('inspect').inspect(key) : onPostgres;
   }
 
   /**
-   * Lists the keys of the store that decides. In DRAINING, these are the keys on PostgreSQL, and then those that only
+   * Lists the keys of the store that decides. If both do, these are the keys on PostgreSQL, and then those that only
    * Redis has. After a change of state, the other store is listed from its beginning.
    */
   async list({ cursor, ...query }: KeyQuery): Promise<KeyPage> {
     const state = await this.#state(query.prefix);
-    const usesPostgres = state !== 'REDIS';
-    const usesRedis = state === 'REDIS' || state === 'DRAINING';
+    const usesPostgres = this.#asksPostgres(state);
+    const usesRedis = asksRedis(state);
     const [, store, storeCursor = ''] = cursor === undefined ? [] : parseCursor(cursor);
     const continued = storeCursor === '' ? query : { ...query, cursor: storeCursor };
     if (usesPostgres && !(store === 'r' && usesRedis)) {
       const page = await this.postgres.require('list').list(store === 'p' ? continued : query);
-      if (page.cursor !== undefined) return { keys: page.keys, cursor: `p${page.cursor}` };
-      return usesRedis ? { keys: page.keys, cursor: 'r' } : page;
+      const keys = page.keys.filter(({ key }) => this.#asksPostgres(state, key));
+      if (page.cursor !== undefined) return { keys, cursor: `p${page.cursor}` };
+      return usesRedis ? { keys, cursor: 'r' } : { keys };
     }
     const page = await this.redis.require('list').list(store === 'r' ? continued : query);
     const next = page.cursor === undefined ? {} : { cursor: `r${page.cursor}` };
-    if (!usesPostgres) return { keys: page.keys, ...next };
-    const onPostgres = await Promise.all(page.keys.map(({ key }) => this.postgres.require('inspect').inspect(key)));
-    return { keys: page.keys.filter((_, index) => !onPostgres[index]!.locked), ...next };
+    const isOnPostgres = async (key: string): Promise<boolean> =>
+      this.#asksPostgres(state, key) && (await this.postgres.require('inspect').inspect(key)).locked;
+    const isListed = await Promise.all(page.keys.map(({ key }) => isOnPostgres(key)));
+    return { keys: page.keys.filter((_, index) => !isListed[index]), ...next };
   }
 
   async forceRelease(key: string, owner?: string): Promise<boolean> {
     const state = await this.#state(key);
-    if (state === 'REDIS' && this.coordinator.guard.keptKeys.mayBeForgotten(key)) {
-      // The key has another owner on each store, and the caller knows the one on Redis.
-      const isReleased = await this.#forceReleaseOnRedis(key, owner);
-      return (
-        (await this.postgres.require('forceRelease').forceRelease(key, isReleased ? undefined : owner)) || isReleased
-      );
-    }
-    const releases: Promise<boolean>[] = [];
-    if (state !== 'POSTGRES') releases.push(this.#forceReleaseOnRedis(key, owner));
-    if (state !== 'REDIS') releases.push(this.postgres.require('forceRelease').forceRelease(key, owner));
-    const outcomes = await Promise.allSettled(releases);
+    const outcomes = await Promise.allSettled([
+      state === 'POSTGRES' ? Promise.resolve(false) : this.#forceReleaseOnRedis(key, owner),
+      this.#asksPostgres(state, key)
+        ? this.postgres.require('forceRelease').forceRelease(key, owner)
+        : Promise.resolve(false),
+    ]);
     const failed = outcomes.find((outcome) => outcome.status === 'rejected');
     if (failed) throw failed.reason;
-    return outcomes.some((outcome) => outcome.status === 'fulfilled' && outcome.value);
+    const [onRedis, onPostgres] = outcomes.map((outcome) => outcome.status === 'fulfilled' && outcome.value);
+    // The key of a stopped instance has another owner on each store.
+    if (state === 'REDIS' && onPostgres && !onRedis) await endMinHold(this.redis, key);
+    if (state === 'REDIS' && onRedis && !onPostgres) await endMinHold(this.postgres, key).catch(() => undefined); // it expires
+    return onRedis === true || onPostgres === true;
+  }
+
+  /** Whether PostgreSQL decides about this key, or without one, about any key. */
+  #asksPostgres(state: FailoverState, key?: string): boolean {
+    const { lease, guard } = this.coordinator;
+    if (state !== 'REDIS') return true;
+    if (lease.ignoresLease) return false;
+    return key === undefined ? guard.keptKeys.mayAnyBeForgotten : guard.keptKeys.mayBeForgotten(key);
   }
 
   async #forceReleaseOnRedis(key: string, owner: string | undefined): Promise<boolean> {
@@ -73,6 +82,15 @@ export class FailoverAdministration {
   async #state(key: string): Promise<FailoverState> {
     return this.coordinator.lease.record?.state ?? this.coordinator.readState(key);
   }
+}
+
+function asksRedis(state: FailoverState): boolean {
+  return state === 'REDIS' || state === 'DRAINING';
+}
+
+async function endMinHold(store: Capabilities, key: string): Promise<void> {
+  const { released, owner } = await store.require('inspect').inspect(key);
+  if (released) await store.require('forceRelease').forceRelease(key, owner);
 }
 
 function parseCursor(cursor: string): RegExpExecArray {

@@ -29,6 +29,10 @@ export class KeptKeys {
     this.#onOtherServers = new Set(await this.postgres.listKeptKeys?.(toOwnerPrefix(servers)));
   }
 
+  get mayAnyBeForgotten(): boolean {
+    return this.#onOtherServers.size > 0;
+  }
+
   mayBeForgotten(key: string): boolean {
     return this.#onOtherServers.has(key);
   }

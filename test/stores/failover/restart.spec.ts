@@ -187,6 +187,31 @@ describe('With a fallback, the minHold of an instance that has shut down', () =>
     expect(await attempt(await restartAll(key), key)).toMatchObject({ acquired: false, released: true });
   });
 
+  it('is shown once after a restart, before and after Redis has it again', async () => {
+    const instance = await restartAll();
+    await instance.hold('held too');
+    const listKeys = async (cursor?: string): Promise<string[]> => {
+      const page = await instance.store.list!({ prefix: 'held', limit: 10, ...(cursor ? { cursor } : {}) });
+      return [...page.keys.map(({ key }) => key), ...(page.cursor ? await listKeys(page.cursor) : [])];
+    };
+    const before = await instance.store.inspect('held');
+    expect(before).toMatchObject({ locked: true, released: true });
+    expect(await listKeys()).toEqual(['held', 'held too']);
+    await attempt(instance);
+    expect(await instance.store.inspect('held')).toMatchObject({ owner: before.owner! });
+    expect(await listKeys()).toEqual(['held', 'held too']);
+  });
+
+  it('does not come back with a restart after a forced release', async () => {
+    const redis = await startRedis();
+    await (await startKeeper(redis)).store.close();
+    const operator = await Instance.start(lab, redis, 'operator');
+    expect(await operator.store.forceRelease!('held', 'owner')).toBe(true);
+    await operator.store.close();
+    await redis.restart();
+    expect(await attempt(await Instance.start(lab, redis, 'newcomer'))).toMatchObject({ acquired: true });
+  });
+
   it('ends with a forced release after a restart', async () => {
     const instance = await restartAll();
     expect(await instance.store.forceRelease!('held')).toBe(true);
