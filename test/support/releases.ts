@@ -14,6 +14,7 @@ export const RELEASES = {
   '31cea94': '31cea9413c4742f80da37e54d39c92ec4ccd0404',
   '679b2ea': '679b2eab93550221e371a13959aae8456d04c0ff',
   '18894c3': '18894c3e7229210cbeb855e852a7fa792e284d04',
+  cde5270: 'cde5270a08337e411158c931bff06b8404b8f59f',
 } as const;
 
 export type Release = keyof typeof RELEASES;
