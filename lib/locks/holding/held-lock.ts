@@ -43,6 +43,8 @@ export type LockSummary = Pick<Lock, 'key' | 'keys' | 'mode' | 'slots' | 'held'>
  */
 type Usage = 'unused' | 'acquired' | 'scoped' | 'awaitsMark';
 
+const ORIGINAL = Symbol('original lock');
+
 const WORK_HAS_THROWN =
   'its work has thrown an error, so it is released. It was not lost. Stop the tasks that the work has started.';
 const LEADER_STILL_WORKS =
@@ -57,6 +59,8 @@ export class HeldLock extends Lock implements LivingLock {
   /** What the store has granted. Events and logs also contain it for parallel holders, which have no fencing token. */
   readonly token: number;
   indexInSet = 0;
+  /** A function, because a deep copy or a deep Proxy would replace a plain reference too. */
+  private readonly [ORIGINAL] = (): HeldLock => this;
   readonly #settings: LockSettings;
   readonly #context: HeldLockContext;
   readonly #lease: Lease;
@@ -78,7 +82,7 @@ export class HeldLock extends Lock implements LivingLock {
     this.#life.start(at);
   }
 
-  // The members of `Lock`, which the application uses.
+  // The members of `Lock`, which the application uses. Here, `this` can be a Proxy or a copy of the lock.
 
   get fencingToken(): number {
     const option = parallelOption(this);
@@ -88,69 +92,75 @@ export class HeldLock extends Lock implements LivingLock {
   }
 
   override get slots(): number | undefined {
-    return this.#settings.slots;
+    return this.unwrap().#settings.slots;
   }
 
   override get mode(): 'exclusive' | 'shared' {
-    return this.#settings.mode;
+    return this.unwrap().#settings.mode;
   }
 
   get held(): boolean {
-    this.#life.deliverInterruption();
-    return this.#life.isValid;
+    const lock = this.unwrap();
+    lock.#life.deliverInterruption();
+    return lock.#life.isValid;
   }
 
   get remaining(): number {
-    this.#life.deliverInterruption();
-    return this.#life.remainingMs;
+    const lock = this.unwrap();
+    lock.#life.deliverInterruption();
+    return lock.#life.remainingMs;
   }
 
   get loss(): LockLostError | undefined {
-    return this.#life.loss;
+    return this.unwrap().#life.loss;
   }
 
   get signal(): AbortSignal {
-    return this.#life.openSignal();
+    return this.unwrap().#life.openSignal();
   }
 
   assertHeld(): void {
-    this.#life.deliverInterruption();
-    this.#throwIfEnded();
+    const lock = this.unwrap();
+    lock.#life.deliverInterruption();
+    lock.#throwIfEnded();
   }
 
   async renew(): Promise<void> {
     this.assertHeld();
-    const error = await this.#life.renewal.renewNow();
+    const error = await this.unwrap().#life.renewal.renewNow();
     const { remaining } = this;
     if (error !== undefined && remaining > 0) throw renewalError(this.key, error, remaining);
     this.assertHeld();
   }
 
   async complete(): Promise<void> {
-    const { once } = this.#settings;
+    const lock = this.unwrap();
+    const { once } = lock.#settings;
     if (once === undefined) {
       throw new LockOptionsError('once', once, 'pass the name of the work when you acquire the lock.');
     }
-    this.#throwIfEnded();
-    const isOwner = await this.#context.completedWork.add(this, once, this.#settings);
-    this.stopAwaitingMark();
+    lock.#throwIfEnded();
+    const isOwner = await lock.#context.completedWork.add(lock, once, lock.#settings);
+    lock.stopAwaitingMark();
     if (isOwner) return;
-    this.abort('taken');
-    this.assertHeld();
+    lock.abort('taken');
+    lock.assertHeld();
   }
 
   async transfer(options: TransferOptions): Promise<string> {
+    const lock = this.unwrap();
     // Work that hands its lock over stops in this process, as a shutdown asks it to.
-    this.#life.withdrawInterruption();
-    const ticket = await this.#context.transfer(this, this.#settings, options);
-    this.#life.markTransferred();
+    lock.#life.withdrawInterruption();
+    const ticket = await lock.#context.transfer(lock, lock.#settings, options);
+    lock.#life.markTransferred();
     return ticket;
   }
 
   release(): Promise<boolean> {
-    const life = this.#life;
-    if (this.awaitsMark && life.isValid) this.#context.listener.onEarlyRelease(this);
-    else if (this.isReentered) this.#innerHolders!.outerReleased(life.renewal.renewals);
+    const lock = this.unwrap();
+    const life = lock.#life;
+    if (lock.awaitsMark && life.isValid) lock.#context.listener.onEarlyRelease(lock);
+    else if (lock.isReentered) lock.#innerHolders!.outerReleased(life.renewal.renewals);
     else return life.release();
     return Promise.resolve(life.isValid);
   }
@@ -159,7 +169,7 @@ export class HeldLock extends Lock implements LivingLock {
   toJSON(): LockSummary {
     const { key, keys, mode, slots } = this;
     const fencingToken = parallelOption(this) === undefined ? this.token : undefined;
-    return { key, keys, mode, slots, fencingToken, held: this.#life.isValid };
+    return { key, keys, mode, slots, fencingToken, held: this.unwrap().#life.isValid };
   }
 
   [inspect.custom](): object {
@@ -239,6 +249,11 @@ export class HeldLock extends Lock implements LivingLock {
   }
 
   // What they and the reports read from it. Unlike `held`, none of this counts as a check by the work.
+
+  /** Returns the lock itself, if the application passes a Proxy or a copy of it, which has no private fields. */
+  unwrap(): HeldLock {
+    return this[ORIGINAL]();
+  }
 
   get label(): string | undefined {
     return this.#settings.label;

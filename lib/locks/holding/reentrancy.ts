@@ -7,7 +7,8 @@ import { Lock } from '../lock.js';
 export class ReentrantLock extends Lock {
   readonly key: string;
   readonly keys: readonly string[];
-  #isReleased = false;
+  /** An object, so that a Proxy or a copy of this handle shares it. */
+  private readonly state = { isReleased: false };
 
   constructor(
     readonly outer: HeldLock,
@@ -35,15 +36,15 @@ export class ReentrantLock extends Lock {
   }
 
   get held(): boolean {
-    return !this.#isReleased && this.outer.held;
+    return !this.state.isReleased && this.outer.held;
   }
 
   get remaining(): number {
-    return this.#isReleased ? 0 : this.outer.remaining;
+    return this.state.isReleased ? 0 : this.outer.remaining;
   }
 
   get isReleased(): boolean {
-    return this.#isReleased || this.outer.isReleased;
+    return this.state.isReleased || this.outer.isReleased;
   }
 
   get loss(): LockLostError | undefined {
@@ -51,7 +52,7 @@ export class ReentrantLock extends Lock {
   }
 
   assertHeld(): void {
-    if (this.#isReleased) throw this.outer.toLostError('released');
+    if (this.state.isReleased) throw this.outer.toLostError('released');
     this.outer.assertHeld();
   }
 
@@ -74,14 +75,14 @@ export class ReentrantLock extends Lock {
   }
 
   async release(): Promise<boolean> {
-    if (this.#isReleased) return false;
-    this.#isReleased = true;
+    if (this.state.isReleased) return false;
+    this.state.isReleased = true;
     return this.onRelease?.() ?? this.outer.held;
   }
 
   toJSON(): LockSummary {
     const summary = this.outer.toJSON();
-    return { ...summary, held: summary.held && !this.#isReleased };
+    return { ...summary, held: summary.held && !this.state.isReleased };
   }
 
   [inspect.custom](): object {
