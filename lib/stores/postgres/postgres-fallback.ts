@@ -1,0 +1,158 @@
+import type { FailoverRecord, FutureTokens, InstanceReport, RedisIdentity } from '../fallback-store.js';
+import type { AcquireResult, FailoverState } from '../lock-store.js';
+import type { AdvisoryLocks, Attempt } from './advisory-locks.js';
+import { changeState, confirmDrained, registerServers, sendReport, SIGN_OFF } from './failover-table.js';
+import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS, RECORD_FUTURE_TOKEN } from './failover-table.js';
+import { toExactKey, toResult } from './query-results.js';
+import type { Row } from './session/pg-client.js';
+import type { Session } from './session/session.js';
+import { readableKey } from './sql/schema.js';
+import { ACQUIRE_IN_STATE, MARK_POSTGRES_ONLY, MIGRATE, MIGRATE_HELD, REMEMBER_DONE } from './sql/statements.js';
+
+const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
+  POSTGRES: { statement: ACQUIRE_IN_STATE, values: ['POSTGRES'], postgresOnly: true },
+  BOTH: { statement: ACQUIRE_IN_STATE, values: ['BOTH'] },
+};
+
+/** How PostgreSQL takes over a lock from Redis. */
+interface Migration {
+  /** The expected epoch of the state DRAINING. */
+  readonly epoch: number;
+  readonly fencingToken: number;
+  /** Whether this session already has the advisory lock. */
+  readonly isHeldHere: boolean;
+  /** Whether the statement marks the lock as held by Postgres only. */
+  readonly needsMark: boolean;
+}
+
+/** The methods that a `PostgresStore` needs only as the fallback of Redis. `FallbackStore` describes them. */
+export class PostgresFallback {
+  readonly futureTokens: FutureTokens = {
+    record: async (epoch, key, fencingToken) => {
+      const values = [this.locks.connection.idOf(key).lock, readableKey(key), fencingToken, epoch];
+      return (await this.locks.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
+    },
+    list: async (limit) => {
+      const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, [limit]));
+      return rows.map(({ key, token }) => ({ key: key!, token: Number(token) }));
+    },
+  };
+
+  constructor(private readonly locks: AdvisoryLocks) {}
+
+  async rememberDone(key: string, work: string, rememberForMs: number): Promise<void> {
+    const { lock } = this.locks.connection.idOf(key);
+    await this.locks.query(key, REMEMBER_DONE, [lock, Buffer.from(work), rememberForMs]);
+  }
+
+  async acquireInState(
+    state: 'POSTGRES' | 'BOTH',
+    key: string,
+    owner: string,
+    ttlMs: number,
+  ): Promise<AcquireResult | undefined> {
+    const outcome = await this.locks.acquire(key, owner, ttlMs, ATTEMPT_IN_STATE[state]);
+    return 'row' in outcome && isOtherState(outcome.row) ? undefined : toResult(outcome);
+  }
+
+  async migrate(
+    epoch: number,
+    key: string,
+    owner: string,
+    ttlMs: number,
+    fencingToken: number,
+  ): Promise<boolean | undefined> {
+    const values = toMigrationValues({ epoch, fencingToken, isHeldHere: false, needsMark: true });
+    const attempt: Attempt = { statement: MIGRATE, values, postgresOnly: true };
+    const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
+    if ('row' in outcome) return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
+    const { heldHere } = outcome;
+    if (heldHere.owner !== owner) return false;
+    return this.locks.renewMarked(heldHere, ttlMs, async (session, isMarked) => {
+      const migration = toMigrationValues({ epoch, fencingToken, isHeldHere: true, needsMark: !isMarked });
+      const [row = {}] = await session.query(MIGRATE_HELD, [heldHere.id.lock, readableKey(key), owner, ...migration]);
+      return row['token'] != null;
+    });
+  }
+
+  async reserve(
+    epoch: number,
+    key: string,
+    owner: string,
+    ttlMs: number,
+    fencingToken: number,
+  ): Promise<boolean | undefined> {
+    const values = toMigrationValues({ epoch, fencingToken, isHeldHere: false, needsMark: false });
+    const attempt: Attempt = { statement: MIGRATE, values };
+    const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
+    if ('heldHere' in outcome) return outcome.heldHere.owner === owner;
+    return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
+  }
+
+  async renewAs(key: string, owner: string, ttlMs: number, postgresOnly: boolean): Promise<boolean | undefined> {
+    const { connection } = this.locks;
+    connection.sessionFor(key); // throws while there is none
+    const held = this.locks.held.findOwned(connection.idOf(key).lock, owner);
+    if (!held) return false;
+    if (!postgresOnly) return this.locks.renewUnmarked(held, ttlMs);
+    return this.locks.renewMarked(held, ttlMs, async (session, isMarked) => {
+      const [row] = await session.query(MARK_POSTGRES_ONLY, [isMarked]);
+      return row?.['marked'] === 't';
+    });
+  }
+
+  sendReport(report: InstanceReport): Promise<FailoverRecord> {
+    return this.#onFailoverTable((session) => sendReport(session, report));
+  }
+
+  changeState(
+    epoch: number,
+    to: FailoverState,
+    reason: string,
+    copiedKeys: readonly string[],
+  ): Promise<FailoverRecord> {
+    const ids = copiedKeys.map((key) => this.locks.connection.idOf(key).lock);
+    return this.#onFailoverTable((session) => changeState(session, epoch, to, reason, ids));
+  }
+
+  confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {
+    return this.#onFailoverTable((session) => confirmDrained(session, epoch, instance, reason));
+  }
+
+  registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
+    return this.#onFailoverTable((session) => registerServers(session, instance, servers));
+  }
+
+  async listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {
+    const rows = await this.#onFailoverTable((session) => session.query(LIST_KEPT_KEYS, [exceptOwnerPrefix]));
+    return rows.map(({ id, key }) => toExactKey(key!, id!, this.locks.connection));
+  }
+
+  async signOff(instance: string): Promise<void> {
+    await this.#onFailoverTable((session) => session.query(SIGN_OFF, [instance]));
+  }
+
+  onStateChange(listener: () => void): void {
+    this.locks.onStateChange(listener);
+  }
+
+  /** Adds the name of the server to errors. */
+  async #onFailoverTable<T>(callback: (session: Session) => Promise<T>): Promise<T> {
+    const { connection } = this.locks;
+    try {
+      return await callback(connection.session);
+    } catch (error) {
+      throw new Error(`${connection.name}: ${(error as Error).message}`, { cause: error });
+    }
+  }
+}
+
+/** Returns the parameters of `MIGRATE` that follow the owner. */
+function toMigrationValues({ epoch, fencingToken, isHeldHere, needsMark }: Migration): readonly unknown[] {
+  return [epoch, fencingToken, isHeldHere, !needsMark];
+}
+
+/** Whether the failover state is not the expected one, or is just changing to REDIS. */
+function isOtherState({ permitted, marked }: Row): boolean {
+  return permitted !== 't' || marked !== 't';
+}
