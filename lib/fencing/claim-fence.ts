@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { toClaim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
+import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import { findLibrary } from './libraries/index.js';
 import type { MongoTransaction } from './libraries/mongodb.js';
 import { DIALECTS, tableIn } from './sql-dialects.js';
@@ -33,7 +33,7 @@ export function fencingSchemaSql(dialect: SqlDialect = 'postgres', options?: Fen
  */
 export async function claimFence(
   db: SqlTransaction | MongoTransaction,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   options?: FenceOptions,
 ): Promise<void> {
   const claim = toClaim(lock, options);

@@ -12,7 +12,16 @@ export interface Fence {
   readonly token: number;
 }
 
-/** What a guard reads from a `Lock`. Its keys are the resources. */
+/**
+ * A `Fence` as a guarded write accepts it. The token can come from an optional parameter, such as
+ * `@FencingToken() token?: number`. If it is undefined at run time, the write throws a `LockOptionsError`.
+ */
+export interface ResourceAndToken extends Omit<Fence, 'token'> {
+  /** The `lock.fencingToken`, or the value that `@FencingToken()` injects. */
+  readonly token: number | undefined;
+}
+
+/** What a guarded write reads from a `Lock`. Its keys are the resources. */
 export interface FencingLock {
   readonly keys: readonly string[];
   readonly fencingToken: number;
@@ -37,21 +46,41 @@ export interface Claim {
   readonly lock: Lock | undefined;
 }
 
-export function toClaim(fence: FencingLock | Fence | undefined, options?: FenceOptions): Claim {
-  const token = tokenOf(fence);
+export function toClaim(fence: FencingLock | ResourceAndToken | undefined, options?: FenceOptions): Claim {
+  const token = tokenOf(
+    fence,
+    "`{ resource, token }`, where `resource` names the protected data, such as 'invoice:42'",
+  );
   const resources = toResources(isLock(fence) ? fence.keys : fence!.resource);
   return { resources, token, schema: options?.schema, lock: fence instanceof Lock ? fence : undefined };
 }
 
-/** @throws LockOptionsError if there is no lock or no token. A lock with parallel holders throws it itself. */
-export function tokenOf(fence: FencingLock | { readonly token: number } | undefined): number {
-  if (typeof fence !== 'object' || fence === null || !(isLock(fence) || 'token' in fence)) {
-    const remedy =
-      'give the lock that `@CurrentLock()` injects in a `@WithLock` method, or that `withLock()` or `acquire()` provides. ' +
-      'In a unit test, wrap the service with `withLocks()` from nestjs-fenced-lock/testing.';
+const UNIT_TEST_ADVICE =
+  "In a unit test, don't mock the lock or its manager: wrap the service with `withLocks()` from " +
+  'nestjs-fenced-lock/testing, or give it a `new LockManager(new MemoryStore())`.';
+
+/**
+ * @param tokenForm how the calling function accepts a token, for the message
+ * @throws LockOptionsError if there is no lock or no token. A lock with parallel holders throws it itself.
+ */
+export function tokenOf(
+  fence: FencingLock | { readonly token: number | undefined } | undefined,
+  tokenForm = '`{ token }`',
+): number {
+  if (typeof fence === 'number') {
+    const remedy = `this is a bare token. Give ${tokenForm}, or give the lock that \`@CurrentLock()\` injects.`;
     throw new LockOptionsError('lock', fence, remedy);
   }
+  if (typeof fence !== 'object' || fence === null || !(isLock(fence) || 'token' in fence)) {
+    const remedy =
+      'give the lock that `@CurrentLock()` injects in a `@WithLock` method, or that `withLock()` or `acquire()` provides.';
+    throw new LockOptionsError('lock', fence, `${remedy} ${UNIT_TEST_ADVICE}`);
+  }
   const token = isLock(fence) ? fence.fencingToken : fence.token;
+  if (token === undefined) {
+    const remedy = 'give `lock.fencingToken`, or what `@FencingToken()` injects in a `@WithLock` method.';
+    throw new LockOptionsError('token', token, `${remedy} ${UNIT_TEST_ADVICE}`);
+  }
   if (Number.isSafeInteger(token) && token > 0) return token;
   const remedy = 'give `lock.fencingToken` or what `@FencingToken()` injects: a positive whole number, as a number.';
   throw new LockOptionsError('token', token, remedy);

@@ -17,7 +17,7 @@ type Fields = Record<string, any>;
 export async function fencedFindOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
-  lock: FencingLock | { readonly token: number } | undefined,
+  lock: FencingLock | { readonly token: number | undefined } | undefined,
 ): Promise<Document | null> {
   checkCollection(collection);
   checkFilter(filter);
@@ -37,7 +37,7 @@ export async function fencedUpdateOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
   update: object,
-  lock: FencingLock | { readonly token: number } | undefined,
+  lock: FencingLock | { readonly token: number | undefined } | undefined,
 ): Promise<Document | null> {
   checkUpdate(update);
   const token = tokenOf(lock);

@@ -69,7 +69,8 @@ return { token, redis.call('GET', KEYS[1]) }`);
 export async function fencedSet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  fenced: FencedValue | (Omit<FencedValue, 'token'> & { readonly lock: FencingLock | undefined }),
+  fenced: Omit<FencedValue, 'token'> &
+    ({ readonly token: number | undefined } | { readonly lock: FencingLock | undefined }),
 ): Promise<void> {
   const { value, ttl } = fenced;
   if (typeof value !== 'string') {
@@ -89,7 +90,7 @@ export async function fencedSet(
 export async function fencedGet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  lock: FencingLock | { readonly token: number } | undefined,
+  lock: FencingLock | { readonly token: number | undefined } | undefined,
 ): Promise<string | null> {
   const reply = await run(redis, GET, key, lock);
   if (reply.length !== 2) throw unexpectedReply(key);
@@ -104,7 +105,7 @@ async function run(
   redis: ScriptingClient | NodeRedisScriptingClient,
   { sha, text }: typeof SET,
   key: string,
-  lock: FencingLock | { readonly token: number } | undefined,
+  lock: FencingLock | { readonly token: number | undefined } | undefined,
   ...args: string[]
 ) {
   const client = toScriptingClient(redis);

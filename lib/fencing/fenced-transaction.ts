@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../common/errors.js';
 import { checkChoice } from '../common/options.js';
-import { toClaim, type Fence, type FenceOptions, type FencingLock } from './fence.js';
+import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
@@ -53,7 +53,13 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
                     ? Other
                     : Db extends { release: unknown } // The connection that the work of an outer call has got
                       ? Db
-                      : never;
+                      : Db extends SqlPool<infer Client>
+                        ? Client
+                        : Db extends MysqlPool<infer Connection>
+                          ? Connection
+                          : Db extends SqliteDatabase
+                            ? Db
+                            : never;
 
 /**
  * Runs `callback` in a database transaction that only the latest holder of a lock can commit. It claims the keys of the
@@ -76,34 +82,35 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
  */
 export function fencedTransaction<Client extends PooledClient, Result>(
   pool: SqlPool<Client>,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: Client) => PromiseLike<Result> | Result,
   options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of MySQL or MariaDB. */
 export function fencedTransaction<Connection extends MysqlConnection, Result>(
   pool: MysqlPool<Connection>,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: Connection) => PromiseLike<Result> | Result,
   options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of SQLite. All statements on `db` belong to it until it ends. */
 export function fencedTransaction<Database extends SqliteDatabase, Result>(
   db: Database,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: Database) => PromiseLike<Result> | Result,
   options?: FencedTransactionOptions,
 ): Promise<Result>;
 /** Runs `callback` in a guarded transaction of an ORM or a query builder. MongoDB repeats `callback` after a conflict. */
-export function fencedTransaction<Db extends TransactionalDatabase, Result>(
+export function fencedTransaction<Db extends TransactionalDatabase | SqlPool | MysqlPool | SqliteDatabase, Result>(
+  // The compiler explains only the last overload. If that refused a pool, it would blame the pool for a wrong `lock`.
   db: Db,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: TransactionOf<Db>) => PromiseLike<Result> | Result,
   options?: FencedTransactionOptions,
 ): Promise<Result>;
 export async function fencedTransaction(
   db: unknown,
-  lock: FencingLock | Fence | undefined,
+  lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: any) => unknown,
   options?: FencedTransactionOptions,
 ): Promise<unknown> {

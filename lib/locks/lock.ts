@@ -14,7 +14,8 @@ export abstract class Lock implements AsyncDisposable {
   /** All keys, sorted and without duplicates. */
   abstract readonly keys: readonly string[];
   /**
-   * Higher than the token of every earlier lock on any of the keys.
+   * Higher than the token of every earlier lock on any of the keys. It has up to 16 digits, so store it in a `bigint`
+   * column, not in an `integer` one.
    * @throws LockOptionsError for a lock with `slots` or `mode: 'shared'`, because parallel holders would refuse each
    *   other's writes.
    */

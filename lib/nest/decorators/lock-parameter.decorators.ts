@@ -11,8 +11,10 @@ type LockParameterDecorator = (target: object, name: string | symbol | undefined
 
 /**
  * Passes the fencing token of the lock to a parameter of a `@WithLock` method. Each holder of a key gets a higher
- * number than all earlier holders. Pass it to a system that refuses lower tokens itself. For `fencedTransaction` and the
- * other guards of this package, use `@CurrentLock()`.
+ * number than all earlier holders. It has up to 16 digits, so store it in a `bigint` column, not in an `integer` one.
+ *
+ * Pass it to a system that refuses lower tokens itself, or to `fencedTransaction` as `{ resource, token }`. If the
+ * resource is the key of the lock, `@CurrentLock()` is shorter.
  *
  * ```ts
  * async publish(@FencingToken() token = 0) {
@@ -118,20 +120,37 @@ export function fillLockParameters(
   for (const parameter of parameters) {
     const { index, read } = parameter;
     if (parameter.decorator === SCHEDULED_TIME && isDate(filled[index])) continue;
-    if (filled[index] !== undefined) throw argumentConflict(method, parameter);
+    if (filled[index] !== undefined) throw unexpectedArgument(method, parameter);
     while (filled.length < index) filled.push(undefined);
     filled[index] = read(lock);
   }
   return filled;
 }
 
-/** The error for a lock parameter at a position where the caller passes a value. */
+/** The caller can be the application, a test or a framework. */
+function unexpectedArgument(method: string, { index, decorator }: LockParameter): LockOptionsError {
+  const allowed = decorator === SCHEDULED_TIME ? 'a Date' : 'undefined';
+  return new LockOptionsError(
+    `argument for ${decorator} in`,
+    method,
+    `the caller passes a value as argument ${index}, but @WithLock fills that parameter. ` +
+      `If you call the method yourself, also in a unit test, leave the argument out, or pass ${allowed}. ` +
+      `If a framework calls it, ${handlerAdvice(decorator)}`,
+  );
+}
+
+/** The error for a lock parameter at the position where Nest passes a message. */
 export function argumentConflict(method: string, { index, decorator }: LockParameter): LockOptionsError {
   return new LockOptionsError(
     `place of ${decorator} in`,
     method,
-    `the caller passes a value as argument ${index}, which the lock would overwrite. ` +
-      'Mark the payload with @Payload() (microservices), @MessageBody() (gateways) or @Args() (resolvers), ' +
-      `or move ${decorator} behind the arguments of the caller. If you call the method yourself, pass undefined there.`,
+    `Nest passes a value as argument ${index}, which the lock would overwrite. To keep both, ${handlerAdvice(decorator)}`,
+  );
+}
+
+function handlerAdvice(decorator: string): string {
+  return (
+    'mark the payload with @Payload() (microservices), @MessageBody() (gateways) or @Args() (resolvers), ' +
+    `or move ${decorator} behind the arguments of the caller.`
   );
 }

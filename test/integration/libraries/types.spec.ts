@@ -62,14 +62,29 @@ ${TYPES.map(
 ).join('\n')}
 `;
 
-it('The work of fencedTransaction gets the transaction type of each library, also in the example of the docs', async () => {
+const MISTAKES = `
+import type * as mysql from 'mysql2/promise';
+import { fencedTransaction, type Lock } from 'nestjs-fenced-lock';
+import type pg from 'pg';
+
+export const bareToken = (pool: pg.Pool, token?: number) => fencedTransaction(pool, token, (tx) => tx.query(''));
+export const onMysql = (pool: mysql.Pool, token: number) => fencedTransaction(pool, token, () => 1);
+export const wrongCallback = (pool: pg.Pool, lock: Lock) => fencedTransaction(pool, lock, (tx: string) => tx);
+`;
+
+it('The work of fencedTransaction gets the transaction type of each library, also in the example of the docs, and the compiler blames the wrong argument', async () => {
   // Beside the libraries, so that the imports find them.
   const folder = await mkdtemp(join(dirname(load.resolve('./package.json')), 'types-'));
   try {
-    const files = [join(folder, 'libraries.ts'), join(folder, 'example.ts')];
+    const files = [join(folder, 'libraries.ts'), join(folder, 'example.ts'), join(folder, 'mistakes.ts')];
     await writeFile(files[0]!, PROGRAM);
     await writeFile(files[1]!, new Snippets('docs/guarded-writes.md').claim("from 'typeorm'").code);
-    expect(typeErrors(files)).toEqual([]);
+    await writeFile(files[2]!, MISTAKES);
+    expect(typeErrors(files)).toEqual([
+      expect.stringMatching(/mistakes.ts:6: .*Argument of type 'number \| undefined'.*ResourceAndToken/),
+      expect.stringMatching(/mistakes.ts:7: .*Argument of type 'number'.*ResourceAndToken/),
+      expect.stringMatching(/mistakes.ts:8: .*Argument of type '\(tx: string\)/),
+    ]);
   } finally {
     await rm(folder, { recursive: true });
   }

@@ -55,6 +55,24 @@ describe('Guarded writes', () => {
       await expect(locks.withLock('a', { slots: 2 }, guard)).rejects.toThrow('parallel holders');
       await expect(locks.withLock('a', { mode: 'shared' }, guard)).rejects.toThrow('parallel holders');
     });
+
+    it.each<[string, (token?: number) => Promise<unknown>]>([
+      ['fencedTransaction', (token) => fencedTransaction({ connect: send }, { resource: 'a', token }, () => undefined)],
+      ['claimFence', (token) => claimFence({ query: send }, { resource: 'a', token })],
+      ['fencedGet', (token) => fencedGet(redis, 'a', { token })],
+      ['fencedSet', (token) => fencedSet(redis, 'a', { value: 'a', token })],
+      ['fencedFindOne', (token) => fencedFindOne(collection, { _id: 1 }, { token })],
+      ['fencedUpdateOne', (token) => fencedUpdateOne(collection, { _id: 1 }, { $set: { a: 1 } }, { token })],
+    ])('%s takes the token of an optional parameter, and refuses a missing one', async (_, write) => {
+      await expect(write(7)).rejects.toBe(SENT);
+      await expect(write(undefined)).rejects.toThrow(/^Invalid token undefined.*don't mock the lock/);
+    });
+
+    it('say how to pass a bare token', async () => {
+      const token = 7 as never;
+      await expect(fencedTransaction({ connect: send }, token, () => 1)).rejects.toThrow('Give `{ resource, token }`');
+      await expect(fencedGet(redis, 'a', token)).rejects.toThrow('Give `{ token }`');
+    });
   });
 
   it.each(['close', 'end', 'destroy'])('refuse an unknown client, and do not call %s() on it', async (name) => {

@@ -69,7 +69,7 @@ describe('@FencingToken, @LockSignal and @CurrentLock', () => {
       const call = made(Service).first(payload);
       await expect(call).rejects.toThrow(LockOptionsError);
       await expect(call).rejects.toThrow(
-        /@FencingToken\(\) in "Service\.first".*argument 0.*@Payload\(\).*@MessageBody\(\)/,
+        /@FencingToken\(\) in "Service\.first".*argument 0.*unit test, leave the argument out.*@Payload\(\).*@MessageBody\(\)/,
       );
       await expect(manager.isLocked('first')).resolves.toBe(false);
     },
