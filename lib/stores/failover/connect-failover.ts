@@ -7,6 +7,7 @@ import { FailoverCoordinator, type FailoverContext } from './failover-coordinato
 import { FailoverLease } from './failover-lease.js';
 import type { FailoverSettings } from './failover.options.js';
 import { FailoverStore } from './failover.store.js';
+import { MinHolds } from './min-holds.js';
 import { RedisComparison, RedisHealth } from './redis-health.js';
 import { RestartGuard } from './restart-guard.js';
 
@@ -59,7 +60,8 @@ export function createFailover(
   const compareRedis = (record: FailoverRecord): void => {
     comparison.compare(record).catch(() => undefined); // compared again after the next read
   };
-  const guard = new RestartGuard(redis, fallback, lease, instance, runtime);
+  const minHolds = new MinHolds(redis, fallback, runtime);
+  const guard = new RestartGuard(redis, fallback, lease, minHolds, instance, runtime);
   const coordinator = new FailoverCoordinator(lease, guard, fallback, health, context, compareRedis);
-  return { store: new FailoverStore(redis, fallback, coordinator, runtime), coordinator, health };
+  return { store: new FailoverStore(redis, fallback, coordinator, minHolds, runtime), coordinator, health };
 }

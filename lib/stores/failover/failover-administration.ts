@@ -2,6 +2,7 @@ import { LockOptionsError } from '../../common/errors.js';
 import type { Capabilities } from '../capabilities.js';
 import type { FailoverState, KeyPage, KeyQuery, LockState } from '../lock-store.js';
 import type { FailoverCoordinator } from './failover-coordinator.js';
+import type { MinHolds } from './min-holds.js';
 
 /** The store of a listing, and the cursor of that store. */
 const CURSOR = /^([pr])(.*)$/s;
@@ -12,6 +13,7 @@ export class FailoverAdministration {
     private readonly redis: Capabilities,
     private readonly postgres: Capabilities,
     private readonly coordinator: FailoverCoordinator,
+    private readonly minHolds: MinHolds,
   ) {}
 
   async inspect(key: string): Promise<LockState> {
@@ -64,10 +66,7 @@ export class FailoverAdministration {
 
   /** Whether PostgreSQL decides about this key, or without one, about any key. */
   #asksPostgres(state: FailoverState, key?: string): boolean {
-    const { lease, guard } = this.coordinator;
-    if (state !== 'REDIS') return true;
-    if (lease.ignoresLease) return false;
-    return key === undefined ? guard.keptKeys.mayAnyBeForgotten : guard.keptKeys.mayBeForgotten(key);
+    return state !== 'REDIS' || (!this.coordinator.lease.ignoresLease && this.minHolds.mayRedisLack(key));
   }
 
   async #forceReleaseOnRedis(key: string, owner: string | undefined): Promise<boolean> {

@@ -64,19 +64,12 @@ export class FailoverLock {
   }
 }
 
-export interface KeptKey {
-  readonly key: string;
-  readonly remainingMs: number;
-}
-
-/** Expired locks that were never released, and released keys, are removed once per so many new locks. */
+/** Expired locks that were never released are removed once per so many new locks. */
 const SWEEP_EVERY = 1024;
 
-/** The locks that this instance holds, by key and owner, and the keys that it has released but that stay taken. */
+/** The locks that this instance holds, by key and owner. */
 export class FailoverLocks {
   readonly #locks = new Map<string, FailoverLock>();
-  /** When each released key becomes free on Redis, on the monotonic clock. */
-  readonly #kept = new Map<string, { readonly until: number; readonly generation: number }>();
   readonly #attempts = new Set<{ readonly generation: number }>();
   #added = 0;
 
@@ -110,22 +103,6 @@ export class FailoverLocks {
     return [...this.#locks.values()].filter(({ location, isLost }) => location === 'redis' && !isLost);
   }
 
-  /** Records that a released key stays taken on Redis for `keepForMs` from now. */
-  keep({ key, generation }: FailoverLock, keepForMs: number): void {
-    this.#kept.set(key, { until: this.clock.monotonic() + keepForMs, generation });
-  }
-
-  forgetKept(key: string): void {
-    this.#kept.delete(key);
-  }
-
-  /** The released keys that are still taken on Redis. */
-  get keptKeys(): readonly KeptKey[] {
-    this.#sweep();
-    const now = this.clock.monotonic();
-    return [...this.#kept].map(([key, { until }]) => ({ key, remainingMs: until - now }));
-  }
-
   /** Records an attempt on Redis, which may become a lock, until the returned function is called. */
   attemptStarted(generation: number): () => void {
     const attempt = { generation };
@@ -133,11 +110,11 @@ export class FailoverLocks {
     return () => void this.#attempts.delete(attempt);
   }
 
-  /** Returns the oldest generation of all attempts, locks and released keys on Redis, or Infinity if there are none. */
+  /** Returns the oldest generation of all attempts and locks on Redis, or Infinity if there are none. */
   findOldestGeneration(): number {
     this.#sweep();
     const onRedis = [...this.#locks.values()].filter(({ redisOwner, isLost }) => redisOwner !== undefined && !isLost);
-    return [...this.#attempts, ...onRedis, ...this.#kept.values()].reduce(
+    return [...this.#attempts, ...onRedis].reduce(
       (oldest, { generation }) => Math.min(oldest, generation),
       Number.POSITIVE_INFINITY,
     );
@@ -150,7 +127,6 @@ export class FailoverLocks {
       lock.forgetPostgres();
       this.remove(lock);
     }
-    for (const [key, { until }] of this.#kept) if (until <= now) this.#kept.delete(key);
   }
 }
 

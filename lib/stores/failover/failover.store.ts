@@ -22,9 +22,10 @@ import type { DescribedStore } from '../support/describe-store.js';
 import { FailoverAdministration } from './failover-administration.js';
 import type { FailoverCoordinator } from './failover-coordinator.js';
 import type { FailoverLease } from './failover-lease.js';
-import { FailoverLocks, type FailoverLock, type KeptKey } from './failover-lock.js';
+import { FailoverLocks, type FailoverLock } from './failover-lock.js';
 import { failoverError } from './failover-state.js';
 import { FailoverTokens } from './failover-tokens.js';
+import type { MinHolds } from './min-holds.js';
 
 /** The failover state rarely changes. An attempt that finds it changed this often fails. */
 const MAX_STATE_CHANGES = 3;
@@ -49,18 +50,19 @@ export class FailoverStore implements LockStore {
     private readonly redis: PrimaryStore & Partial<DescribedStore>,
     private readonly postgres: FallbackStore & Partial<DescribedStore>,
     private readonly coordinator: FailoverCoordinator,
+    private readonly minHolds: MinHolds,
     private readonly runtime: Runtime,
   ) {
     const ofPostgres = new Capabilities(postgres);
     this.#ofRedis = new Capabilities(redis);
     this.lease = coordinator.lease;
-    this.#administration = new FailoverAdministration(this.#ofRedis, ofPostgres, coordinator);
+    this.#administration = new FailoverAdministration(this.#ofRedis, ofPostgres, coordinator, minHolds);
     this.#locks = new FailoverLocks(runtime.clock);
     this.#tokens = new FailoverTokens(redis, postgres, coordinator, runtime);
     coordinator.attach({
       reserve: (epoch) => this.#reserveLocks(epoch),
       copyFutureTokens: () => this.#tokens.copyToRedis(),
-      oldestGeneration: () => this.#locks.findOldestGeneration(),
+      oldestGeneration: () => Math.min(this.#locks.findOldestGeneration(), minHolds.findOldestGeneration()),
     });
     if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
@@ -132,7 +134,7 @@ export class FailoverStore implements LockStore {
     const { redisOwner, location } = lock;
     lock.forgetPostgres();
     const fromRedis = redisOwner === undefined ? undefined : this.redis.release(key, redisOwner, keepForMs);
-    if (location === 'redis' && keepForMs) this.#locks.keep(lock, keepForMs);
+    if (location === 'redis' && keepForMs) this.minHolds.keptOnRedis(key, keepForMs, lock.generation);
     if (location === 'redis') return fromRedis ?? false;
     const fromPostgres = this.postgres.release(key, owner, keepForMs);
     // Like a renewal, `minHold` needs both stores while another instance may still get the key from Redis alone.
@@ -200,7 +202,8 @@ export class FailoverStore implements LockStore {
   }
 
   async close(): Promise<void> {
-    await this.#keepOnPostgres().catch(() => undefined); // then the keys are free early after a change to PostgreSQL
+    // If this fails, the keys are free early after a change to PostgreSQL.
+    await this.minHolds.copyToPostgres(this.coordinator.guard.registeredServers).catch(() => undefined);
     await this.coordinator.stop();
     await Promise.all([this.redis.close?.(), this.postgres.close?.()]);
   }
@@ -238,7 +241,7 @@ export class FailoverStore implements LockStore {
     try {
       const result = await this.redis.acquire(key, owner, ttlMs, entry);
       if (!result.acquired) return result;
-      const keptMs = this.coordinator.guard.keptKeys.mayBeForgotten(key) ? await this.#restoreKeptKey(key, owner) : 0;
+      const keptMs = this.minHolds.mayRedisLack(key) ? await this.#restoreMinHold(key, owner) : 0;
       if (keptMs > 0) return { acquired: false, released: true, retryAfterMs: keptMs };
       const { fencingToken } = result;
       const isValid = this.lease.isGrantValid(epoch, fencingToken);
@@ -255,12 +258,9 @@ export class FailoverStore implements LockStore {
     }
   }
 
-  /** Turns a grant of Redis into the rest of the `minHold` that PostgreSQL has for its key, and returns that time. */
-  async #restoreKeptKey(key: string, owner: string): Promise<number> {
+  async #restoreMinHold(key: string, owner: string): Promise<number> {
     try {
-      const keptMs = (await this.#unlessIgnored(key, this.coordinator.guard.keptKeys.readRemainingMs(key))) ?? 0;
-      if (keptMs > 0) await this.redis.release(key, owner, keptMs);
-      return keptMs;
+      return (await this.#unlessIgnored(key, this.minHolds.restoreOnRedis(key, owner))) ?? 0;
     } catch (error) {
       this.redis.release(key, owner).catch(() => undefined); // it expires
       throw error;
@@ -347,7 +347,7 @@ export class FailoverStore implements LockStore {
   /** Takes all locks and released keys of this instance on PostgreSQL that only Redis has. */
   async #reserveLocks(epoch: number): Promise<boolean> {
     if (!(await allTrue(this.#locks.onlyOnRedis.map((lock) => this.#reserve(lock, epoch))))) return false;
-    await this.#keepOnPostgres();
+    await this.minHolds.copyToPostgres(this.coordinator.guard.registeredServers);
     return true;
   }
 
@@ -358,16 +358,6 @@ export class FailoverStore implements LockStore {
     this.#recordPostgres(lock, 'both');
     // Redis may have renewed the lock in the meantime, for longer than PostgreSQL has it.
     return (await this.postgres.renew(key, owner, lock.ttlMs)) || lock.isReleased;
-  }
-
-  /** Keys that were released with `keepForMs` also stay taken after a change to PostgreSQL. */
-  async #keepOnPostgres(): Promise<void> {
-    const { keptKeys, registeredServers } = this.coordinator.guard;
-    const keep = async ({ key, remainingMs }: KeptKey): Promise<void> => {
-      await keptKeys.keep(key, remainingMs, registeredServers);
-      this.#locks.forgetKept(key);
-    };
-    await Promise.all(this.#locks.keptKeys.map(keep));
   }
 
   /** Moves a lock from Redis to PostgreSQL. The holder keeps its token. */
