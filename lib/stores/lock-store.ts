@@ -417,6 +417,8 @@ export interface StoreHealth {
   readonly nodes: readonly NodeHealth[];
   /** With a `fallback`: which store decides, as last read. */
   readonly failoverState?: FailoverState;
+  /** With a `fallback`: what the move to PostgreSQL waits for, while that stops all new locks. */
+  readonly failoverProblem?: string;
 }
 
 /** Returns the health of a store that needs `needed` of these nodes. */

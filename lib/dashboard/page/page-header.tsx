@@ -71,6 +71,11 @@ export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
           {server ? formatProcess(server) : 'The server'} reports: {health.clockProblem}
         </p>
       )}
+      {health?.failoverProblem !== undefined && (
+        <p id="failover-problem" class="banner" role="alert">
+          {health.failoverProblem}
+        </p>
+      )}
       {readError !== undefined && (
         <p id="read-error" class="banner" role="alert">
           The locks cannot be read: {readError}{' '}

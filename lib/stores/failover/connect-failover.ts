@@ -60,8 +60,8 @@ export function createFailover(
   const compareRedis = (record: FailoverRecord): void => {
     comparison.compare(record).catch(() => undefined); // compared again after the next read
   };
-  const minHolds = new MinHolds(redis, fallback, runtime);
+  const minHolds = new MinHolds(redis, fallback, lease, runtime);
   const guard = new RestartGuard(redis, fallback, lease, minHolds, instance, runtime);
-  const coordinator = new FailoverCoordinator(lease, guard, fallback, health, context, compareRedis);
+  const coordinator = new FailoverCoordinator(lease, guard, minHolds, fallback, health, context, compareRedis);
   return { store: new FailoverStore(redis, fallback, coordinator, minHolds, runtime), coordinator, health };
 }

@@ -1,5 +1,5 @@
-import { now } from '../../common/deadline.js';
-import { formatDuration } from '../../common/format-duration.js';
+import { now, withClockDrift } from '../../common/deadline.js';
+import type { LockUnavailableError } from '../../common/errors.js';
 import { messageOf } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import { TOKENS_PER_MS } from '../../common/token-time.js';
@@ -8,9 +8,11 @@ import type { FailoverState, FailoverStateChange } from '../lock-store.js';
 import type { FailoverLease } from './failover-lease.js';
 import { failoverError, nextTransition } from './failover-state.js';
 import type { FailoverSettings } from './failover.options.js';
+import { GracePeriod } from './grace-period.js';
+import type { MinHolds } from './min-holds.js';
 import type { RedisHealth } from './redis-health.js';
-import type { RestartGuard } from './restart-guard.js';
-import { SilentInstances } from './silent-instances.js';
+import type { GuardedLocks, RestartGuard } from './restart-guard.js';
+import { describeWait, SilentInstances } from './silent-instances.js';
 
 const REFRESHES_PER_LEASE = 3;
 /** Several instances may notice a failure at the same moment, and none sees the reports of the others at first. */
@@ -28,13 +30,13 @@ export interface FailoverContext {
 }
 
 /** What a change of state needs from the locks of this instance. */
-export interface LocalLocks {
+export interface LocalLocks extends GuardedLocks {
   /** Takes them on PostgreSQL as well, in this epoch of DRAINING. Resolves with false if one could not be taken yet. */
   reserve(epoch: number): Promise<boolean>;
   /** Copies the tokens from the future to Redis. Resolves with their keys, or with undefined if that has failed. */
   copyFutureTokens(): Promise<readonly string[] | undefined>;
-  /** Returns the oldest `generation` of the `RestartGuard` on which one of them relies. */
-  oldestGeneration(): number;
+  /** Returns the longest ttl of these locks, and of the attempts that may become one. */
+  longestTtlMs(): number;
 }
 
 /** Sends the reports of this instance, which renew its lease, and changes the failover state when they call for it. */
@@ -51,8 +53,9 @@ export class FailoverCoordinator {
   #drainedEpoch: number | undefined;
   /** The last epoch of DRAINING in which it could not confirm that. */
   #failedEpoch: number | undefined;
-  /** The last epoch of DRAINING in which it has logged that it waits for silent instances. */
-  #waitingEpoch: number | undefined;
+  /** The last wait for silent instances that it has logged. */
+  #loggedWait: { readonly epoch: number; readonly untilMs: number } | undefined;
+  readonly #gracePeriod: GracePeriod;
   readonly #silentInstances: SilentInstances;
   #expired: readonly SilentInstance[] = [];
   readonly #observers = new Set<(change: FailoverStateChange) => void>();
@@ -60,14 +63,39 @@ export class FailoverCoordinator {
   constructor(
     readonly lease: FailoverLease,
     readonly guard: RestartGuard,
+    private readonly minHolds: MinHolds,
     private readonly fallback: FallbackStore,
     private readonly health: RedisHealth,
     private readonly context: FailoverContext,
     /** Called after each successful read by the timer. */
     private readonly onRefresh?: (record: FailoverRecord) => void,
   ) {
-    this.#ttlMs = context.ttlMs;
-    this.#silentInstances = new SilentInstances(context.runtime.clock);
+    const { instance, ttlMs, settings, runtime } = context;
+    this.#ttlMs = ttlMs;
+    this.#gracePeriod = new GracePeriod(fallback, lease, { instance, leaseMs: settings.leaseMs, ttlMs }, runtime.clock);
+    this.#silentInstances = new SilentInstances(runtime.clock);
+  }
+
+  /** Why no instance gets a new lock, if a change of state takes more than a moment. */
+  get problem(): string | undefined {
+    const { wait } = this.#silentInstances;
+    if (wait && this.lease.record?.state === 'DRAINING') return describeWait(wait);
+    if (!this.lease.mayMigrate) return undefined;
+    return 'The change to PostgreSQL waits until all instances have moved their locks.';
+  }
+
+  /** Returns the error for a key that is requested while no store grants locks. */
+  createMovingError(key: string): LockUnavailableError {
+    const { reason, leaseMs, ttlMs } = this.lease.record!;
+    const nowMs = this.context.runtime.clock.wall();
+    const { wait } = this.#silentInstances;
+    const withinMs = wait ? Math.max(wait.untilMs - nowMs, 1000) : withClockDrift(leaseMs + ttlMs);
+    const seconds = Math.ceil(withinMs / 1000);
+    const duration = wait
+      ? `about ${seconds} s more, because an instance has crashed or is frozen`
+      : `${seconds} s at most`;
+    const moving = `locks are moving from one store to the other (${reason}), which takes ${duration}`;
+    return failoverError(key, moving, nowMs + withinMs);
   }
 
   /** Call it before the first read. */
@@ -113,6 +141,7 @@ export class FailoverCoordinator {
 
   addToNextReport(ttlMs: number, fencingToken = 0): void {
     this.#ttlMs = Math.max(this.#ttlMs, Math.ceil(ttlMs));
+    this.#gracePeriod.ttlUsed(ttlMs);
     this.#tokenSeen = Math.max(this.#tokenSeen, fencingToken);
   }
 
@@ -121,7 +150,7 @@ export class FailoverCoordinator {
    * that each read starts after its call. Rejects if PostgreSQL does not respond.
    */
   refresh(): Promise<FailoverRecord> {
-    if (!this.#refreshing) return this.#startRefresh();
+    if (!this.#refreshing) return this.#nextRefresh ?? this.#startRefresh();
     const refresh = (): Promise<FailoverRecord> => this.#startRefresh();
     return (this.#nextRefresh ??= this.#refreshing.then(refresh, refresh));
   }
@@ -134,6 +163,16 @@ export class FailoverCoordinator {
       if (this.lease.ignoresLease) return 'REDIS';
       throw failoverError(key, `the failover state in PostgreSQL can't be read: ${(error as Error).message}`);
     }
+  }
+
+  /** The last known state is enough if PostgreSQL checks it again, or if this instance has a lease to use Redis. */
+  async readStateForGrant(key: string, ttlMs: number): Promise<FailoverState> {
+    const { lease } = this;
+    const known = lease.record?.state;
+    if (known && (known === 'REDIS' ? lease.mayGrantOnRedis(ttlMs) : lease.covers(ttlMs))) return known;
+    const state = await this.readState(key);
+    if (lease.covers(ttlMs) || this.context.settings.available) return state;
+    throw failoverError(key, `the ttl can't be registered in PostgreSQL: ${messageOf(this.#gracePeriod.failure)}`);
   }
 
   async #readAndSchedule(): Promise<void> {
@@ -171,6 +210,7 @@ export class FailoverCoordinator {
   async #reportAndChange(): Promise<FailoverRecord> {
     try {
       if (this.#stopped) throw new Error('the store is closed');
+      await this.#gracePeriod.update(this.#locks!.longestTtlMs());
       const sentAt = now(this.context.runtime.clock);
       const isFirst = !this.lease.record;
       const record = this.#update(await this.fallback.sendReport(this.#createReport()));
@@ -178,7 +218,8 @@ export class FailoverCoordinator {
       this.lease.reportAccepted(sentAt);
       this.#expired = this.#silentInstances.update(record);
       const { doubtedNodes } = this.guard;
-      await this.guard.update(record, () => this.#locks!.oldestGeneration());
+      await this.guard.update(record, this.#locks!);
+      await this.#loadMinHolds();
       if (this.#stopped) return record;
       if (isFirst || doubtedNodes !== this.guard.doubtedNodes) this.probe();
       const next = nextTransition(record, this.lease.haveRedisLocksExpired, this.health.downReason);
@@ -193,7 +234,17 @@ export class FailoverCoordinator {
   async #changeState(record: FailoverRecord, to: FailoverState, reason: string): Promise<FailoverRecord> {
     const copiedKeys = record.state === 'BOTH' && to === 'REDIS' ? await this.#locks!.copyFutureTokens() : [];
     if (!copiedKeys) return record; // the next read tries again
-    return this.#update(await this.fallback.changeState(record.epoch, to, reason, copiedKeys));
+    const next = this.#update(await this.fallback.changeState(record.epoch, to, reason, copiedKeys));
+    if (next.state !== 'REDIS') return next;
+    await this.#loadMinHolds();
+    this.minHolds.copyToRedis().catch(() => undefined); // the next attempt at each key copies it
+    return next;
+  }
+
+  /** If this fails, each grant asks PostgreSQL until the next report. */
+  async #loadMinHolds(): Promise<void> {
+    if (this.lease.record?.state !== 'REDIS' || !this.minHolds.needsLoad) return;
+    await this.minHolds.load(this.guard.registeredServers).catch(() => undefined);
   }
 
   /**
@@ -219,13 +270,13 @@ export class FailoverCoordinator {
     }
   }
 
-  #logSilentInstances({ epoch, silent = [], leaseMs, ttlMs }: FailoverRecord): void {
-    if (silent.length === 0 || this.#waitingEpoch === epoch) return;
-    this.#waitingEpoch = epoch;
-    this.context.log(
-      `The change to PostgreSQL waits for instances that have crashed or are frozen, such as ${silent[0]!.instance}. ` +
-        `They may still hold locks, so no instance gets a new one for up to ${formatDuration(leaseMs + ttlMs)}.`,
-    );
+  /** Logs the wait once, and again if it becomes longer. */
+  #logSilentInstances({ epoch, leaseMs }: FailoverRecord): void {
+    const { wait } = this.#silentInstances;
+    const logged = this.#loggedWait;
+    if (!wait || (logged?.epoch === epoch && wait.untilMs <= logged.untilMs + leaseMs)) return;
+    this.#loggedWait = { epoch, untilMs: wait.untilMs };
+    this.context.log(describeWait(wait));
   }
 
   #createReport(): InstanceReport {

@@ -12,6 +12,7 @@ export class FailoverLease {
   #redisLease: Deadline | undefined;
   #lastReport: Deadline | undefined;
   #hasReadFailed = false;
+  #coveredTtlMs = 0;
 
   constructor(
     private readonly settings: Pick<FailoverSettings, 'available' | 'leaseMs'>,
@@ -37,9 +38,19 @@ export class FailoverLease {
     return (this.#lastReport?.remaining ?? 0) > 0;
   }
 
+  /** The longest ttl that the registered grace period of this instance covers. */
+  get coveredTtlMs(): number {
+    return this.#coveredTtlMs;
+  }
+
+  /** Whether the other instances would wait for a lock with this ttl. Those of earlier releases only know the record. */
+  covers(ttlMs: number): boolean {
+    return ttlMs <= (this.record?.ttlMs ?? 0) && (ttlMs <= this.#coveredTtlMs || this.ignoresLease);
+  }
+
   /** Whether this instance may request a lock with this ttl on Redis without another read. */
   mayGrantOnRedis(ttlMs: number): boolean {
-    return this.record?.state === 'REDIS' && ttlMs <= this.record.ttlMs && this.mayRenewOnRedis;
+    return this.record?.state === 'REDIS' && this.covers(ttlMs) && this.mayRenewOnRedis;
   }
 
   /** Whether this instance may renew a lock on Redis. In DRAINING it may, until its lease ends. */
@@ -79,6 +90,10 @@ export class FailoverLease {
     if (record.epoch !== this.#record?.epoch) this.#epochSeenAt = this.clock.monotonic();
     this.#record = record;
     this.#hasReadFailed = false;
+  }
+
+  ttlCovered(ttlMs: number): void {
+    this.#coveredTtlMs = ttlMs;
   }
 
   readFailed(): void {

@@ -1,5 +1,7 @@
 import type { Clock } from '../../common/runtime.js';
 
+type StoreLoss = 'disconnected' | 'taken';
+
 /** A lock that this instance holds on Redis, on PostgreSQL, or on both. */
 export class FailoverLock {
   /** The stores that have the lock. With `postgres`, Redis does not have it. */
@@ -16,8 +18,8 @@ export class FailoverLock {
   ttlMs = 0;
   /** When the lock expires unless it is renewed, on the monotonic clock. */
   expiresAt = 0;
-  #onLoss: (() => void) | undefined;
-  #isLostOnPostgres = false;
+  #onLoss: ((reason: StoreLoss) => void) | undefined;
+  #loss: StoreLoss | undefined;
   #unsubscribe: (() => void) | undefined;
 
   constructor(
@@ -37,10 +39,13 @@ export class FailoverLock {
     const isNew = this.location === 'redis';
     this.location = location;
     if (!isNew) return;
-    this.#unsubscribe = subscribe?.(() => {
-      this.#isLostOnPostgres = true;
-      this.#onLoss?.();
-    });
+    this.#unsubscribe = subscribe?.(() => this.recordLoss('disconnected'));
+  }
+
+  /** Notifies the holder that a store has lost the lock. */
+  recordLoss(reason: StoreLoss): void {
+    this.#loss = reason;
+    this.#onLoss?.(reason);
   }
 
   /** Records that PostgreSQL does not have the lock any more, and ignores its losses from now on. */
@@ -51,11 +56,11 @@ export class FailoverLock {
   }
 
   /**
-   * Calls `lost` when PostgreSQL loses the lock, or now if it already has. Returns the unsubscribe function, which the
+   * Calls `lost` when a store loses the lock, or now if it already has. Returns the unsubscribe function, which the
    * holder calls when it has lost the lock for any reason.
    */
-  onLoss(lost: () => void): () => void {
-    if (this.#isLostOnPostgres) lost();
+  onLoss(lost: (reason: StoreLoss) => void): () => void {
+    if (this.#loss) lost(this.#loss);
     this.#onLoss = lost;
     return () => {
       this.#onLoss = undefined;
@@ -70,7 +75,7 @@ const SWEEP_EVERY = 1024;
 /** The locks that this instance holds, by key and owner. */
 export class FailoverLocks {
   readonly #locks = new Map<string, FailoverLock>();
-  readonly #attempts = new Set<{ readonly generation: number }>();
+  readonly #attempts = new Set<{ readonly ttlMs: number; readonly generation: number }>();
   #added = 0;
 
   constructor(private readonly clock: Clock) {}
@@ -103,9 +108,9 @@ export class FailoverLocks {
     return [...this.#locks.values()].filter(({ location, isLost }) => location === 'redis' && !isLost);
   }
 
-  /** Records an attempt on Redis, which may become a lock, until the returned function is called. */
-  attemptStarted(generation: number): () => void {
-    const attempt = { generation };
+  /** Records an attempt, which may become a lock, until the returned function is called. On Redis, it has a generation. */
+  attemptStarted(ttlMs: number, generation = Number.POSITIVE_INFINITY): () => void {
+    const attempt = { ttlMs, generation };
     this.#attempts.add(attempt);
     return () => void this.#attempts.delete(attempt);
   }
@@ -118,6 +123,13 @@ export class FailoverLocks {
       (oldest, { generation }) => Math.min(oldest, generation),
       Number.POSITIVE_INFINITY,
     );
+  }
+
+  /** Returns the longest ttl of all attempts and locks, or 0 if there are none. */
+  findLongestTtlMs(): number {
+    this.#sweep();
+    const held = [...this.#locks.values()].filter(({ isLost }) => !isLost);
+    return [...this.#attempts, ...held].reduce((longest, { ttlMs }) => Math.max(longest, ttlMs), 0);
   }
 
   #sweep(): void {

@@ -6,8 +6,8 @@
  *
  * 1. REDIS → DRAINING, when most instances have lost Redis. No instance gets a new lock. Each takes the locks that it
  *    holds on PostgreSQL as well, and then confirms that.
- * 2. DRAINING → POSTGRES, when all instances have confirmed. If one does not, the others wait for one lease and the
- *    longest ttl, until all its locks on Redis have expired. In the meantime, after one lease, no instance can renew on
+ * 2. DRAINING → POSTGRES, when all instances have confirmed. If one does not, the others wait for its grace
+ *    period, until all its locks on Redis have expired. In the meantime, after one lease, no instance can renew on
  *    Redis any more, and each holder moves its lock to PostgreSQL with its next renewal.
  * 3. POSTGRES → BOTH, when most instances have Redis back. New locks are taken on both stores. A renewal takes a lock
  *    that only PostgreSQL has on Redis as well.

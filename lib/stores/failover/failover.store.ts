@@ -1,4 +1,3 @@
-import { withClockDrift } from '../../common/deadline.js';
 import { LockUnavailableError } from '../../common/errors.js';
 import { allTrue, anyResults } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
@@ -6,7 +5,6 @@ import { Capabilities } from '../capabilities.js';
 import type { FallbackStore, PrimaryStore } from '../fallback-store.js';
 import type {
   AcquireResult,
-  FailoverState,
   KeyPage,
   KeyQuery,
   LockState,
@@ -62,7 +60,9 @@ export class FailoverStore implements LockStore {
     coordinator.attach({
       reserve: (epoch) => this.#reserveLocks(epoch),
       copyFutureTokens: () => this.#tokens.copyToRedis(),
-      oldestGeneration: () => Math.min(this.#locks.findOldestGeneration(), minHolds.findOldestGeneration()),
+      oldestGeneration: () => this.#locks.findOldestGeneration(),
+      longestTtlMs: () => this.#locks.findLongestTtlMs(),
+      verify: (generation) => this.#verifyLocks(generation),
     });
     if (redis.leaveQueue) this.leaveQueue = (key, owner) => redis.leaveQueue?.(key, owner);
     if (redis.markDone && redis.isDone) {
@@ -91,9 +91,12 @@ export class FailoverStore implements LockStore {
   }
 
   acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
+    this.coordinator.addToNextReport(ttlMs);
     // Without an `await` in between, Redis receives the attempts of one batch together.
     if (this.lease.mayGrantOnRedis(ttlMs)) return this.#acquireOnRedis(key, owner, ttlMs, entry);
+    const endAttempt = this.#locks.attemptStarted(ttlMs);
     return this.#acquire(key, owner, ttlMs, entry).finally(() => {
+      endAttempt();
       // The previous attempt may still be in the queue on Redis, if this one went to PostgreSQL.
       if (entry?.previousOwner !== undefined) this.redis.leaveQueue?.(key, entry.previousOwner);
     });
@@ -183,6 +186,8 @@ export class FailoverStore implements LockStore {
     const { record, mayRenewOnRedis } = this.lease;
     const state = record?.state;
     if (state === undefined) return { status: mayRenewOnRedis ? 'degraded' : 'down', nodes };
+    const { problem } = this.coordinator;
+    if (problem !== undefined) return { status: 'down', nodes, failoverState: state, failoverProblem: problem };
     const canLock = state === 'REDIS' ? redis.status !== 'down' && mayRenewOnRedis : postgres.status !== 'down';
     const isUp = state === 'REDIS' && redis.status === 'up' && postgres.status === 'up';
     return { status: !canLock ? 'down' : isUp ? 'up' : 'degraded', nodes, failoverState: state };
@@ -209,35 +214,22 @@ export class FailoverStore implements LockStore {
   }
 
   async #acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
-    this.coordinator.addToNextReport(ttlMs);
     for (let changes = 0; changes < MAX_STATE_CHANGES; changes++) {
-      const state = await this.#stateForGrant(key, ttlMs);
+      const state = await this.coordinator.readStateForGrant(key, ttlMs);
       if (state === 'REDIS') return this.#acquireOnRedis(key, owner, ttlMs, entry);
       if (state === 'DRAINING') break;
       const result = await this.#acquireOnPostgres(state, key, owner, ttlMs);
       if (result) return result;
       await this.coordinator.readState(key);
     }
-    const { record } = this.lease;
-    const withinMs = withClockDrift(record!.leaseMs + record!.ttlMs);
-    const within = `${Math.ceil(withinMs / 1000)} s`;
-    const moving = `locks are moving from one store to the other (${record!.reason}), which takes ${within} at most`;
-    throw failoverError(key, moving, this.runtime.clock.wall() + withinMs);
-  }
-
-  /** The last known state is enough if PostgreSQL checks it again, or if this instance has a lease to use Redis. */
-  async #stateForGrant(key: string, ttlMs: number): Promise<FailoverState> {
-    const { record } = this.lease;
-    if (!record) return this.coordinator.readState(key);
-    const isUsable = record.state === 'REDIS' ? this.lease.mayGrantOnRedis(ttlMs) : ttlMs <= record.ttlMs;
-    return isUsable ? record.state : this.coordinator.readState(key);
+    throw this.coordinator.createMovingError(key);
   }
 
   async #acquireOnRedis(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
     const { epoch, tokenFloor = 0, tokenLead } = this.lease.record ?? {};
     this.redis.proposeAbove(tokenFloor, tokenLead);
     const { generation } = this.coordinator.guard;
-    const endAttempt = this.#locks.attemptStarted(generation);
+    const endAttempt = this.#locks.attemptStarted(ttlMs, generation);
     try {
       const result = await this.redis.acquire(key, owner, ttlMs, entry);
       if (!result.acquired) return result;
@@ -335,6 +327,14 @@ export class FailoverStore implements LockStore {
     return isRenewed;
   }
 
+  /** It can't wait for the next renewals, because a failover would move a forgotten lock before then. */
+  async #verifyLocks(generation: number): Promise<void> {
+    const verify = async (lock: FailoverLock): Promise<void> => {
+      if (!(await this.#sendRenewalToRedis(lock, lock.ttlMs)) && !lock.isReleased) lock.recordLoss('taken');
+    };
+    await Promise.allSettled(this.#locks.onlyOnRedis.filter((lock) => lock.generation < generation).map(verify));
+  }
+
   /** Renews a lock that only PostgreSQL has, and takes it on Redis as well if Redis grants it. */
   async #renewAndReturnToRedis(lock: FailoverLock, ttlMs: number): Promise<boolean> {
     const onRedis = await this.#takeOnRedis(lock, ttlMs).catch(() => undefined);
@@ -347,7 +347,7 @@ export class FailoverStore implements LockStore {
   /** Takes all locks and released keys of this instance on PostgreSQL that only Redis has. */
   async #reserveLocks(epoch: number): Promise<boolean> {
     if (!(await allTrue(this.#locks.onlyOnRedis.map((lock) => this.#reserve(lock, epoch))))) return false;
-    await this.minHolds.copyToPostgres(this.coordinator.guard.registeredServers);
+    await this.minHolds.copyToPostgres();
     return true;
   }
 
@@ -382,7 +382,7 @@ export class FailoverStore implements LockStore {
     const redisOwner = `${lock.owner}/${this.runtime.random.id()}`;
     await this.#requireRecentReport(lock);
     const { generation } = this.coordinator.guard;
-    const endAttempt = this.#locks.attemptStarted(generation);
+    const endAttempt = this.#locks.attemptStarted(ttlMs, generation);
     try {
       const result = await this.#tokens.acquireOnRedis(lock, redisOwner, ttlMs);
       if (!result.acquired) return result;

@@ -1,11 +1,14 @@
 import { hash } from 'node:crypto';
 import type { Runtime } from '../../common/runtime.js';
 import type { FallbackStore, PrimaryStore, RedisIdentity } from '../fallback-store.js';
+import type { FailoverLease } from './failover-lease.js';
 
 /** A released key needs a lock only for the two requests that keep it taken. */
 const MAX_KEEP_TTL_MS = 10_000;
 /** Entries that have ended are removed once per so many new ones. */
 const SWEEP_EVERY = 1024;
+/** A copy delays the next report, which held locks need. */
+const MAX_COPIES_PER_REPORT = 500;
 
 interface MinHold {
   /** When the key becomes free, on the monotonic clock. */
@@ -25,11 +28,14 @@ export class MinHolds {
   readonly #onlyOnRedis = new Map<string, MinHold>();
   /** The keys of any instance that PostgreSQL has, and that Redis may lack. */
   #onlyOnPostgres = new Set<string>();
+  /** In any other epoch, PostgreSQL may have further keys. */
+  #loadedEpoch: number | undefined;
   #added = 0;
 
   constructor(
     private readonly redis: PrimaryStore,
     private readonly postgres: FallbackStore,
+    private readonly lease: FailoverLease,
     private readonly runtime: Runtime,
   ) {}
 
@@ -46,20 +52,49 @@ export class MinHolds {
     return holds.reduce((oldest, { generation }) => Math.min(oldest, generation), Number.POSITIVE_INFINITY);
   }
 
-  /** Copies the keys that only these Redis servers have. */
-  async copyToPostgres(servers: readonly RedisIdentity[]): Promise<void> {
+  /** Copies all keys that only Redis has. Name its servers only if they work: otherwise they may have missed a release. */
+  async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<void> {
     this.#sweep();
-    const ownerPrefix = toOwnerPrefix(servers);
+    const ownerPrefix = servers ? toOwnerPrefix(servers) : '';
     await Promise.all([...this.#onlyOnRedis].map(([key, hold]) => this.#keepOnPostgres(key, hold, ownerPrefix)));
   }
 
-  /** Reads which keys these servers may lack. Call it before their replies count. */
+  /** Copies some of the keys from before this generation, so that a restarted server need not wait for their end. */
+  async copyOutdatedToPostgres(generation: number): Promise<void> {
+    this.#sweep();
+    const outdated = [...this.#onlyOnRedis].filter(([, hold]) => hold.generation < generation);
+    await Promise.all(
+      outdated.slice(0, MAX_COPIES_PER_REPORT).map(([key, hold]) => this.#keepOnPostgres(key, hold, '')),
+    );
+  }
+
+  /** Copies the loaded keys, one at a time. An instance of an earlier release that starts later may ask only Redis. */
+  async copyToRedis(): Promise<void> {
+    const keys = this.#onlyOnPostgres;
+    for (const key of keys) {
+      if (keys !== this.#onlyOnPostgres || this.needsLoad) return;
+      const remainingMs = await this.#readRemainingMs(key);
+      if (remainingMs === 0) continue;
+      const owner = this.runtime.random.id();
+      const { acquired } = await this.redis.acquire(key, owner, Math.min(this.lease.coveredTtlMs, MAX_KEEP_TTL_MS));
+      if (acquired) await this.redis.release(key, owner, remainingMs);
+    }
+  }
+
+  get needsLoad(): boolean {
+    return this.postgres.listKeptKeys !== undefined && this.#loadedEpoch !== this.lease.record?.epoch;
+  }
+
+  /** Reads which keys these servers may lack. Call it before their replies count, and after each return to Redis. */
   async load(servers: readonly RedisIdentity[]): Promise<void> {
+    const epoch = this.lease.record?.epoch;
     this.#onlyOnPostgres = new Set(await this.postgres.listKeptKeys?.(toOwnerPrefix(servers)));
+    this.#loadedEpoch = epoch;
   }
 
   /** Whether Redis may lack the `minHold` of this key, or without one, of any key. */
   mayRedisLack(key?: string): boolean {
+    if (this.needsLoad) return true;
     return key === undefined ? this.#onlyOnPostgres.size > 0 : this.#onlyOnPostgres.has(key);
   }
 

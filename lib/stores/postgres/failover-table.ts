@@ -1,6 +1,6 @@
-import { withClockDrift } from '../../common/deadline.js';
-import type { FailoverRecord, InstanceReport, RedisIdentity, SilentInstance } from '../fallback-store.js';
+import type { FailoverRecord, InstanceReport, SilentInstance } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
+import { addGracePeriods, gracePeriodOf } from './instance-registrations.js';
 import type { Row } from './session/pg-client.js';
 import { limitLockWaits } from './session/session-setup.js';
 import type { Session, Statement } from './session/session.js';
@@ -35,7 +35,8 @@ deleted as (
   where instance.instance = expired.key and instance.seen_at = expired.value::timestamptz
 ),
 silent as (
-  select instance, seen_at from ${names.instances}
+  select instance, seen_at as "seenAt", extract(epoch from clock_timestamp() - counts_until) * 1000 as "silentForMs"
+  from ${names.instances}
   where instance <> $1::text and counts_until <= clock_timestamp() limit ${MAX_SILENT}
 ),
 existing as materialized (select ${COLUMNS} from ${names.failover} where id = 1),
@@ -67,7 +68,7 @@ counts as (
     union all select null, $2::text
   ) as reports
 )
-select latest.*, counts.*, (select json_object_agg(instance, seen_at) from silent) as silent
+select latest.*, counts.*, (select json_agg(silent) from silent) as silent
 from latest cross join counts`,
 };
 
@@ -115,7 +116,8 @@ function changeStateSql(
   const floor = `case when state = 'BOTH' then greatest(token_floor, token_ceiling, highest) else token_floor end`;
   const tokens = `token_floor = ${floor},
     token_lead = case when state = 'BOTH' then greatest(0, ${floor} - ${CLOCK_US}) else token_lead end`;
-  const condition = `not kept
+  const hasEarlierRelease = `exists (select from ${names.instances} where ${gracePeriodOf(names, 'instance')} is null)`;
+  const condition = `not (kept and ${hasEarlierRelease})
     and ${hasPostgresOnlyLock('ExclusiveLock')} and not ${hasPostgresOnlyLock('ShareLock')}`;
   return `
 ${lockState(names)}
@@ -176,7 +178,7 @@ export async function sendReport(session: Session, given: InstanceReport): Promi
     const [row] = await session.query(JOIN_STATE_READERS);
     if (row?.['locked'] === 't') stateReaders.add(session);
   }
-  return record;
+  return record.silent?.length ? { ...record, silent: await addGracePeriods(session, record.silent) } : record;
 }
 
 /** Returns undefined if the row with the state is missing, or is not the one that the instance has read last. */
@@ -241,35 +243,6 @@ where token > (select greatest(token_ceiling + ${HEADROOM_US}, ${CLOCK_US} + ${M
 order by token desc limit $1::int`,
 };
 
-const serversId = (instance: string): string => `hashtextextended('the Redis servers of ' || ${instance}, 0)`;
-
-/**
- * The servers of an instance are the `owner` of a row that belongs to no key. So existing tables need no migration, and
- * the row is deleted like that of an unused key. $1: instance, $2: its servers, as JSON.
- */
-const REGISTER_SERVERS: Statement = {
-  name: 'lock_register_servers',
-  text: (names) => `
-with registered as (
-  insert into ${names.fences} (id, key, token, owner) values (${serversId('$1::text')}, '', ${CLOCK_US}, $2::text)
-  on conflict (id) do update set token = excluded.token, owner = excluded.owner
-)
-select distinct fence.owner as servers
-from ${names.instances} as other join ${names.fences} as fence on fence.id = ${serversId('other.instance')}
-where other.instance <> $1::text and other.seen_at > clock_timestamp() - (
-  select (lease_ms + ttl_ms) * ${withClockDrift(1000) / 1000} * interval '1 ms' from ${names.failover}
-)`,
-};
-
-export async function registerServers(
-  session: Session,
-  instance: string,
-  servers: readonly RedisIdentity[],
-): Promise<RedisIdentity[]> {
-  const rows = await session.query(REGISTER_SERVERS, [instance, JSON.stringify(servers)]);
-  return rows.flatMap((row) => JSON.parse(row['servers']!) as RedisIdentity[]);
-}
-
 export const LIST_KEPT_KEYS: Statement = {
   text: (names) => `
 select id, key from ${names.fences} where kept_until > clock_timestamp() and not starts_with(owner, $1::text)`,
@@ -298,13 +271,8 @@ function toFailoverRecord(row: Row): FailoverRecord {
     tokenLead: number('token_lead'),
     tokenCeiling: number('token_ceiling'),
     instances: { all: number('instances'), down: number('down'), up: number('up'), peer: row['peer'] ?? undefined },
-    silent: toSilentInstances(row['silent']),
+    silent: JSON.parse(row['silent'] ?? '[]') as SilentInstance[],
   };
-}
-
-function toSilentInstances(json: string | null | undefined): SilentInstance[] {
-  const lastReports = JSON.parse(json ?? '{}') as Record<string, string>;
-  return Object.entries(lastReports).map(([instance, seenAt]) => ({ instance, seenAt }));
 }
 
 /** Returns a text as SQL that is safe with any setting of the server for quotes and backslashes. */

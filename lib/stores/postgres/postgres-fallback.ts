@@ -1,8 +1,9 @@
 import type { FailoverRecord, FutureTokens, InstanceReport, RedisIdentity } from '../fallback-store.js';
 import type { AcquireResult, FailoverState } from '../lock-store.js';
 import type { AdvisoryLocks, Attempt } from './advisory-locks.js';
-import { changeState, confirmDrained, registerServers, sendReport, SIGN_OFF } from './failover-table.js';
+import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
 import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS, RECORD_FUTURE_TOKEN } from './failover-table.js';
+import { hasUnguardedInstances, InstanceRegistrations } from './instance-registrations.js';
 import { toExactKey, toResult } from './query-results.js';
 import type { Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
@@ -37,6 +38,7 @@ export class PostgresFallback {
       return rows.map(({ key, token }) => ({ key: key!, token: Number(token) }));
     },
   };
+  readonly #registrations = new InstanceRegistrations();
 
   constructor(private readonly locks: AdvisoryLocks) {}
 
@@ -120,7 +122,17 @@ export class PostgresFallback {
   }
 
   registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
-    return this.#onFailoverTable((session) => registerServers(session, instance, servers));
+    return this.#onFailoverTable((session) => this.#registrations.registerServers(session, instance, servers));
+  }
+
+  registerGracePeriod(instance: string, gracePeriodMs: number): Promise<void> {
+    return this.#onFailoverTable((session) =>
+      this.#registrations.registerGracePeriod(session, instance, gracePeriodMs),
+    );
+  }
+
+  hasUnguardedInstances(): Promise<boolean> {
+    return this.#onFailoverTable(hasUnguardedInstances);
   }
 
   async listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {

@@ -224,7 +224,7 @@ export class RedlockStore implements PrimaryStore {
     this.#tokens.proposeAbove(fencingToken, lead);
   }
 
-  screenReplies(findDoubt: (node: PrimaryNode) => string | undefined): readonly PrimaryNode[] {
+  screenReplies(findDoubt: (node: PrimaryNode, isRenewal?: boolean) => string | undefined): readonly PrimaryNode[] {
     this.#group.screenReplies(findDoubt);
     return this.#group.nodes.filter(({ identity }) => identity !== undefined);
   }

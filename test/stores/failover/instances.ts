@@ -8,12 +8,16 @@ import type { FailoverStore } from '../../../lib/stores/failover/failover.store.
 import type { RedisHealth } from '../../../lib/stores/failover/redis-health.js';
 import type { FailoverState } from '../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
+import type { RedisNodeOptions } from '../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../support/eventually.js';
-import type { RedisServer } from '../../support/redis-server.js';
 import type { PostgresLab } from '../postgres/postgres-lab.js';
 
 export const TTL_MS = 600_000;
 export const LEASE_MS = 600_000;
+
+interface Address extends Pick<RedisNodeOptions, 'url'> {
+  readonly keyPrefix?: string;
+}
 
 /** An instance on real servers. It reads the failover state only when the test does, and reports what the test says. */
 export class Instance {
@@ -24,7 +28,7 @@ export class Instance {
   coordinator!: FailoverCoordinator;
   store!: FailoverStore;
 
-  static async start(lab: PostgresLab, servers: RedisServer | RedisServer[], name: string): Promise<Instance> {
+  static async start(lab: PostgresLab, servers: Address | Address[], name: string): Promise<Instance> {
     const instance = new Instance();
     const { clock } = systemRuntime;
     const { aheadMs } = instance;
@@ -33,7 +37,7 @@ export class Instance {
       clock: { wall: () => clock.wall() + aheadMs.wall, monotonic: () => clock.monotonic() + aheadMs.monotonic },
     };
     const log = (): void => undefined;
-    const nodes = [servers].flat().map(({ url }) => url);
+    const nodes = [servers].flat().map(({ url, keyPrefix = '' }) => ({ url, keyPrefix }));
     // A busy machine must not fail a step, and new nodes must grant at once.
     const redis = await connectRedis({ nodes, ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
     const postgres = await lab.open();
@@ -50,8 +54,8 @@ export class Instance {
   }
 
   /** Returns the token of a lock that stays held. */
-  async hold(key: string): Promise<number> {
-    const result = await this.store.acquire(key, 'owner', TTL_MS);
+  async hold(key: string, ttlMs = TTL_MS): Promise<number> {
+    const result = await this.store.acquire(key, 'owner', ttlMs);
     if (!result.acquired) throw new Error(`${key} is busy`);
     return result.fencingToken;
   }

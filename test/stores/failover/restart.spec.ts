@@ -1,9 +1,10 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisServer, type RedisServerOptions } from '../../support/redis-server.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
-import { changeTo, Instance, TTL_MS } from './instances.js';
+import { changeTo, Instance, LEASE_MS, TTL_MS } from './instances.js';
 
 const FORGOTTEN = 'may have forgotten locks';
 
@@ -40,6 +41,16 @@ async function noticeRestart(...instances: Instance[]): Promise<void> {
 
 async function report(...instances: Instance[]): Promise<void> {
   for (const { coordinator } of instances) await coordinator.refresh();
+}
+
+async function refuseRegistrations(): Promise<void> {
+  await lab.admin.query('alter table distributed_lock_fence add constraint refusal check (false) not valid');
+  lab.onEnd(() => lab.admin.query('alter table distributed_lock_fence drop constraint refusal'));
+}
+
+/** Makes the last reports so much older. */
+async function ageReports(minutes: number): Promise<void> {
+  await lab.admin.query("update distributed_lock_instance set seen_at = seen_at - $1 * interval '1 min'", [minutes]);
 }
 
 const attempt = ({ store }: Instance, key = 'held') => store.acquire(key, 'second', TTL_MS);
@@ -106,14 +117,46 @@ describe('With a fallback, a Redis that has restarted', () => {
     await expect(other.store.list!({ prefix: 'held', limit: 10, cursor: 'r' })).rejects.toThrow(withoutAdvice);
   });
 
-  it('grants no key that minHold keeps', async () => {
+  it('grants no key that minHold keeps, and needs no failover for that', async () => {
     const redis = await startRedis();
     const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
     await holder.hold('held');
     await holder.store.release('held', 'owner', TTL_MS);
     await redis.restart();
-    await noticeRestart(holder, other);
+    await noticeRestart(other);
     await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
+    await noticeRestart(holder);
+    await report(other);
+    expect(await attempt(other)).toMatchObject({ acquired: false, released: true });
+    await other.nextToken('free');
+    expect(other.lease.record?.epoch).toBe(1);
+  });
+
+  it('confirms no batch of renewals from its snapshot', async () => {
+    const redis = await startRedis();
+    const holder = await Instance.start(lab, redis, 'a');
+    const keys = ['one', 'two'];
+    for (const key of keys) await holder.hold(key);
+    await command(redis, 'SAVE');
+    await redis.restart();
+    // Without a report, which would take the locks out of the batch.
+    await eventually(() => expect(attempt(holder, 'free')).rejects.toThrow(FORGOTTEN));
+    const outcome = new Promise((renewalAnswered, renewalFailed) => {
+      const request = { owner: 'owner', renewals: 0, hasEnded: false, renewalAnswered, renewalFailed };
+      holder.store.renewMany(
+        keys.map((key) => ({ key, ...request })),
+        TTL_MS,
+      );
+    });
+    await expect(outcome).rejects.toThrow(FORGOTTEN);
+  });
+
+  it('grants nothing to a new instance that could not compare its server with those of the others', async () => {
+    const redis = await startRedis();
+    await (await Instance.start(lab, redis, 'a')).hold('held');
+    await redis.restart();
+    await refuseRegistrations();
+    await expect(attempt(await Instance.start(lab, redis, 'b'))).rejects.toThrow('is not registered in PostgreSQL yet');
   });
 
   it('counts without a failover once the earlier locks have ended', async () => {
@@ -132,8 +175,10 @@ describe('With a fallback, a Redis that has restarted', () => {
     const redis = await startRedis();
     await (await Instance.start(lab, redis, 'a')).hold('held');
     await redis.restart();
-    await lab.admin.query("update distributed_lock_instance set seen_at = seen_at - interval '21 min'");
-    expect(await attempt(await Instance.start(lab, redis, 'b'))).toMatchObject({ acquired: true });
+    await ageReports(20);
+    await expect(attempt(await Instance.start(lab, redis, 'b'))).rejects.toThrow(FORGOTTEN);
+    await ageReports(1);
+    expect(await attempt(await Instance.start(lab, redis, 'c'))).toMatchObject({ acquired: true });
   });
 
   it('has no vote among three nodes until the locks have been renewed on the others', async () => {
@@ -245,4 +290,103 @@ it('With a fallback, a new connection to the same Redis interrupts no lock', asy
   await command(redis, 'CLIENT', 'KILL', 'TYPE', 'normal');
   await eventually(() => instance.nextToken('free'));
   expect(await instance.store.renew('held', 'owner', TTL_MS)).toBe(true);
+});
+
+describe('With a fallback, a long ttl', () => {
+  const DAY_MS = 86_400_000;
+
+  it.each(['held', 'released'])('of a crashed instance counts only if its lock was still held: %s', async (state) => {
+    const redis = await startRedis();
+    const crashed = await Instance.start(lab, redis, 'crashed');
+    await crashed.hold('held', DAY_MS);
+    if (state === 'released') await crashed.store.release('held', 'owner');
+    crashed.aheadMs.monotonic += LEASE_MS;
+    await report(crashed);
+    await redis.restart();
+    await ageReports(21);
+    const result = attempt(await Instance.start(lab, redis, 'newcomer'));
+    if (state === 'held') await expect(result).rejects.toThrow(FORGOTTEN);
+    else expect(await result).toMatchObject({ acquired: true });
+  });
+
+  it('is refused while it can not be registered, and other locks go on', async () => {
+    const instance = await Instance.start(lab, await startRedis(), 'a');
+    await refuseRegistrations();
+    await expect(instance.hold('long', DAY_MS)).rejects.toThrow(/the ttl can't be registered .*refusal/);
+    await instance.hold('usual');
+  });
+
+  it('costs no further report while it is in steady use', async () => {
+    const instance = await Instance.start(lab, await startRedis(), 'a');
+    await instance.hold('first', DAY_MS);
+    await instance.store.release('first', 'owner');
+    await report(instance, instance);
+    const refresh = jest.spyOn(instance.coordinator, 'refresh');
+    await instance.hold('second', DAY_MS);
+    expect(refresh).not.toHaveBeenCalled();
+  });
+});
+
+describe('With a fallback, an instance with another name for Redis', () => {
+  const byName = ({ port }: RedisServer) => ({ url: `redis://localhost:${port}` });
+
+  it('notices a restart, and so does its successor', async () => {
+    const redis = await startRedis();
+    const [holder, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, byName(redis), 'b')];
+    await holder.hold('held');
+    await redis.restart();
+    await noticeRestart(other);
+    await expect(attempt(other)).rejects.toThrow(FORGOTTEN);
+    const successor = await Instance.start(lab, byName(redis), 'c');
+    await other.store.close();
+    await report(successor);
+    await expect(attempt(successor)).rejects.toThrow(FORGOTTEN);
+  });
+
+  it('notices a restart before its own start, if the holder has', async () => {
+    const redis = await startRedis();
+    const holder = await Instance.start(lab, redis, 'a');
+    await holder.hold('held');
+    await redis.restart();
+    await noticeRestart(holder);
+    await expect(attempt(await Instance.start(lab, byName(redis), 'b'))).rejects.toThrow(FORGOTTEN);
+  });
+
+  it('that misses a restart ends the forgotten locks of the holder, and no others', async () => {
+    const redis = await startRedis();
+    const holder = await Instance.start(lab, redis, 'a');
+    await holder.hold('saved');
+    await command(redis, 'SAVE');
+    await holder.hold('held');
+    const lost: string[] = [];
+    for (const key of ['saved', 'held']) holder.store.onLoss(key, 'owner', () => lost.push(key));
+    await redis.restart();
+    await (await Instance.start(lab, byName(redis), 'b')).nextToken('held');
+    await noticeRestart(holder);
+    expect(lost).toEqual(['held']);
+    expect(await holder.store.renew('saved', 'owner', TTL_MS)).toBe(true);
+  });
+});
+
+it('With a fallback, other databases and prefixes of one Redis are no restart', async () => {
+  const { url } = await startRedis();
+  for (const [index, address] of [{ url }, { url: `${url}/1` }, { url, keyPrefix: 'app:' }].entries()) {
+    expect(await attempt(await Instance.start(lab, address, `app ${index}`))).toMatchObject({ acquired: true });
+  }
+});
+
+it('With a fallback, locks return to Redis during a minHold, and Redis gets that key', async () => {
+  const redis = await startRedis();
+  const [keeper, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+  await changeTo('POSTGRES', keeper, other);
+  for (const key of ['held', 'unasked']) {
+    await keeper.hold(key);
+    await keeper.store.release(key, 'owner', TTL_MS);
+  }
+  await changeTo('REDIS', keeper, other);
+  expect(await attempt(other)).toMatchObject({ acquired: false });
+  expect(await other.store.checkHealth()).toMatchObject({ status: 'up' });
+  const alone = await connectRedis({ nodes: [redis.url], ttlMs: TTL_MS, log: () => undefined });
+  lab.onEnd(() => alone.close());
+  await eventually(async () => expect(await alone.inspect('unasked')).toMatchObject({ locked: true, released: true }));
 });

@@ -1,6 +1,6 @@
 /**
  * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does that the tests detect.
- * `--scenario <part of its name>` selects scenarios. `--trace` prints everything that happens in the run with the seed.
+ * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  */
 import { parseArgs } from 'node:util';
@@ -16,11 +16,14 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     scenario: { type: 'string', default: '' },
     trace: { type: 'boolean', default: false },
+    'without-mutations': { type: 'boolean', default: false },
     mutations: { type: 'boolean', default: false },
   },
 });
 const seed = Number(values.seed);
-const selected = ENTRIES.filter(({ scenario }) => scenario.includes(values.scenario));
+const selected = ENTRIES.filter(
+  ({ scenario, isMutation }) => scenario.includes(values.scenario) && !(isMutation && values['without-mutations']),
+);
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
   console.log(scenario);

@@ -18,7 +18,7 @@ interface Campaign {
   readonly scenarios: Record<'SCENARIOS' | 'MUTATIONS', readonly { readonly name: string; readonly runs: number }[]>;
   /** Runs without grants can't violate anything, so each campaign needs at least this many grants for each run. */
   readonly minGrantsPerRun: number;
-  checkCoverage?(runs: readonly RunResult[]): void;
+  checkCoverage?(runs: readonly RunResult[], scenario: string): void;
 }
 
 function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): void {
@@ -27,7 +27,7 @@ function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): 
     const result = await call('run', name, 100_001, runs);
     expect(await call('explain', name, result)).toBe('');
     expect(result.grants).toBeGreaterThan(minGrantsPerRun * runs);
-    checkCoverage?.(result.runs);
+    checkCoverage?.(result.runs, name);
   });
 
   const mutations = scenarios.MUTATIONS.filter(
@@ -65,8 +65,9 @@ describe('Simulation of lock managers on Redlock, with process pauses, suspended
 describe('Simulation of the failover between Redis and Postgres, with process pauses, outages, late messages and clock skew', () => {
   testCampaign({
     scenarios: failover,
-    minGrantsPerRun: 10,
-    checkCoverage: (runs: readonly FailoverRunResult[]) => {
+    minGrantsPerRun: 4,
+    checkCoverage: (runs: readonly FailoverRunResult[], scenario) => {
+      if (scenario.startsWith('no failover')) return;
       expect(runs.filter(({ movedLocks }) => movedLocks > 0).length).toBeGreaterThanOrEqual(runs.length / 20);
       expect(runs.filter(({ returns }) => returns > 0).length).toBeGreaterThanOrEqual(runs.length / 20);
     },

@@ -15,7 +15,7 @@ import { toNodeFailure } from '../node/node-errors.js';
 /** The independent nodes of one store. */
 export class NodeGroup {
   readonly quorum: number;
-  #findDoubt: ((node: LockNode) => string | undefined) | undefined;
+  #findDoubt: ((node: LockNode, isRenewal: boolean) => string | undefined) | undefined;
 
   constructor(
     readonly nodes: readonly LockNode[],
@@ -25,13 +25,13 @@ export class NodeGroup {
     this.quorum = Math.floor(nodes.length / 2) + 1;
   }
 
-  screenReplies(findDoubt: (node: LockNode) => string | undefined): void {
+  screenReplies(findDoubt: (node: LockNode, isRenewal: boolean) => string | undefined): void {
     this.#findDoubt = findDoubt;
   }
 
   /** Returns why the replies of this node don't count at present, if they don't. */
-  doubtAbout(node: LockNode): string | undefined {
-    return this.#findDoubt?.(node);
+  doubtAbout(node: LockNode, verb?: NodeVerb): string | undefined {
+    return this.#findDoubt?.(node, verb === 'renew');
   }
 
   /** Returns how long a node may take to reply, in ms: at most a third of the ttl, if the request sets one. */
@@ -92,7 +92,7 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
   }
 
   onReply(node: LockNode, reply: NodeReply): void {
-    const doubt = this.group.doubtAbout(node);
+    const doubt = this.group.doubtAbout(node, this.request.verb);
     if (doubt !== undefined && needsTrust(this.request, reply)) return this.onFailure(node, doubt);
     // The first `push` to an empty array would reserve room for 17 votes.
     if (reply.status === 'yes' && this.yes.length === 0) this.yes = [{ node, reply }];

@@ -62,7 +62,7 @@ export class BatchRenewal implements BatchRenewalHandler {
   }
 
   onRenewed(node: LockNode, refused: readonly number[]): void {
-    const doubt = this.group.doubtAbout(node);
+    const doubt = this.group.doubtAbout(node, 'renew');
     if (doubt !== undefined) return this.onFailure(node, doubt);
     const { quorum } = this.group;
     const isDecided = this.#replies >= quorum;

@@ -113,7 +113,13 @@ describe('FailoverCoordinator and its FailoverLease', () => {
   it('confirms a DRAINING once all locks are reserved, and tries that again soon', async () => {
     const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     const reserveLocks = jest.fn(async () => false);
-    coordinator.attach({ reserve: reserveLocks, copyFutureTokens: async () => [], oldestGeneration: () => 0 });
+    coordinator.attach({
+      reserve: reserveLocks,
+      copyFutureTokens: async () => [],
+      longestTtlMs: () => 0,
+      verify: async () => undefined,
+      oldestGeneration: () => 0,
+    });
     postgres.changeTo('DRAINING');
     await coordinator.refresh();
     expect(postgres.confirmations).toEqual([]);
@@ -130,7 +136,9 @@ describe('FailoverCoordinator and its FailoverLease', () => {
     postgres.row = { ...postgres.row, silent: [{ instance: 'crashed-pod', seenAt: '1' }] };
     await coordinator.refresh();
     await coordinator.refresh();
-    expect(log.filter((line) => line.includes('waits for'))).toEqual([expect.stringMatching(/crashed-pod.* 36 s/)]);
+    expect(log.filter((line) => line.includes('waits for'))).toEqual([
+      expect.stringMatching(/crashed-pod.* until about 2030-01-01 00:00:37 UTC/),
+    ]);
   });
 
   it('confirms a DRAINING at each read, because another instance may have signed off', async () => {
@@ -147,7 +155,13 @@ describe('FailoverCoordinator and its FailoverLease', () => {
   it('still reads the state while it can not confirm a DRAINING, and logs the reason once', async () => {
     const { coordinator, postgres, runtime, log } = await FailoverSetup.start();
     const reserve = async (): Promise<boolean> => Promise.reject(new Error('out of shared memory'));
-    coordinator.attach({ reserve, copyFutureTokens: async () => [], oldestGeneration: () => 0 });
+    coordinator.attach({
+      reserve,
+      copyFutureTokens: async () => [],
+      longestTtlMs: () => 0,
+      verify: async () => undefined,
+      oldestGeneration: () => 0,
+    });
     postgres.changeTo('DRAINING');
     expect((await coordinator.refresh()).state).toBe('DRAINING');
     await runtime.advance(LEASE_MS);

@@ -22,6 +22,22 @@ describe('SilentInstances', () => {
     expect(update({ instance: 'a', seenAt: '1' }, { instance: 'b', seenAt: '1' })).toEqual(['a']);
   });
 
+  it('waits for the grace period of each instance, and expects the end that earlier observers bring about', () => {
+    const short = { instance: 'short', seenAt: '1', gracePeriodMs: 1000 };
+    const long = { instance: 'long', seenAt: '1', gracePeriodMs: 100_000, silentForMs: 40_000 };
+    update(short, long);
+    const untilMs = runtime.clock.wall() + withClockDrift(100_000) - 40_000;
+    expect(instances.wait).toEqual({ instances: ['long', 'short'], untilMs });
+    runtime.pause(withClockDrift(1000));
+    expect(update(short, long)).toEqual(['short']);
+    expect(instances.wait?.instances).toEqual(['long']);
+  });
+
+  it('expects the whole wait if no other process has ended it', () => {
+    expect(update({ instance: 'old', seenAt: '1', silentForMs: 10 * LIMIT_MS })).toEqual([]);
+    expect(instances.wait?.untilMs).toBe(runtime.clock.wall() + LIMIT_MS);
+  });
+
   it('begins again after another report', () => {
     update({ instance: 'c', seenAt: '1' });
     runtime.pause(LIMIT_MS);

@@ -8,6 +8,7 @@ const SELECTED = [
   'two instances are disconnected from Redis, the third from Postgres',
   'Redis is killed, and a holder is paused during the failover',
   'a lock is held while Redis fails and returns',
+  'a lock is held while Redis restarts at once',
 ];
 
 describe('Three instances on three Redis nodes, with Postgres as the fallback', () => {

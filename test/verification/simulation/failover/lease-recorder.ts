@@ -2,15 +2,17 @@ import { Deadline, now, validityMs } from '../../../../lib/common/deadline.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import type { Lease } from '../../invariants/invariant-checker.js';
 import type { SimulatedProcess } from '../simulated-process.js';
+import type { Timeline } from '../timeline.js';
 
 /** The time in which one owner relies on one key. It is calculated like the lease of the lock, but independently of it. */
-class RecordedLease implements Lease {
+export class RecordedLease implements Lease {
   hasEnded = false;
   readonly keys: readonly string[];
 
   constructor(
     key: string,
     readonly owner: string,
+    readonly ttlMs: number,
     public deadline: Deadline,
     private readonly process: SimulatedProcess,
   ) {
@@ -30,6 +32,8 @@ class RecordedLease implements Lease {
 /** Passes calls of the lock manager to the store, and records the lease of each lock. */
 export class LeaseRecorder implements LockStore {
   readonly #leases = new Map<string, RecordedLease>();
+  /** The ttl of each attempt, and until when the attempt or its lock can last. */
+  readonly #uses = new Map<string, { readonly ttlMs: number; readonly until: number }>();
   #isClosed = false;
   readonly raiseFence: NonNullable<LockStore['raiseFence']>;
   readonly markDone?: NonNullable<LockStore['markDone']>;
@@ -39,6 +43,7 @@ export class LeaseRecorder implements LockStore {
     private readonly store: Required<Pick<LockStore, 'raiseFence' | 'onLoss' | 'close'>> & LockStore,
     private readonly process: SimulatedProcess,
     private readonly postgres: { readonly failures: number },
+    private readonly timeline: Timeline,
     private readonly onLease: (lease: Lease) => void,
   ) {
     this.raiseFence = (key, owner, token) => store.raiseFence(key, owner, token);
@@ -46,11 +51,18 @@ export class LeaseRecorder implements LockStore {
     if (store.isDone) this.isDone = (key, work) => store.isDone!(key, work);
   }
 
+  /** Returns the longest ttl of the attempts and locks that had not ended at this time. */
+  findLongestTtlMs(since: number): number {
+    return Math.max(0, ...[...this.#uses.values()].filter(({ until }) => until >= since).map(({ ttlMs }) => ttlMs));
+  }
+
   async acquire(key: string, owner: string, ttlMs: number) {
     const deadline = this.#newDeadline(ttlMs);
-    const result = await this.store.acquire(key, owner, ttlMs);
+    this.#recordUse(owner + key, ttlMs, Number.POSITIVE_INFINITY);
+    const result = await this.store.acquire(key, owner, ttlMs).finally(() => this.#recordUse(owner + key, ttlMs, 0));
     if (result.acquired) {
-      const lease = new RecordedLease(key, owner, deadline, this.process);
+      this.#recordUse(owner + key, ttlMs, ttlMs);
+      const lease = new RecordedLease(key, owner, ttlMs, deadline, this.process);
       this.#leases.set(owner + key, lease);
       this.onLease(lease);
       // Nobody relies on this key while its caller waits for another one. The manager replaces this listener afterwards.
@@ -62,6 +74,7 @@ export class LeaseRecorder implements LockStore {
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     const lease = this.#leases.get(owner + key);
     const deadline = this.#newDeadline(ttlMs);
+    this.#recordUse(owner + key, ttlMs, ttlMs);
     const isRenewed = await this.store.renew(key, owner, ttlMs);
     // A lease that ended before the reply stays ended.
     if (lease?.isValid) {
@@ -75,6 +88,7 @@ export class LeaseRecorder implements LockStore {
     const lease = this.#leases.get(owner + key);
     const kept = keepForMs && lease && lease.deadline.remaining > 0 && this.#createKeptLease(key, owner, keepForMs);
     if (lease) lease.hasEnded = true;
+    this.#recordUse(owner + key, this.#uses.get(owner + key)?.ttlMs ?? 0, 0);
     const isReleased = await this.store.release(key, owner, keepForMs);
     if (isReleased && kept) this.onLease(kept);
     return isReleased;
@@ -117,6 +131,12 @@ export class LeaseRecorder implements LockStore {
   /** A lock on several keys is lost when one of them is lost. */
   #endLeases(owner: string): void {
     for (const lease of this.#leases.values()) if (lease.owner === owner) lease.hasEnded = true;
+  }
+
+  #recordUse(name: string, ttlMs: number, forMs: number): void {
+    this.#uses.delete(name);
+    // Of the uses that have ended, only the last one of each ttl matters.
+    this.#uses.set(forMs === 0 ? String(ttlMs) : name, { ttlMs, until: this.timeline.nowMs + forMs });
   }
 
   #newDeadline(ttlMs: number): Deadline {

@@ -32,6 +32,11 @@ export interface RegisteredInstance {
   readonly drainedBy?: Session | undefined;
 }
 
+interface Registration<T> {
+  readonly value: T;
+  readonly version: number;
+}
+
 /** 60 s, in the unit of tokens (µs). */
 const TOKEN_RANGE = 60_000_000;
 /** Tokens that are further ahead of the clock are carried key by key. */
@@ -52,14 +57,15 @@ export class SimulatedPostgres {
   protected tokenLead = 0;
   protected tokenCeiling = 0;
   readonly #instances = new Map<string, RegisteredInstance>();
-  readonly #servers = new Map<string, readonly RedisIdentity[]>();
+  readonly #servers = new Map<string, Registration<readonly RedisIdentity[]>>();
+  readonly #gracePeriods = new Map<string, Registration<number>>();
   readonly #locks = new Map<string, Lock>();
   readonly #fences = new Map<string, Fence>();
   readonly #done = new Set<string>();
 
   constructor(
     private readonly clock: () => number,
-    private readonly sessionTimeoutMs: number,
+    readonly sessionTimeoutMs: number,
   ) {}
 
   get nowMs(): number {
@@ -123,7 +129,7 @@ export class SimulatedPostgres {
   #takeOver(session: Session, epoch: number, key: string, token: number, postgresOnly: boolean): boolean | undefined {
     if (this.#record.state !== 'DRAINING' || this.#record.epoch !== epoch) return undefined;
     const lock = this.#lock(key);
-    if (lock && lock.session !== session) return false;
+    if ((lock && lock.session !== session) || this.inspect(key).released) return false;
     this.#locks.set(key, { session, postgresOnly });
     this.#writeFence(key, token);
     if (!lock) this.movedLocks++;
@@ -208,7 +214,12 @@ export class SimulatedPostgres {
     this.#instances.set(instance, { redis, seenAt, countsUntil: seenAt + countsForMs, drainedEpoch, drainedBy });
     const silent = [...this.#instances]
       .filter(([, { countsUntil }]) => countsUntil <= this.nowMs)
-      .map(([name, silentOne]) => ({ instance: name, seenAt: String(silentOne.seenAt) }));
+      .map(([name, silentOne]) => ({
+        instance: name,
+        seenAt: String(silentOne.seenAt),
+        silentForMs: this.nowMs - silentOne.countsUntil,
+        ...(this.#gracePeriods.has(name) ? { gracePeriodMs: this.#gracePeriodOf(name) } : {}),
+      }));
     return { ...this.#readRecord(), silent };
   }
 
@@ -221,11 +232,32 @@ export class SimulatedPostgres {
     return this.changeState(epoch, 'POSTGRES', reason);
   }
 
-  registerServers(instance: string, servers: readonly RedisIdentity[]): RedisIdentity[] {
-    this.#servers.set(instance, servers);
-    const since = this.nowMs - withClockDrift(this.#record.leaseMs + this.#record.ttlMs);
-    const others = [...this.#instances].filter(([name, { seenAt }]) => name !== instance && seenAt > since);
-    return others.flatMap(([name]) => this.#servers.get(name) ?? []);
+  registerServers(instance: string, servers: readonly RedisIdentity[], version: number): RedisIdentity[] {
+    register(this.#servers, instance, { value: servers, version });
+    return [...this.#instances]
+      .filter(
+        ([name, { seenAt }]) => name !== instance && this.nowMs - seenAt < withClockDrift(this.#gracePeriodOf(name)),
+      )
+      .flatMap(([name]) => this.#servers.get(name)?.value ?? []);
+  }
+
+  registerGracePeriod(instance: string, gracePeriodMs: number, version: number): void {
+    register(this.#gracePeriods, instance, { value: gracePeriodMs, version });
+  }
+
+  hasUnguardedInstances(): boolean {
+    return [...this.#instances].some(
+      ([name, { countsUntil }]) =>
+        countsUntil > this.nowMs && !this.#servers.has(name) && !this.#gracePeriods.has(name),
+    );
+  }
+
+  #gracePeriodOf(instance: string): number {
+    return this.#gracePeriods.get(instance)?.value ?? this.#record.leaseMs + this.#record.ttlMs;
+  }
+
+  isRegistered(instance: string): boolean {
+    return this.#instances.has(instance);
   }
 
   signOff(instance: string): void {
@@ -241,7 +273,11 @@ export class SimulatedPostgres {
     const record = this.#record;
     const returnsToRedis = record.state === 'BOTH' && to === 'REDIS';
     const hasKeptKeys = [...this.#fences.values()].some(({ keptUntil }) => keptUntil > this.nowMs);
-    if (record.epoch !== epoch || (to === 'REDIS' && (this.hasPostgresOnlyLocks || hasKeptKeys))) {
+    const hasEarlierRelease = [...this.#instances.keys()].some((name) => !this.#gracePeriods.has(name));
+    if (
+      record.epoch !== epoch ||
+      (to === 'REDIS' && (this.hasPostgresOnlyLocks || (hasKeptKeys && hasEarlierRelease)))
+    ) {
       return this.#readRecord();
     }
     if (returnsToRedis) {
@@ -296,4 +332,12 @@ export class SimulatedPostgres {
       instances: { all: reports.length, down: count('down'), up: count('up') },
     };
   }
+}
+
+function register<T>(
+  registrations: Map<string, Registration<T>>,
+  instance: string,
+  registration: Registration<T>,
+): void {
+  if (registration.version > (registrations.get(instance)?.version ?? 0)) registrations.set(instance, registration);
 }

@@ -6,9 +6,10 @@ import type {
   InstanceReport,
   RedisIdentity,
 } from '../../../../lib/stores/fallback-store.js';
-import type { AcquireResult, FailoverState, LockState } from '../../../../lib/stores/lock-store.js';
+import type { AcquireResult, FailoverState, LockState, StoreHealth } from '../../../../lib/stores/lock-store.js';
 import type { NetworkLink } from '../network-link.js';
 import type { SimulatedProcess } from '../simulated-process.js';
+import type { Timeline } from '../timeline.js';
 import type { Session, SimulatedPostgres } from './postgres-server.js';
 
 interface HeldLock {
@@ -36,17 +37,23 @@ export class SimulatedPostgresStore implements FallbackStore {
   };
   /** Rises when a query can't be sent, or the session is lost. */
   failures = 0;
+  /** When each successful report was sent. */
+  readonly reportTimes: number[] = [];
+  /** Resolves with the first session, or when the first connection has failed. */
+  readonly connected: Promise<void>;
   readonly #locks = new Map<string, HeldLock>();
   readonly #queries: Query[] = [];
   #session: Session | undefined;
   #isBusy = false;
+  #registrations = 0;
 
   constructor(
     private readonly server: SimulatedPostgres,
     private readonly link: NetworkLink,
     private readonly process: SimulatedProcess,
+    private readonly timeline: Pick<Timeline, 'nowMs'>,
   ) {
-    this.#connect();
+    this.connected = new Promise((resolve) => this.#connect(resolve));
     this.#sendHeartbeat();
   }
 
@@ -142,8 +149,15 @@ export class SimulatedPostgresStore implements FallbackStore {
     return this.#query(() => this.server.rememberDone(key, work));
   }
 
-  sendReport(report: InstanceReport): Promise<FailoverRecord> {
-    return this.#query(() => this.server.sendReport(report));
+  async sendReport(report: InstanceReport): Promise<FailoverRecord> {
+    const sentAt = this.timeline.nowMs;
+    const record = await this.#query(() => this.server.sendReport(report));
+    this.reportTimes.push(sentAt);
+    return record;
+  }
+
+  async checkHealth(): Promise<StoreHealth> {
+    return { status: this.#session ? 'up' : 'down', nodes: [] };
   }
 
   changeState(
@@ -160,7 +174,17 @@ export class SimulatedPostgresStore implements FallbackStore {
   }
 
   registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
-    return this.#query(() => this.server.registerServers(instance, servers));
+    const version = ++this.#registrations;
+    return this.#query(() => this.server.registerServers(instance, servers, version));
+  }
+
+  registerGracePeriod(instance: string, gracePeriodMs: number): Promise<void> {
+    const version = ++this.#registrations;
+    return this.#query(() => this.server.registerGracePeriod(instance, gracePeriodMs, version));
+  }
+
+  hasUnguardedInstances(): Promise<boolean> {
+    return this.#query(() => this.server.hasUnguardedInstances());
   }
 
   signOff(instance: string): Promise<void> {
@@ -204,7 +228,8 @@ export class SimulatedPostgresStore implements FallbackStore {
   }
 
   #query<T>(run: (session: Session) => T): Promise<T> {
-    if (!this.#session || this.link.isDisconnected) {
+    if (this.link.isDisconnected) this.#loseSession('connection closed');
+    if (!this.#session) {
       this.failures++;
       return Promise.reject(new Error('not connected'));
     }
@@ -261,7 +286,7 @@ export class SimulatedPostgresStore implements FallbackStore {
     this.#connect();
   }
 
-  #connect(): void {
+  #connect(onEnd?: () => void): void {
     this.process.timers.start(() => {
       if (this.#session) return;
       let isConnected = false;
@@ -271,9 +296,13 @@ export class SimulatedPostgresStore implements FallbackStore {
           if (this.#session) return;
           isConnected = true;
           this.#session = session;
+          onEnd?.();
         },
       );
-      this.process.timers.start(() => isConnected || this.#connect(), QUERY_TIMEOUT_MS);
+      this.process.timers.start(() => {
+        onEnd?.();
+        if (!isConnected) this.#connect();
+      }, QUERY_TIMEOUT_MS);
     }, RECONNECT_DELAY_MS);
   }
 

@@ -5,6 +5,12 @@ import type { NetworkLink, Server } from '../network-link.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { ModelNode } from '../tokens/model-node.js';
 
+/** How an instance addresses the Redis nodes. */
+export interface RedisAccess {
+  readonly domain: string;
+  readonly database: number;
+}
+
 /** A Redis server that can restart with all, old or no data. */
 export class SimulatedRedis implements Server {
   frozen = false;
@@ -20,8 +26,9 @@ export class SimulatedRedis implements Server {
     this.#restoreSnapshot = node.snapshot();
   }
 
-  get identity(): RedisIdentity {
-    return { node: this.name, runId: String(this.restarts), dataId: `${this.name}/${this.#dataLosses}` };
+  identify({ domain, database }: RedisAccess): RedisIdentity {
+    const dataId = `${this.name}/${database}/${this.#dataLosses}`;
+    return { node: `${this.name}.${domain}`, runId: String(this.restarts), dataId, keyspace: `${database}/` };
   }
 
   saveSnapshot(): void {
@@ -46,8 +53,9 @@ class SimulatedIdentity implements IdentitySource {
   constructor(
     private readonly server: SimulatedRedis,
     private readonly link: NetworkLink,
+    private readonly access: RedisAccess,
   ) {
-    this.present = server.identity;
+    this.present = server.identify(access);
   }
 
   async watch(onChange: () => void): Promise<void> {
@@ -56,7 +64,7 @@ class SimulatedIdentity implements IdentitySource {
 
   async read(): Promise<void> {
     this.link.send(
-      () => this.server.identity,
+      () => this.server.identify(this.access),
       (identity) => this.answeredBy(identity),
     );
   }
@@ -68,8 +76,13 @@ class SimulatedIdentity implements IdentitySource {
   }
 }
 
-export function connectToRedis(server: SimulatedRedis, link: NetworkLink, process: SimulatedProcess): LockNode {
-  const identity = new SimulatedIdentity(server, link);
+export function connectToRedis(
+  server: SimulatedRedis,
+  link: NetworkLink,
+  process: SimulatedProcess,
+  access: RedisAccess,
+): LockNode {
+  const identity = new SimulatedIdentity(server, link, access);
   const node = promisedNode(server.name, (request, timeoutMs, onLateReply) => {
     if (link.isDisconnected) return Promise.reject(new Error('not connected'));
     return new Promise((resolve, reject) => {
@@ -79,7 +92,7 @@ export function connectToRedis(server: SimulatedRedis, link: NetworkLink, proces
         reject(new Error('no answer in time'));
       }, timeoutMs);
       link.send(
-        () => ({ reply: server.node.serve(request), sender: server.identity }),
+        () => ({ reply: server.node.serve(request), sender: server.identify(access) }),
         ({ reply, sender }) => {
           cancel();
           // The replies of one server all arrive before those of its successor.

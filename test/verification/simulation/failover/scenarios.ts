@@ -2,6 +2,17 @@ import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js
 import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import { SimulatedPostgres, type RegisteredInstance } from './postgres-server.js';
 import { defaultSettings, hastySettings } from './settings.js';
+import type { VersionName } from './versions.js';
+
+export type Fault =
+  'all nodes' | 'one node' | 'pause' | 'network' | 'postgres' | 'clock' | 'death' | 'deploy' | 'reboot';
+
+const NODE_FAULTS: readonly Fault[] = ['all nodes', 'all nodes', 'one node'];
+const PASSING_FAULTS: readonly Fault[] = [...NODE_FAULTS, 'pause', 'network', 'network', 'postgres', 'clock'];
+const COMMON_FAULTS: readonly Fault[] = [...PASSING_FAULTS, 'death', 'deploy'];
+/** A reboot ends all locks, and the other faults need some. So it is rare. */
+const ALL_FAULTS: readonly Fault[] = [...COMMON_FAULTS, ...COMMON_FAULTS, ...COMMON_FAULTS, 'reboot'];
+const ROUTINE_FAULTS: readonly Fault[] = [...NODE_FAULTS, 'deploy', 'deploy', 'deploy'];
 
 export interface Scenario {
   readonly name: string;
@@ -9,11 +20,22 @@ export interface Scenario {
   readonly chooseSettings: typeof defaultSettings;
   /** The only state in which Redis restarts with old or no data. Default: any state, in half of the runs. */
   readonly losesDataIn?: 'REDIS' | 'DRAINING' | 'POSTGRES';
-  /** The only faults are deploys and outages of Redis, and the work is short and often has a `minHold`. */
+  /** If these are only deploys, no call may be unavailable. */
+  readonly faults: readonly Fault[];
+  /** Each new instance runs one of them. With several, the calm phase begins with a deploy of the first. */
+  readonly versions: readonly VersionName[];
+  /**
+   * What differs between the instances. With 'each name', no new instance can know the Redis that others rely on. A key
+   * may then have two holders until the next renewal.
+   */
+  readonly differences?: 'two names' | 'each name' | 'two databases';
+  /** The network delays nothing, and the work is short and often has a `minHold`. */
   readonly isRoutine?: boolean;
   readonly noticesRestarts: boolean;
-  readonly FailoverLeaseClass: typeof FailoverLease;
+  readonly FailoverLeaseClass?: typeof FailoverLease;
   readonly Postgres: typeof SimulatedPostgres;
+  /** For a mutation with several faults: only violations that begin with this text count. */
+  readonly detectedAs?: string;
   /** The number of runs in `THOROUGH=1 npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
   readonly runs: number;
 }
@@ -22,11 +44,17 @@ const correct = {
   nodes: 1,
   chooseSettings: hastySettings,
   noticesRestarts: true,
-  FailoverLeaseClass: FailoverLease,
+  faults: ALL_FAULTS,
+  versions: ['today'],
   Postgres: SimulatedPostgres,
-};
+} as const;
 const withDefaults = { ...correct, chooseSettings: defaultSettings };
-const routine = { ...withDefaults, isRoutine: true };
+const routine = { ...withDefaults, isRoutine: true, faults: ROUTINE_FAULTS };
+const reboots = { ...routine, faults: ['deploy', 'deploy', 'deploy', 'death', 'all nodes', 'reboot'] } as const;
+const twoNames = { ...withDefaults, faults: PASSING_FAULTS, differences: 'two names' } as const;
+const newNames = { ...withDefaults, faults: ROUTINE_FAULTS, differences: 'each name' } as const;
+const twoDatabases = { ...routine, faults: ['deploy'], differences: 'two databases' } as const;
+const released = { versions: ['cde5270'] } as const;
 
 /** The correct protocol. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
@@ -36,6 +64,13 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'failover with defaults from three Redis nodes', runs: 12, ...withDefaults, nodes: 3 },
   { name: 'failover during deploys from one Redis', runs: 24, ...routine },
   { name: 'failover during deploys from three Redis nodes', runs: 12, ...routine, nodes: 3 },
+  { name: 'failover with reboots', runs: 24, ...reboots },
+  { name: 'failover with two names for one Redis', runs: 24, ...twoNames },
+  { name: 'failover with two names for three Redis nodes', runs: 12, ...twoNames, nodes: 3 },
+  { name: 'failover with restarts that new instances miss', runs: 24, ...newNames },
+  { name: 'failover beside 0.5.0', runs: 24, ...withDefaults, versions: ['today', 'cde5270'] },
+  { name: 'failover during deploys beside 0.5.0', runs: 24, ...routine, versions: ['today', 'cde5270'] },
+  { name: 'no failover without a fault, on two databases', runs: 6, ...twoDatabases },
 ];
 
 /** Reports that there are no leases and locks on Redis to wait for. */
@@ -120,6 +155,13 @@ class WithoutServersOfOthers extends SimulatedPostgres {
   }
 }
 
+/** Keeps the first grace period of each instance, which covers only its usual ttl. */
+class WithoutLongerGracePeriods extends SimulatedPostgres {
+  override registerGracePeriod(instance: string, gracePeriodMs: number): void {
+    super.registerGracePeriod(instance, gracePeriodMs, 1);
+  }
+}
+
 class WithoutKeptKeys extends SimulatedPostgres {
   override listKeptKeys(): string[] {
     return [];
@@ -151,7 +193,25 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without token lead', runs: 500, ...correct, Postgres: WithoutTokenLead },
   { name: 'failover with completed work only on Redis', runs: 100, ...correct, Postgres: WithoutCompletedWork },
   { name: 'failover without the servers of others', runs: 100, ...withDefaults, Postgres: WithoutServersOfOthers },
+  { name: 'failover without longer grace periods', runs: 500, ...correct, Postgres: WithoutLongerGracePeriods },
   { name: 'failover without the minHold of stopped instances', runs: 100, ...routine, Postgres: WithoutKeptKeys },
+  { name: 'failover of 0.5.0 with reboots', runs: 100, ...reboots, ...released, detectedAs: 'a free key is refused' },
+  { name: 'failover of 0.5.0 with two names', runs: 100, ...twoNames, ...released, detectedAs: 'two holders' },
+  { name: 'failover of 0.5.0 with missed restarts', runs: 100, ...newNames, ...released, detectedAs: 'two holders' },
+  {
+    name: 'failover of 0.5.0 with steady use of minHold',
+    runs: 100,
+    ...routine,
+    ...released,
+    detectedAs: 'locks have not returned',
+  },
+  {
+    name: 'failover of 0.5.0 on two databases',
+    runs: 100,
+    ...twoDatabases,
+    ...released,
+    detectedAs: 'a call is unavailable',
+  },
   ...(['REDIS', 'DRAINING', 'POSTGRES'] as const).map((losesDataIn) => ({
     name: `failover that misses a restart in ${losesDataIn}`,
     runs: 100,
