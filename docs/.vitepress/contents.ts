@@ -10,7 +10,7 @@ export async function readContents(): Promise<Contents> {
   const [, ...chapters] = (await readFile(new URL('../README.md', import.meta.url), 'utf8')).split(/^## /m);
   return chapters.map((chapter) => ({
     title: chapter.slice(0, chapter.indexOf('\n')),
-    pages: [...chapter.matchAll(/^- \[(.+?)\]\(([\w-]+)\.md\)/gm)].map(([, text = '', page = '']) => ({
+    pages: [...chapter.matchAll(/^- \[(.+?)\]\(([\w/-]+)\.md\)/gm)].map(([, text = '', page = '']) => ({
       text,
       link: `/${page}`,
     })),

@@ -1,17 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { root } from './root.js';
 import { anchors, relativeLinks } from './markdown.js';
+import { pages } from './pages.js';
 
-const docs = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
 const documents = [
   'README.md',
   'CHANGELOG.md',
   'CONTRIBUTING.md',
   'SECURITY.md',
   'sample/README.md',
-  ...docs.map((name) => `docs/${name}`),
+  ...pages.map((name) => `docs/${name}`),
 ];
 /** The first steps of the README use a project that `nest new` generates, which has these scripts. */
 const SCRIPTS_OF_NEST_PROJECTS = ['start:prod'];
@@ -46,11 +46,11 @@ describe('The README', () => {
 
   it('links only to files that are in the package', () => {
     expect(relativeLinks(text)).not.toEqual([]);
-    expect(relativeLinks(text).filter((link) => !/^docs\/[\w-]+\.md(#|$)/.test(link))).toEqual([]);
+    expect(relativeLinks(text).filter((link) => !/^docs\/(design\/|reports\/)?[\w-]+\.md(#|$)/.test(link))).toEqual([]);
   });
 });
 
 it('The table of contents links to every page', () => {
   const linked = ['README.md', ...relativeLinks(read('docs/README.md'))];
-  expect(docs.filter((page) => !linked.includes(page))).toEqual([]);
+  expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
 });

@@ -1,12 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { readdirSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { typeErrors } from './compiler.js';
+import { pages } from './pages.js';
 import { root } from './root.js';
 import { Snippets } from './snippets.js';
 
-const pages = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
 const all = ['README.md', 'CONTRIBUTING.md', 'sample/README.md', ...pages.map((name) => `docs/${name}`)].map(
   (page) => new Snippets(page),
 );
