@@ -5,7 +5,14 @@ import { Reachability } from '../../support/reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { reconnectAfterFailover } from './connection.js';
 import { HangDetector } from './hang-detector.js';
-import { CLIENT_CLOSED, IN_MONITOR_MODE, reasonOf, toNodeFailure, withTlsHint } from './node-errors.js';
+import {
+  CLIENT_CLOSED,
+  IN_MONITOR_MODE,
+  isRefusedDatabase,
+  reasonOf,
+  toNodeFailure,
+  withTlsHint,
+} from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
 
@@ -25,6 +32,8 @@ export class ConnectionState {
   #lastError: string | undefined;
   /** Why the node grants no locks although it answers. */
   #obstacle: string | undefined;
+  /** Why the server has refused the database of the connection that is starting. */
+  #databaseRefusal: string | undefined;
   #isStarting = false;
   #wasReady = false;
   /** 1 during the first attempt to replace a connection that worked. */
@@ -167,6 +176,7 @@ export class ConnectionState {
 
   readonly #onReady = (): void => {
     if (this.#downReason !== undefined) this.log(`Redis node ${this.reachability.node} is connected again`);
+    if (this.#databaseRefusal !== undefined) this.#logRefusedDatabase(this.#databaseRefusal);
     this.#downReason = undefined;
     this.#loggedReasons.clear();
     this.#lastError = undefined;
@@ -176,7 +186,21 @@ export class ConnectionState {
     this.onReady(() => this.#notifyReconnectListeners());
   };
 
+  #logRefusedDatabase(reason: string): void {
+    const { db } = (this.client.options ?? {}) as { db?: number };
+    this.log(
+      `Redis node ${this.reachability.node} refuses database ${db}, so its locks are in database 0: ${reason}. ` +
+        'To keep them there, remove the database from the URL or the options. ' +
+        'To use another database, stop all instances first, or a key can have two holders. ' +
+        'Completed `once` names and the history of jobs stay in database 0.',
+    );
+  }
+
   readonly #onError = (error: unknown): void => {
+    if (isRefusedDatabase(error)) {
+      this.#databaseRefusal = reasonOf(error);
+      return;
+    }
     const { tls } = (this.client.options ?? {}) as { tls?: unknown };
     const mayLackTls = !this.#wasReady && !tls && !this.client.isCluster;
     this.#lastError = mayLackTls ? withTlsHint(reasonOf(error)) : reasonOf(error);
@@ -187,6 +211,7 @@ export class ConnectionState {
 
   readonly #onClose = (): void => {
     this.#onBreak();
+    this.#databaseRefusal = undefined;
     // The application has closed its own client, as it does in a shutdown. A later request fails with that reason.
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     // An earlier error says more, such as a refused connection or a wrong password.

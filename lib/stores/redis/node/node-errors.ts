@@ -55,6 +55,13 @@ export function isClientState(reason: string): boolean {
   return reason.startsWith('its client is in ');
 }
 
+/** Whether the server has refused the SELECT of a new connection. ioredis then continues in database 0. */
+export function isRefusedDatabase(error: unknown): boolean {
+  const { command } = (error ?? {}) as { command?: { name?: string } };
+  // A server with too many clients sends its error to any first command, and closes the connection.
+  return command?.name === 'select' && /^(?:ERR|NOPERM) (?!max number)/.test(reasonOf(error));
+}
+
 export function isConnectionError(reason: string): boolean {
   return reason === CONNECTION_LOST || /\b(?:ECONNRESET|EPIPE|ETIMEDOUT)\b/.test(reason);
 }

@@ -34,6 +34,20 @@ describe('The Redis store', () => {
     await expect(store.acquire('k', 'o', 30_000)).rejects.toThrow('this client has ended');
   });
 
+  it.each([
+    ['is out of range', ['--databases', '1'], 'ERR DB index is out of range'],
+    ['needs a missing permission', ['--user', 'default', 'on', 'nopass', '~*', '&*', '+@all', '-select'], 'NOPERM'],
+    ['needs a missing command', ['--rename-command', 'SELECT', 'hidden'], 'ERR unknown command'],
+  ])('logs that its locks are in database 0 if the database of the URL %s', async (_, args, reason) => {
+    const url = await startServer(...args);
+    const log: string[] = [];
+    const store = await open(`${url}/1`, log);
+    expect(await store.acquire('k', 'o', 30_000)).toMatchObject({ acquired: true });
+    // An instance that follows the advice shares the locks, and logs nothing.
+    expect(await (await open(url, log)).acquire('k', 'other', 30_000)).toMatchObject({ acquired: false });
+    expect(log).toEqual([expect.stringContaining(`refuses database 1, so its locks are in database 0: ${reason}`)]);
+  });
+
   it('opens with a client that throws instead of rejecting', async () => {
     const client = new Redis(await startServer());
     onTestFinished(() => client.disconnect());
