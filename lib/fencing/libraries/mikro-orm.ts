@@ -11,6 +11,7 @@ import { EntityReload } from './mikro-orm/entity-reload.js';
 import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
 import { MissingRows } from './mikro-orm/missing-rows.js';
 import { QueryRefresh } from './mikro-orm/query-refresh.js';
+import { mayChangeTenant, RowSecurity } from './mikro-orm/row-security.js';
 import { UncertainCollections } from './mikro-orm/uncertain-collections.js';
 
 export const mikroOrm: Library = {
@@ -86,6 +87,7 @@ class MikroOrmGuard extends SqlGuard {
   readonly #reload: EntityReload;
   readonly #queries: QueryRefresh;
   #snapshot: EntitySnapshot | undefined;
+  #isWatching = false;
 
   /** @param em the entity manager of the transaction, which shares the entities of `parent` */
   constructor(
@@ -105,8 +107,14 @@ class MikroOrmGuard extends SqlGuard {
       },
     });
     this.#uncertain = new UncertainCollections(new Map(earlier?.uncertainCollections));
-    this.#reload = new EntityReload(parent, em, this.#uncertain, new MissingRows(em, sessionOf(em)));
+    const security = new RowSecurity(sessionOf(em));
+    this.#reload = new EntityReload(parent, em, this.#uncertain, new MissingRows(em), security);
     this.#queries = new QueryRefresh(this.#reload);
+    // The tenant of a connection can be a placeholder, which the callback replaces.
+    intercept(em, {
+      execute: (call, args) =>
+        this.#reload.hasAssumedDeletions && mayChangeTenant(args[0]) ? this.#reloadAfter(call(args)) : call(args),
+    });
   }
 
   get freshness(): Freshness {
@@ -121,15 +129,36 @@ class MikroOrmGuard extends SqlGuard {
     else await this.#reload.run();
     this.#claims.push(claim);
     this.#snapshot ??= new EntitySnapshot(this.parent, this.em);
+    this.#watchEntities();
+  }
+
+  async #reloadAfter(statement: Promise<unknown>): Promise<unknown> {
+    const result = await statement;
+    // A hook of the last flush can send such a statement too.
+    if (!this.#isWatching) return result;
+    this.#stopWatching();
+    this.#reload.undoAssumedDeletions();
+    await this.#reload.run();
+    this.#watchEntities();
+    return result;
+  }
+
+  #watchEntities(): void {
     // Otherwise, `collection.load()` would use the parent, and its automatic flush would save the work without the claim.
     for (const entity of this.em.getUnitOfWork(false).getIdentityMap()) entity.__helper.__em = this.em;
     this.#uncertain.begin();
     this.#queries.begin();
+    this.#isWatching = true;
+  }
+
+  #stopWatching(): void {
+    this.#isWatching = false;
+    this.#queries.end();
+    this.#uncertain.end();
   }
 
   async flush(): Promise<void> {
-    this.#queries.end();
-    this.#uncertain.end();
+    this.#stopWatching();
     await this.#reload.checkChanges(this.em);
     await this.em.flush();
     this.#reload.missing.checkForgotten();
@@ -139,9 +168,9 @@ class MikroOrmGuard extends SqlGuard {
 
   /** Keeps a later flush from saving the work of a failed call. */
   undoChanges(): void {
-    this.#queries.end();
-    this.#uncertain.end();
+    this.#stopWatching();
     this.#snapshot?.restore();
+    this.#reload.undoAssumedDeletions();
     this.#reload.noteFailure();
   }
 }

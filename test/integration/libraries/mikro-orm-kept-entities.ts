@@ -174,6 +174,44 @@ export const CHECKS: Record<string, (context: Context) => Promise<void>> = {
     deepStrictEqual(await run(RELATIONS), INTACT);
   },
 
+  async 'keeps a hidden relation if the work queries its owner before it names the tenant'({
+    run,
+    guarded,
+    load,
+    find,
+  }) {
+    await run(secure('receipt'));
+    await load();
+    equal(await guarded(async (tx) => (await find(tx)).receipt.id), 1);
+  },
+
+  async 'deletes nothing that the tenant of the connection does not see, also after a failed call'({
+    em,
+    run,
+    guarded,
+    load,
+  }) {
+    await run(`${['line', 'receipt', 'batch_invoices'].map(secure).join(';')};
+      ALTER TABLE invoice ENABLE ROW LEVEL SECURITY; CREATE POLICY shared ON invoice USING (true)`);
+    em.getEventManager().registerSubscriber({
+      afterTransactionStart: ({ transaction }: any) =>
+        em.getConnection().execute("SET LOCAL app.tenant = 'none'", [], 'run', transaction),
+    });
+    const invoice = await load();
+    await rejects(guarded(asTenant(() => Promise.reject(new Error('Declined')))), /Declined/);
+    await em.transactional(asTenant(() => invoice.total++));
+    deepStrictEqual(await run(RELATIONS), INTACT);
+    deepStrictEqual(await guarded(asTenant(() => [invoice.receipt?.id, invoice.lines.length])), [1, 2]);
+    equal(invoice.batches.length, 1);
+  },
+
+  async 'lets a service that forks only outside of a transaction call itself'({ em }) {
+    const injected = em.fork({ useContext: true });
+    const call = (work: Work): Promise<unknown> =>
+      fencedTransaction(injected.isInTransaction() ? injected : injected.fork(), { resource: 'a', token: 1 }, work);
+    equal(await call((outer) => call((inner) => inner === outer)), true);
+  },
+
   async 'keeps the keys that still refer to a deleted row'({ em, run, guarded, load, find }) {
     for (const populate of [[], ['lines'], ['receipt'], ['batches']]) {
       em.clear();

@@ -13,7 +13,8 @@ import {
   setSavedItems,
   unwrap,
 } from './entities.js';
-import { refersTo, unsafeChange, type MissingRows } from './missing-rows.js';
+import { refersTo, unsafeChange, warnOfUnreadRows, type MissingRows } from './missing-rows.js';
+import type { RowSecurity } from './row-security.js';
 import type { UncertainCollections } from './uncertain-collections.js';
 
 /** How many entities one query reads again. Databases limit the number of parameters. */
@@ -23,6 +24,9 @@ const QUERY = { filters: false, cache: false, flushMode: 'commit' };
 
 /** Entities with changes from before a call that has failed. */
 const leftByFailedCalls = new WeakSet<object>();
+
+/** Why an entity is read again. Only before a query has the callback had the chance to name its tenant. */
+type Occasion = 'claim' | 'query';
 
 /** Entities that are read again with the same query. */
 interface Group {
@@ -44,6 +48,10 @@ export class EntityReload {
   readonly managers: any[];
   /** Entities whose row has changed or is gone. */
   readonly #changed = new Set<object>();
+  /** Entities that stay outdated, because a later query may see the target of one of their relations. */
+  readonly #withUnreadRelation = new Set<object>();
+  /** Each function gives a relation the rows back that count as deleted only because a tenant is named. */
+  readonly #assumedDeletions: (() => void)[] = [];
   /** Entities that a loaded relation has gained. */
   readonly #toLoad = new Set<any>();
 
@@ -53,6 +61,7 @@ export class EntityReload {
     private readonly em: any,
     private readonly uncertain: UncertainCollections,
     readonly missing: MissingRows,
+    private readonly security: RowSecurity,
   ) {
     this.managers = [em];
   }
@@ -67,12 +76,12 @@ export class EntityReload {
     for (const collection of entities.flatMap(loadedCollections)) members.set(collection, savedItems(collection)!);
     const groups = toGroups(entities);
     const copies = await this.#readCopies(groups);
-    for (const [entity, copy] of copies) if (copy) await this.#update(entity, copy);
     this.outdated.clear();
+    for (const [entity, copy] of copies) if (copy) await this.#update(entity, copy, 'claim');
     const deleted: object[] = [];
     for (const entity of entities.filter((each) => !copies.get(each))) {
       this.#noteMissing(entity);
-      if (!(await this.missing.mayBeHiddenIn(entity.__helper.__meta.tableName))) deleted.push(entity);
+      if (!(await this.security.appliesTo(entity.__helper.__meta.tableName))) deleted.push(entity);
     }
     for (const { meta, entities: owners } of groups) {
       const existing = owners.filter((owner) => copies.get(owner));
@@ -82,10 +91,20 @@ export class EntityReload {
       }
     }
     this.missing.forget(deleted, [...this.managers, this.parent]);
+    const kept = entities.find((entity) => !copies.get(entity) && entity.__helper.__managed);
+    if (kept) warnOfUnreadRows(kept);
     // MikroORM adds each loaded item to the collection of its owner.
     this.uncertain.begin();
     await this.#loadGainedEntities();
     this.uncertain.end();
+  }
+
+  get hasAssumedDeletions(): boolean {
+    return this.#assumedDeletions.length > 0;
+  }
+
+  undoAssumedDeletions(): void {
+    for (const undo of this.#assumedDeletions) undo();
   }
 
   /** Leaves the update of each entity and collection to the queries of the work. */
@@ -104,8 +123,8 @@ export class EntityReload {
       // A parallel query may have been faster.
       if (!this.outdated.has(entity)) continue;
       if (copy) {
-        await this.#update(entity, copy);
-        this.outdated.delete(entity);
+        await this.#update(entity, copy, 'query');
+        if (!this.#withUnreadRelation.has(entity)) this.outdated.delete(entity);
       } else {
         this.#noteMissing(entity);
         deleted.add(entity);
@@ -171,9 +190,10 @@ export class EntityReload {
     return em.find(meta.class ?? meta.className, { $or: entities.map(keyOf) }, options);
   }
 
-  async #update(entity: any, copy: any): Promise<void> {
+  async #update(entity: any, copy: any, occasion: Occasion): Promise<void> {
     const { __meta: meta, __originalEntityData: original } = entity.__helper;
     this.missing.noteFound(entity, copy);
+    this.#withUnreadRelation.delete(entity);
     const unsaved = changedColumns(this.em, entity);
     if (unsaved.size === 0) leftByFailedCalls.delete(entity);
     if (leftByFailedCalls.has(entity) && [...changedColumns(this.em, entity, copy)].some((name) => unsaved.has(name))) {
@@ -186,7 +206,7 @@ export class EntityReload {
       if (property.primary || unsaved.has(property.name)) continue;
       const hasUpdated =
         isToOne(property) && !property.mapToPk
-          ? await this.#updateRelation(entity, copy, property)
+          ? await this.#updateRelation(entity, copy, property, occasion)
           : updateValue(entity, copy, property, unsaved);
       isChanged ||= hasUpdated;
     }
@@ -196,11 +216,23 @@ export class EntityReload {
     for (const name of changedColumns(this.em, entity)) if (!unsaved.has(name)) original[name] = current[name];
   }
 
-  async #updateRelation(entity: any, copy: any, { name, ref, mappedBy, targetMeta }: any): Promise<boolean> {
+  async #updateRelation(entity: any, copy: any, property: any, occasion: Occasion): Promise<boolean> {
+    const { name, ref, mappedBy, targetMeta } = property;
     const [before, now] = [unwrap(entity[name]), unwrap(copy[name])];
     if ((before ? idOf(before) : undefined) === (now ? idOf(now) : undefined)) return false;
     // The key of an inverse relation is in the row of its target.
-    if (!now && mappedBy && (await this.missing.mayBeHiddenIn(targetMeta.tableName))) return false;
+    if (!now && mappedBy && (await this.security.appliesTo(targetMeta.tableName))) {
+      warnOfUnreadRows(entity);
+      this.#withUnreadRelation.add(entity);
+      this.outdated.add(entity);
+      const isDeleted =
+        occasion === 'claim'
+          ? await this.security.showsRowsOf(entity, [targetMeta.tableName])
+          : !(await this.security.lacksTenant(targetMeta.tableName));
+      if (!isDeleted) return false;
+      const value: unknown = entity[name];
+      this.#assumedDeletions.push(() => assign(entity, name, entity[name] ?? value));
+    }
     // A relation is also empty if a filter hides its target.
     if (!before && !(await this.#passesFilters(now))) return false;
     const target = now && this.#toOwnEntity(now);
@@ -250,10 +282,15 @@ export class EntityReload {
       const before = members.get(collection)!;
       const [allIds, visibleIds] = [unfiltered[index]!, filtered?.[index] ?? []].map((each) => new Set(each.map(idOf)));
       const lostItems = before.filter((item) => !allIds!.has(idOf(item)));
-      if (await this.#mayBeHidden(lostItems, collection.property)) {
+      const securedTables = await this.#findSecuredTablesOf(lostItems, collection.property);
+      if (securedTables.length > 0) {
+        warnOfUnreadRows(owner);
         this.outdated.add(collection);
-        this.uncertain.rows.set(collection, undefined);
-        continue;
+        if (!(await this.security.showsRowsOf(owner, securedTables))) {
+          this.uncertain.rows.set(collection, undefined);
+          continue;
+        }
+        this.#assumedDeletions.push(() => restoreItems(collection, before, lostItems));
       }
       const isHidden = (item: any): boolean => allIds!.has(idOf(item)) && !visibleIds!.has(idOf(item));
       const wasFiltered = filtered && !before.some((item) => isHidden(item) && !this.#changed.has(item));
@@ -264,13 +301,15 @@ export class EntityReload {
     }
   }
 
-  /** Whether row-level security can be the reason why the database lacks these items of a collection. */
-  async #mayBeHidden(items: any[], { targetMeta, pivotTable }: any): Promise<boolean> {
-    if (items.length === 0) return false;
+  /** Returns the tables whose row-level security can be the reason why the database lacks these items of a collection. */
+  async #findSecuredTablesOf(items: any[], { targetMeta, pivotTable }: any): Promise<string[]> {
+    if (items.length === 0) return [];
     // An item that is only a reference has not been read again.
     const lacksRow = items.some((item) => this.missing.has(item) || !item.__helper.__initialized);
-    if (lacksRow && (await this.missing.mayBeHiddenIn(targetMeta.tableName))) return true;
-    return this.missing.mayBeHiddenIn(pivotTable);
+    const tables: string[] = [];
+    if (lacksRow && (await this.security.appliesTo(targetMeta.tableName))) tables.push(targetMeta.tableName);
+    if (await this.security.appliesTo(pivotTable)) tables.push(pivotTable);
+    return tables;
   }
 
   /** @param rows copies of the items that the collection has now, unless the application has loaded it with a condition */
@@ -298,6 +337,14 @@ export class EntityReload {
     for (const item of further) this.#toLoad.add(item);
     this.uncertain.rows.set(collection, { all, further });
   }
+}
+
+/** Puts `lostItems` back, in the order of `before`. */
+function restoreItems(collection: any, before: readonly any[], lostItems: readonly any[]): void {
+  const saved = savedItems(collection);
+  if (!saved) return;
+  const items = new Set([...saved, ...lostItems]);
+  setSavedItems(collection, [...new Set([...before.filter((item) => items.has(item)), ...saved])]);
 }
 
 function keyValue(value: any): unknown {

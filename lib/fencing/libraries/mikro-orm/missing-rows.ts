@@ -1,7 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LockOptionsError } from '../../../common/errors.js';
-import { evaluate } from '../../sql-dialects.js';
-import type { SqlSession } from '../../sql-session.js';
 import { assign, changedColumns, isToOne, propertiesOf, unwrap } from './entities.js';
 
 /** Entities whose row was missing when the guard last read it, also in an earlier call. */
@@ -14,12 +12,8 @@ const missing = new WeakSet<object>();
 export class MissingRows {
   /** Entities that have left the identity map, with their values at that time. */
   readonly #forgotten = new Map<any, object>();
-  #securedTables: Promise<string[]> | undefined;
 
-  constructor(
-    private readonly em: any,
-    private readonly session: SqlSession,
-  ) {}
+  constructor(private readonly em: any) {}
 
   has(entity: object): boolean {
     return missing.has(entity);
@@ -49,13 +43,6 @@ export class MissingRows {
 
   hasChanges(entity: any): boolean {
     return changedColumns(this.em, entity).size > 0;
-  }
-
-  /** Whether row-level security applies to this table. Other databases than PostgreSQL have none. */
-  async mayBeHiddenIn(table: string | undefined): Promise<boolean> {
-    if (table === undefined || this.session.dialect !== 'postgres') return false;
-    this.#securedTables ??= findSecuredTables(this.session);
-    return (await this.#securedTables).includes(table.split('.').at(-1)!);
   }
 
   /**
@@ -115,14 +102,19 @@ function unloadRelations(reference: any, targets: ReadonlySet<object>): void {
   }
 }
 
-async function findSecuredTables(session: SqlSession): Promise<string[]> {
-  const namesWhere = async (condition: string): Promise<string[]> => {
-    const names = await evaluate(session, `(SELECT CAST(json_agg(relname) AS text) FROM pg_class WHERE ${condition})`);
-    return typeof names === 'string' ? (JSON.parse(names) as string[]) : [];
-  };
-  // Some servers with the protocol of PostgreSQL have neither row-level security nor its function.
-  if ((await namesWhere('relrowsecurity')).length === 0) return [];
-  return namesWhere('relrowsecurity AND row_security_active(oid)');
+let hasWarned = false;
+
+/** Warns once in a process, because each further call of the same code would repeat the warning. */
+export function warnOfUnreadRows(entity: any): void {
+  if (hasWarned) return;
+  hasWarned = true;
+  process.emitWarning(
+    `fencedTransaction() could not read an earlier ${entity.__helper.__meta.className} entity or its relations again, ` +
+      'because rows are deleted, or hidden by row-level security. Entities that were loaded before the call can have ' +
+      'wrong values. Pass `em.fork()` to the outermost fencedTransaction(), ' +
+      'and load each entity that you read or change in its callback.',
+    'LockOptionsWarning',
+  );
 }
 
 export function unsafeChange(entity: any): LockOptionsError {
