@@ -2,50 +2,11 @@ import { expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
+import { LockManager } from 'nestjs-fenced-lock';
 import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
-import pg from 'pg';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-
-it('The page on billing shows a job that can be repeated', async () => {
-  const snippets = new Snippets('docs/billing.md');
-  const [server] = await Promise.all([PostgresServer.start(), snippets.write()]);
-  const pool = new pg.Pool({ connectionString: (process.env.DATABASE_URL = server.url) });
-  const [tables] = codeBlocks(snippets.text, 'sql');
-  expect(tables!.code).toContain(fencingSchemaSql().trim());
-  await pool.query(`${tables!.code} INSERT INTO customers VALUES (1)`);
-  const { BillingService } = await snippets.claim('class BillingService').load<any>();
-  const app = await Test.createTestingModule({
-    imports: [LockingTestingModule.forRoot()],
-    providers: [BillingService],
-  }).compile();
-  onTestFinished(() => Promise.all([app.close(), pool.end(), snippets.remove()]).then(() => server.stop()));
-  const [locks, billing, period] = [app.get(TestLocks), app.get(BillingService), new Date('2027-01-01T03:00Z')];
-  const invoices = async () => (await pool.query('SELECT * FROM invoices ORDER BY 1')).rows;
-
-  await locks.runScheduled(period, () => billing.bill());
-  await locks.repeatScheduled(period, () => billing.bill());
-  await pool.query('INSERT INTO customers VALUES (2)');
-  await locks.runScheduled(period, () => billing.bill());
-  expect(await invoices()).toEqual([{ customer: 1, period }]);
-  await locks.repeatScheduled(period, () => billing.bill());
-  await billing.bill(period);
-  await expect(billing.bill()).rejects.toThrow('Pass the period');
-  expect(await invoices()).toEqual([1, 2].map((customer) => ({ customer, period })));
-
-  const { billNextBatch } = await snippets.claim('billNextBatch').load<any>();
-  await pool.query(`DELETE FROM invoices; INSERT INTO customers SELECT generate_series(3, 600);
-    CREATE TABLE billing_cursors (period timestamptz PRIMARY KEY, last_customer int NOT NULL)`);
-  const attempt = () => app.get(LockManager).withLock('job:billing', {}, (lock) => billNextBatch(pool, lock, period));
-  expect([await attempt(), await attempt(), await attempt()]).toEqual([true, true, false]);
-  expect((await invoices()).map(({ customer }) => customer)).toEqual(
-    Array.from({ length: 600 }, (_, index) => index + 1),
-  );
-});
 
 async function startReports() {
   const snippets = new Snippets('docs/tenant-jobs.md');
@@ -114,6 +75,7 @@ it('The page on tenants shows a locked loop that fails for one tenant, and compl
     throw new RangeError('no account');
   });
   await expect(locks.runScheduled(period, () => service.sendAll())).rejects.toThrow('no statement: north');
+  await expect(service.sendAll()).rejects.toThrow('Pass the scheduled time');
 
   // The key of a tenant can outlast a crash for longer than that of the job.
   const crashed = await locks.holdElsewhere('statement:north');

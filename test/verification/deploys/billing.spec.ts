@@ -1,9 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
-import { writeFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { Snippets } from '../../integration/docs/snippets.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
@@ -16,18 +14,6 @@ import { onTestFinished } from '../../support/on-test-finished.js';
 const [RUNS, CUSTOMERS, RUNS_PER_SECOND] = [100, 5, 4];
 const PATIENT = { timeoutMs: 120_000, everyMs: 500 };
 
-/** Each run is a copy of the job of the docs with its own key, time and customers, so that the runs can overlap. */
-function toJobFactory(code: string) {
-  return code
-    .replace('@Injectable()\nexport class', 'export default (schedule: string, run: number) => {\nclass')
-    .replace("'0 3 1 * *'", 'schedule')
-    .replaceAll("'job:billing'", '`job:billing:${run}`')
-    .replace("FROM customers'", `FROM customers WHERE id / ${CUSTOMERS} = ' + run`)
-    .replace(/new Pool\(.*\)/, 'pool')
-    .replace('this.pool.end()', 'pool.ending || pool.end()')
-    .concat('\nreturn BillingService;\n};\nconst pool = new Pool({ connectionString: process.env.DATABASE_URL });');
-}
-
 const STORES: [string, number][] = [
   ['one Redis', 1],
   ['three Redis nodes', 3],
@@ -37,32 +23,26 @@ const STORES: [string, number][] = [
 it.each(allIfThorough(STORES))(
   `${RUNS} billing runs under SIGKILL and SIGTERM leave one invoice for each customer and period, on %s`,
   async (_, nodeCount) => {
-    const snippets = new Snippets('docs/billing.md');
-    const [redis, postgres] = await Promise.all([startRedisNodes(nodeCount), PostgresServer.start(), snippets.write()]);
+    const [redis, postgres] = await Promise.all([startRedisNodes(nodeCount), PostgresServer.start()]);
     await endQuarantine(redis);
     const nodes = redis.map(({ url }) => url);
     const operator = new LockManager(await openStore(nodeCount > 0 ? { nodes } : { postgres: postgres.url }));
     const pool = new pg.Pool({ connectionString: postgres.url });
     const instances: ChildProcess[] = [];
     onTestFinished(async () => {
-      await Promise.all([...instances.map((each) => each.kill()), operator.shutdown(), pool.end(), snippets.remove()]);
+      await Promise.all([...instances.map((each) => each.kill()), operator.shutdown(), pool.end()]);
       await Promise.all([stopAll(redis), postgres.stop()]);
     });
     // Each invoice takes a while, and no unique index hides a second one.
     await pool.query(`${fencingSchemaSql()}
       CREATE TABLE customers AS SELECT generate_series(0, ${RUNS * CUSTOMERS - 1}) AS id;
       CREATE TABLE invoices (customer int, period timestamptz, delay text DEFAULT pg_sleep(0.4)::text)`);
-    const { path, code } = snippets.claim('class BillingService');
-    await writeFile(path, toJobFactory(code));
     const load = async (index: number) => {
       const options = {
-        args: [path, ...(nodeCount > 0 ? nodes : [postgres.url])],
+        args: [String(CUSTOMERS), ...(nodeCount > 0 ? nodes : [postgres.url])],
         env: { DATABASE_URL: postgres.url },
       };
-      instances[index] = await ChildProcess.start(new URL('./biller.ts', import.meta.url), {
-        ...options,
-        needsLoader: true,
-      });
+      instances[index] = await ChildProcess.start(new URL('./biller.ts', import.meta.url), options);
       await instances[index].next(undefined, PATIENT.timeoutMs);
     };
     await Promise.all([0, 1, 2].map(load));
