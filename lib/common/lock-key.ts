@@ -19,7 +19,10 @@ export function toKeys(keys: string | readonly string[]): readonly [string, ...s
   for (const key of keys) {
     unique.add(checkKey(key));
     if (unique.size <= MOST_KEYS) continue;
-    throw new LockOptionsError('lock keys', `list of ${keys.length}`, `at most ${MOST_KEYS} can be locked together.`);
+    const remedy =
+      `at most ${MOST_KEYS} can be locked together. Work in batches of up to ${MOST_KEYS} keys, each under its own lock. ` +
+      'If you need all keys at once, remove duplicates, sort them, and lock each batch inside the `withLock` callback of the previous one.';
+    throw new LockOptionsError('lock keys', `list of ${keys.length}`, remedy);
   }
   return [...unique].sort() as [string, ...string[]];
 }
