@@ -1,7 +1,7 @@
-import { afterAll, afterEach, describe, jest } from '@jest/globals';
-import { accountService } from './scenarios/account-service.js';
+import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
+import { fencingSchemaSql } from 'nestjs-fenced-lock';
+import { codeBlocks } from './markdown.js';
 import { firstExample } from './scenarios/first-example.js';
-import { queueProcessor } from './scenarios/queue-processor.js';
 import { ticketPurchase } from './scenarios/tickets-controller.js';
 import { Snippets } from './snippets.js';
 
@@ -17,6 +17,8 @@ describe('The page to get started', () => {
 
   firstExample(snippets);
   ticketPurchase(snippets);
-  queueProcessor(snippets);
-  accountService(snippets);
+
+  it('shows the current table for the tokens', () => {
+    expect(codeBlocks(snippets.text, 'sql').map(({ code }) => code.trim())).toEqual([fencingSchemaSql()]);
+  });
 });

@@ -37,6 +37,11 @@ describe('The page on guarded writes', () => {
     resource = database.resource();
   });
 
+  it('shows the message of a refused write', () => {
+    const [shown] = codeBlocks(snippets.text, 'text');
+    expect(shown!.code.trim()).toBe(new StaleTokenError('invoice:5', 1_798_509_600_004_000).message);
+  });
+
   it('shows a job that bills each order once, even if it pauses until a later run has billed all orders', async () => {
     const { BillingService } = await snippets
       .claim('class BillingService')

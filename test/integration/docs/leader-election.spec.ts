@@ -1,4 +1,4 @@
-import { afterAll, describe, expect, it } from '@jest/globals';
+import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, type Election } from 'nestjs-fenced-lock';
@@ -24,6 +24,20 @@ await snippets.claim('LockingTestingModule').load();
 
 describe('The page on leader elections', () => {
   afterAll(() => snippets.remove());
+
+  it('shows a leader that disconnects before the next one connects', async () => {
+    const { FeedService } = await snippets.claim('class FeedService').load<{ FeedService: Type }>();
+    const log = jest.spyOn(console, 'log').mockReturnValue();
+    const store = new MemoryStore();
+    const first = await start(FeedService, store);
+    await eventually(() => expect(log).toHaveBeenCalled());
+    const second = await start(FeedService, store);
+    await first.app.close();
+    const lines = ['Connecting to the feed', 'Disconnecting from the feed', 'Connecting to the feed'];
+    await eventually(() => expect(log.mock.calls.flat()).toEqual(lines));
+    await second.app.close();
+    log.mockRestore();
+  });
 
   it('shows elections without the decorator, in which another instance takes over', async () => {
     const { MarketsService } = await snippets

@@ -6,6 +6,8 @@ const snippets = new Snippets('docs/testing.md');
 await snippets.write();
 
 // These examples define tests.
+await snippets.claim('delivers an invoice').load();
+await snippets.claim('one of two services').load();
 await snippets.claim('loseLock').load();
 await snippets.claim('mockFences').load();
 await snippets.claim('processJob').load();

@@ -179,8 +179,9 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     expect((await database.pool.query('SELECT total FROM totals')).rows).toEqual([{ total: expected }]);
   });
 
-  it('leave the first example of the docs working outside of their transactions', async () => {
-    const snippets = new Snippets('docs/guarded-writes.md');
+  const pages = ['README.md', 'docs/get-started.md', 'docs/guarded-writes.md'];
+  it.each(pages)('leave the example of %s working outside of their transactions', async (page) => {
+    const snippets = new Snippets(page);
     await snippets.write();
     try {
       jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
@@ -192,6 +193,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
       await expect(service.add(1, 5)).rejects.toThrow(StaleTokenError);
       expect(await source.query('SELECT total FROM invoices')).toEqual([{ total: 105 }]);
     } finally {
+      await source.query('DROP TABLE IF EXISTS invoices');
       await snippets.remove();
     }
   });

@@ -76,10 +76,14 @@ it('The work of fencedTransaction gets the transaction type of each library, als
   // Beside the libraries, so that the imports find them.
   const folder = await mkdtemp(join(dirname(load.resolve('./package.json')), 'types-'));
   try {
-    const files = [join(folder, 'libraries.ts'), join(folder, 'example.ts'), join(folder, 'mistakes.ts')];
+    const files = [join(folder, 'libraries.ts'), join(folder, 'mistakes.ts')];
     await writeFile(files[0]!, PROGRAM);
-    await writeFile(files[1]!, new Snippets('docs/guarded-writes.md').claim("from 'typeorm'").code);
-    await writeFile(files[2]!, MISTAKES);
+    await writeFile(files[1]!, MISTAKES);
+    for (const page of ['README.md', 'docs/get-started.md', 'docs/guarded-writes.md']) {
+      const file = join(folder, `${page.replace('/', '-')}.ts`);
+      await writeFile(file, new Snippets(page).claim("from 'typeorm'").code);
+      files.push(file);
+    }
     expect(typeErrors(files)).toEqual([
       expect.stringMatching(/mistakes.ts:6: .*Argument of type 'number \| undefined'.*ResourceAndToken/),
       expect.stringMatching(/mistakes.ts:7: .*Argument of type 'number'.*ResourceAndToken/),

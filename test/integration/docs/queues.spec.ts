@@ -1,0 +1,40 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { getQueueToken } from '@nestjs/bullmq';
+import type { Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import type { Queue } from 'bullmq';
+import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { eventually } from '../../support/eventually.js';
+import { cleanup } from './cleanup.js';
+import { startQueue } from './queue.js';
+import { Snippets } from './snippets.js';
+
+const snippets = new Snippets('docs/queues.md');
+beforeAll(() => snippets.write());
+afterAll(() => snippets.remove());
+
+describe('the queue processor', () => {
+  const afterwards = cleanup();
+  const processor = snippets.claim('extends WorkerHost');
+
+  it('is postponed while another instance works for the same customer, and gets the fencing token', async () => {
+    const { InvoicesProcessor } = await processor.load<{ InvoicesProcessor: Type }>();
+    const { events, imports } = await startQueue('invoices', afterwards);
+    const module = await Test.createTestingModule({
+      imports: [...imports, LockingTestingModule.forRoot()],
+      providers: [InvoicesProcessor],
+    }).compile();
+    afterwards(() => module.close());
+    module.useLogger(false);
+    await module.init();
+    const elsewhere = await module.get(TestLocks).holdElsewhere('customer:7');
+
+    const queue = module.get<Queue>(getQueueToken('invoices'));
+    const job = await queue.add('send', { customerId: 7 });
+    await eventually(async () => expect(await job.isDelayed()).toBe(true));
+    await elsewhere.release();
+    const result = (await job.waitUntilFinished(events)) as { customer: number; fence: number };
+    expect(result.customer).toBe(7);
+    expect(result.fence).toBeGreaterThan(elsewhere.fencingToken);
+  });
+});
