@@ -1,10 +1,12 @@
 import { availableParallelism } from 'node:os';
+import { removeConnectionVariables } from './scripts/shell-variables.mjs';
 import { swcOptions } from './test/support/swc-options.mjs';
 import { allIfThorough, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
 // Workers and servers inherit these variables, so no test depends on the time zone or the locale of the machine.
 for (const name of Object.keys(process.env)) if (/^(LANG|LC_)/.test(name)) delete process.env[name];
 process.env.TZ = 'UTC';
+removeConnectionVariables();
 
 /** @type {import('jest').Config} */
 const common = {

@@ -8,6 +8,7 @@ import { findPostgresBin } from './find-servers.mjs';
 import { freePort } from './free-port.mjs';
 import { reapWithParent } from './reaper.mjs';
 import { removeFolder, startServer } from './server-process.mjs';
+import { removePgVariables } from './shell-variables.mjs';
 
 /**
  * Options for `spawn`: PostgreSQL and pgbouncer refuse to run as root, so they run as "nobody" then.
@@ -29,9 +30,11 @@ const SETTINGS = {
 
 /**
  * Starts a PostgreSQL with an empty database on a free loopback port. `stop` deletes the database.
+ * Removes the `PG…` variables of this process, because clients would apply them to this server.
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
 export async function startPostgres() {
+  removePgVariables();
   const folder = await mkdtemp(join(tmpdir(), 'postgres-'));
   try {
     const { command, argsFor, options } = await createCluster(folder);
