@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
+import { findMicromamba } from './find-servers.mjs';
 import { installInCache } from './server-cache.mjs';
 import { checkProgramIsListed } from './test-programs.mjs';
 
@@ -15,13 +16,17 @@ export const INSTALL_LIMIT_MS = 300_000;
 export function installFromCondaForge(spec, name = spec.replace(/[^\w.-]/g, '-')) {
   checkProgramIsListed('micromamba');
   return installInCache(name, async (prefix) => {
+    const micromamba = findMicromamba();
+    if (!micromamba) {
+      throw new Error(
+        `${spec} comes from conda-forge. Install micromamba (https://mamba.readthedocs.io), and run this command again.`,
+      );
+    }
     const args = ['create', '--quiet', '--yes', '--prefix', prefix, '--override-channels', '-c', 'conda-forge', spec];
     try {
-      await promisify(execFile)('micromamba', args, { timeout: INSTALL_LIMIT_MS });
+      await promisify(execFile)(micromamba, args, { timeout: INSTALL_LIMIT_MS });
     } catch (error) {
-      const reason =
-        error.code === 'ENOENT' ? 'Install micromamba, or run `npm test`, which does not need it.' : error.message;
-      throw new Error(`${spec} could not be installed from conda-forge. ${reason}`, { cause: error });
+      throw new Error(`${spec} could not be installed from conda-forge. ${error.message}`, { cause: error });
     }
   });
 }

@@ -11,3 +11,4 @@ export declare function findChromium(): string | undefined;
 export declare function findOpenssl(): string | undefined;
 export declare function findPromtool(): string | undefined;
 export declare function findFaketime(): string | undefined;
+export declare function findMicromamba(): string | undefined;

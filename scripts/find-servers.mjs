@@ -125,18 +125,24 @@ export function findPostgresBin() {
   return folders.find(hasSupportedPostgres);
 }
 
+/** @returns {string | undefined} the path of micromamba. Its installer defines a shell function, and sets MAMBA_EXE. */
+export function findMicromamba() {
+  const path = process.env.MAMBA_EXE;
+  return path && isExecutable(path) ? path : findProgram('micromamba');
+}
+
 export function findProgram(name) {
   return programFolders()
     .map((folder) => join(folder, name))
     .find(isExecutable);
 }
 
-/** Includes folders that may be missing in PATH: Debian installs some servers to sbin. */
+/** Includes folders that may be missing in PATH: Debian and Homebrew install some servers to sbin. */
 function programFolders() {
   return [
     ...pathFolders(),
     ...['/usr/bin', '/usr/sbin', '/usr/local/bin', '/usr/local/sbin'],
-    ...homebrew.map((root) => join(root, 'bin')),
+    ...homebrew.flatMap((root) => [join(root, 'bin'), join(root, 'sbin')]),
   ];
 }
 

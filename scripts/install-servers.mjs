@@ -5,6 +5,7 @@ import {
   findEtcd,
   findFaketime,
   findMariaDb,
+  findMicromamba,
   findNatsServer,
   findOpenssl,
   findPgBouncer,
@@ -15,6 +16,7 @@ import {
   findRedisServer,
   findZooKeeper,
 } from './find-servers.mjs';
+import { installWithHomebrew } from './homebrew.mjs';
 import { isAtLeast, OLDEST_POSTGRES, OLDEST_REDIS } from './server-versions.mjs';
 
 /**
@@ -22,7 +24,7 @@ import { isAtLeast, OLDEST_POSTGRES, OLDEST_REDIS } from './server-versions.mjs'
  * @property {() => unknown} find
  * @property {string} debian its packages, separated by spaces. The first one has the version of the server.
  * @property {{ version: string, repository: string }} [oldest] the oldest supported version, and where newer packages are
- * @property {string} homebrew
+ * @property {string} [homebrew] the arguments of `brew install`. Without them, the tests can use the program only on Linux.
  * @property {string} variable
  * @property {{ programs: string[], conda?: string }} [withoutRoot] what to install in the cache of servers
  * @property {true} [isOnlyCached] its package would add a service to the system that the tests don't need
@@ -106,14 +108,13 @@ const servers = {
   libfaketime: {
     find: findFaketime,
     debian: 'libfaketime',
-    homebrew: 'libfaketime',
     variable: 'FAKETIME_LIB=/path/to/libfaketime.so.1',
   },
 };
 
 /**
- * Installs the servers that are missing or too old: as system packages with `onSystem` if the user is root, and otherwise in the
- * cache of servers.
+ * Installs the servers that are missing or too old: in the cache of servers, or with `onSystem` also as system packages,
+ * which come from apt if the user is root, and from Homebrew on macOS.
  * @param {readonly string[]} names
  * @param {{ onSystem: boolean }} options
  * @throws Error with the commands to install them if this is not possible here.
@@ -121,6 +122,7 @@ const servers = {
 export async function ensureServers(names, { onSystem }) {
   const wanted = [...new Set(names)].map(serverOf);
   const missing = () => wanted.filter(({ find }) => !find());
+  if (process.platform === 'win32' && missing().length > 0) throw new Error(instructionsForWindows(missing()));
   const hasApt = findProgram('apt-get') !== undefined;
   const outdated = hasApt ? findOutdatedPackages(missing()) : new Map();
 
@@ -135,9 +137,15 @@ export async function ensureServers(names, { onSystem }) {
     const { programs, conda } = withoutRoot;
     if (hasApt && !outdated.has(name))
       await attempt(`downloading ${debian} with apt-get`, () => unpackInCache(name, debian.split(' '), programs));
-    if (conda && !find() && findProgram('micromamba')) {
+    if (conda && !find() && findMicromamba()) {
       await attempt(`installing ${conda} from conda-forge`, () => installFromCondaForge(conda, `${name}-conda-forge`));
     }
+  }
+  // Homebrew comes last, because micromamba changes nothing outside of the cache.
+  const brew = onSystem && process.platform === 'darwin' ? findProgram('brew') : undefined;
+  for (const { homebrew } of missing()) {
+    if (!brew || !homebrew) continue;
+    await attempt(`installing ${homebrew} with Homebrew`, () => installWithHomebrew(brew, homebrew));
   }
   const instructions = missing().map((server) => instructionsFor(server, outdated.get(server.name)));
   if (instructions.length > 0) throw new Error(instructions.join('\n\n'));
@@ -197,10 +205,23 @@ function instructionsFor({ name, debian, homebrew, variable, oldest }, outdatedV
       `  or set its path: ${variable}`,
     ].join('\n');
   }
+  const isMac = process.platform === 'darwin';
+  if (isMac && !homebrew)
+    return `The tests with ${name} need Linux. Run this command in a container or a virtual machine.`;
   return [
     `${needed} is missing and could not be installed automatically. Install it with`,
-    `  Linux (Debian, Ubuntu): sudo apt-get update && sudo apt-get install -y ${debian}`,
-    `  macOS:                  brew install ${homebrew}`,
+    isMac
+      ? `  Homebrew (https://brew.sh): brew install ${homebrew}`
+      : `  Linux (Debian, Ubuntu): sudo apt-get update && sudo apt-get install -y ${debian}`,
     `or set its path: ${variable}`,
+  ].join('\n');
+}
+
+/** @param {readonly { name: string }[]} missing */
+function instructionsForWindows(missing) {
+  return [
+    `This command starts ${missing.map(({ name }) => name).join(' and ')}, for which Windows needs WSL. To use it,`,
+    '  run `wsl --install` (https://learn.microsoft.com/windows/wsl/install),',
+    '  install Node and clone the project inside WSL, and run `npm ci` and this command there',
   ].join('\n');
 }
