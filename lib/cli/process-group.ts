@@ -2,8 +2,9 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EXIT } from './usage.js';
+import { killProcessTree, withoutBatchFile } from './windows-processes.js';
 
-/** Windows has neither process groups nor sh. There, only the command itself is stopped, and it continues if this process is killed. */
+/** Windows has neither process groups nor sh. There, every signal ends the command at once, and no guard stops it if this process is killed. */
 const HAS_GROUPS = process.platform !== 'win32';
 const POLL_INTERVAL_MS = 20;
 
@@ -38,13 +39,14 @@ export class ProcessGroup {
   startError: string | undefined;
 
   constructor(
-    [program, ...args]: readonly string[],
+    command: readonly string[],
     env: NodeJS.ProcessEnv,
     private readonly graceMs: number,
   ) {
     const guard = HAS_GROUPS ? startGuard(graceMs) : undefined;
     // `spawn` throws some errors, such as ENOTDIR, and emits the others.
     const exit = new Promise<number>((resolve, reject) => {
+      const [program, ...args] = HAS_GROUPS ? command : withoutBatchFile(command);
       this.#child = spawn(program!, args, { stdio: 'inherit', detached: HAS_GROUPS, env });
       if (this.#child.pid !== undefined) guard?.watch(this.#child.pid);
       this.#child.once('error', reject);
@@ -64,6 +66,8 @@ export class ProcessGroup {
   signal(signal: NodeJS.Signals): boolean {
     const pid = this.#child?.pid;
     if (pid === undefined || (!HAS_GROUPS && !this.#running)) return false;
+    // npm and cmd.exe leave the work to a child process, which would continue without the lock.
+    if (!HAS_GROUPS && killProcessTree(pid)) return true;
     try {
       return process.kill(HAS_GROUPS ? -pid : pid, signal);
     } catch {
@@ -78,7 +82,7 @@ export class ProcessGroup {
 
   async #terminateAll(): Promise<void> {
     this.signal('SIGTERM');
-    this.signal('SIGCONT');
+    if (HAS_GROUPS) this.signal('SIGCONT');
     const killAt = performance.now() + this.graceMs;
     while (this.#isAlive() && performance.now() < killAt) {
       await (this.#running ? Promise.race([this.#childExited, sleep(POLL_INTERVAL_MS)]) : sleep(POLL_INTERVAL_MS));
