@@ -82,12 +82,28 @@ jobs:
         env: { THOROUGH: '1' }
 
   sample:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    name: Sample on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, macos-15, windows-2025]
+    defaults:
+      # PowerShell can drop the `--` before npm gets it.
+      run: { shell: bash }
+    env:
+      # The servers that the sample starts have no TLS, so this fails unless the sample ignores it.
+      PGSSLMODE: require
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
         with: { node-version: 22, cache: npm }
       - run: npm ci --no-audit --no-fund
       - run: npm start -- --once
+      - name: Install Redis and PostgreSQL with Homebrew
+        if: runner.os == 'macOS'
+        run: node scripts/setup.mjs
+      # Redis has no build for Windows.
       - run: npm start -- --redis --once
+        if: runner.os != 'Windows'
