@@ -141,10 +141,12 @@ export class AdvisoryLocks implements SessionListener {
     const { key, id } = held;
     const session = this.connection.sessionFor(key);
     this.held.remove(held);
+    // A release that counts can't share its query with those of other keys.
+    const needsCount = turn?.needsCount === true && !session.isBusy;
     const released =
       keepForMs > 0
         ? this.attempts.block(id.lock, this.#sendReleaseKeeping(held, keepForMs))
-        : this.#sendRelease(held, turn?.needsCount === true);
+        : this.#sendRelease(held, needsCount);
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
     this.idleLimit?.lockEnded(held);
@@ -190,6 +192,13 @@ export class AdvisoryLocks implements SessionListener {
   /** Releases a lock with the statement of the attempt that `acquireNext` makes, or alone if it makes none. */
   async passOn(held: HeldAdvisoryLock, acquireNext: () => void): Promise<void> {
     const session = this.connection.sessionFor(held.key);
+    if (session.isBusy) {
+      // The release and the attempt each share a query with those of other keys, which `PASS_ON` can't. The attempt
+      // waits for the answer, because undoing a failed release could otherwise free the key that it has got.
+      const released = this.attempts.block(held.id.lock, this.release(held, 0));
+      acquireNext();
+      return released;
+    }
     this.held.remove(held);
     this.#passing = { lock: held.id.lock };
     const passing = this.#passing;

@@ -90,6 +90,7 @@ export class Session {
   /** Caches the text of each statement: `pg` compares it with the prepared one, which is faster for the same string. */
   readonly #texts = new WeakMap<Statement, string>();
   #current: PendingQuery | undefined;
+  #callsOfLastQuery = 0;
   #lastSentAt = 0;
   #lastPingAt = 0;
   #nextPing: Promise<void> | undefined;
@@ -114,6 +115,14 @@ export class Session {
     client.on('error', this.#onError);
     client.on('end', this.#onEnd);
     client.on('notification', this.#onNotification);
+  }
+
+  /**
+   * Whether a statement without `many` would probably delay other keys: a query is under way, or the last one served
+   * several calls, whose next statements follow soon.
+   */
+  get isBusy(): boolean {
+    return this.#current !== undefined || this.#callsOfLastQuery > 1;
   }
 
   /** @throws Error of the server or of the network. */
@@ -299,6 +308,7 @@ export class Session {
     if (this.#current !== query) return;
     this.#current = undefined;
     this.#isOverdue = false;
+    this.#callsOfLastQuery = query.batch?.calls.length ?? 1;
     settle();
     this.#sendNext();
   }
