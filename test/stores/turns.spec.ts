@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import pg from 'pg';
 import { LockManager } from '../../lib/manager/lock-manager.js';
-import type { AcquireResult } from '../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../lib/stores/postgres/index.js';
+import type { AcquireResult, LockStore } from '../../lib/stores/lock-store.js';
+import { connectPostgres, type PostgresStore } from '../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import type { TurnTakingStore } from '../../lib/stores/support/turn-taking.js';
 import { eventually } from '../support/eventually.js';
@@ -92,6 +93,56 @@ describe.each([
     expect(tokens).toEqual([...new Set(tokens)].sort((one, other) => one - other));
     expect(spy).toHaveBeenCalledTimes(10);
   });
+});
+
+describe('Turns at many keys on PostgreSQL', () => {
+  const keys = Array.from({ length: 50 }, (_, index) => `account:${index}`);
+
+  async function open(): Promise<TurnTakingStore> {
+    const store = await connectPostgres({ connection: postgres.url, timeout: '20s' }, context);
+    onTestFinished(() => store.close());
+    await Promise.all(keys.map((key) => store.acquire(key, 'first', TTL_MS)));
+    return store;
+  }
+
+  /** Returns the names of the statements for locks that the callback sends. */
+  async function statementsOf(callback: () => Promise<unknown>): Promise<string[]> {
+    const spy = jest.spyOn(pg.Client.prototype, 'query');
+    onTestFinished(() => spy.mockRestore());
+    await callback();
+    const names = spy.mock.calls.map(([query]) => (query as { name?: string }).name ?? '');
+    return names.filter((name) => /acquire|release|pass_on/.test(name));
+  }
+
+  it('pass all keys on with two queries', async () => {
+    const store = await open();
+    const passOn = async (key: string): Promise<void> => {
+      let next: Promise<AcquireResult> | undefined;
+      const acquireNext = () => void (next = store.acquire(key, 'second', TTL_MS));
+      expect(await store.release(key, 'first', 0, { acquireNext })).toBe(true);
+      expect(await next).toMatchObject({ acquired: true });
+    };
+    expect(await statementsOf(() => Promise.all(keys.map(passOn)))).toEqual(['lock_release_many', 'lock_acquire_many']);
+    await Promise.all(keys.map((key) => store.release(key, 'second')));
+  });
+
+  it('end with one query, instead of counting the waiters of each key', async () => {
+    const store = await open();
+    const endTurn = (key: string) => store.release(key, 'first', 0, { needsCount: true });
+    expect(await statementsOf(() => Promise.all(keys.map(endTurn)))).toEqual(['lock_release_many']);
+  });
+});
+
+it('lets a wrapper pass the arguments of a store with turns to any other store', async () => {
+  const store: LockStore = await redis(1);
+  onTestFinished(() => store.close!());
+  // These don't compile if a public type has the argument for turns.
+  const likePostgres: PostgresStore['release'] = (...args) => store.release(...args);
+  const likeRedis: Awaited<ReturnType<typeof connectRedis>>['release'] = (...args) => store.release(...args);
+  for (const release of [likePostgres, likeRedis]) {
+    await store.acquire('wrapped', 'o', TTL_MS);
+    expect(await release('wrapped', 'o')).toBe(true);
+  }
 });
 
 it('takes no turns on one Redis, which keeps the order of its queue', async () => {

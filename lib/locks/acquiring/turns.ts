@@ -1,5 +1,6 @@
 import { hasFakeTimers, type Runtime } from '../../common/runtime.js';
-import type { TurnRelease, TurnTakingStore } from '../../stores/support/turn-taking.js';
+import type { LockStore } from '../../stores/lock-store.js';
+import { TurnTaking, type TurnEnd } from '../../stores/support/turn-taking.js';
 
 /** For how long a process passes a key on among its own calls. A call waits this long for each other process. */
 const TURN_MS = 20;
@@ -33,6 +34,7 @@ class Turn {
   #countedAt = Number.NEGATIVE_INFINITY;
   /** How many other processes get the key before this one competes again. */
   #turnsOfOthers = 0;
+  #followsOther = false;
   #headStartMs = 0;
   #standsBackUntil = Number.NEGATIVE_INFINITY;
 
@@ -55,8 +57,9 @@ class Turn {
     return this.#released?.owner === owner && this.#released.wasPassedOn;
   }
 
-  /** Another process has come between a release and the attempt that went with it, or the store has failed. */
   refused(): void {
+    this.#followsOther = true;
+    // Another process has come between a release and the attempt that went with it, or the store has failed.
     if (this.#state === 'passing') this.#state = 'over';
   }
 
@@ -65,6 +68,7 @@ class Turn {
     this.#headStartMs = Math.min(LONGEST_HEAD_START_MS, Math.max(SHORTEST_HEAD_START_MS, tookMs / 2));
     this.#state = 'ending';
     this.#released = { owner, wasPassedOn: false };
+    this.#followsOther = false;
     this.#turnsOfOthers = 0;
   }
 
@@ -84,7 +88,9 @@ class Turn {
   }
 
   releaseReported(owner: string, now: number): void {
-    if (this.#state !== 'over' || owner === this.#released?.owner || this.#turnsOfOthers === 0) return;
+    if (this.#state !== 'over' || owner === this.#released?.owner) return;
+    this.#followsOther = true;
+    if (this.#turnsOfOthers === 0) return;
     this.#turnsOfOthers--;
     this.#standsBackUntil = now + this.#headStartMs;
   }
@@ -97,6 +103,11 @@ class Turn {
   standBackMs(now: number): number {
     if (this.#state === 'ending') return this.#headStartMs;
     return this.#turnsOfOthers > 0 ? this.#standsBackUntil - now : 0;
+  }
+
+  /** Whether another process has had the key since the previous turn. If not, nobody has used the head start. */
+  get followsOther(): boolean {
+    return this.#followsOther;
   }
 
   get othersComeFirst(): boolean {
@@ -118,16 +129,19 @@ class Turn {
 export class Turns {
   /** Only keys that more than one call has wanted. */
   readonly #turns = new Map<string, Turn>();
+  readonly #turnTaking: TurnTaking;
 
   constructor(
-    private readonly store: Pick<TurnTakingStore, 'release' | 'takesTurns'>,
+    private readonly store: Pick<LockStore, 'release' | 'takesTurns' | 'onRelease'>,
     private readonly runtime: Runtime,
     private readonly nextCall: (key: string) => NextCall | undefined,
-  ) {}
+  ) {
+    this.#turnTaking = new TurnTaking(store);
+  }
 
   /** A head start would not end while the clock of a test stands still. */
   get isEnabled(): boolean {
-    return this.store.takesTurns === true && !hasFakeTimers(this.runtime);
+    return this.#turnTaking.isSupported && !hasFakeTimers(this.runtime);
   }
 
   find(key: string): Turn | undefined {
@@ -137,6 +151,16 @@ export class Turns {
   /** Must be called when a waiting call has got the key, and has left its queue. */
   granted(key: string): void {
     if (this.isEnabled) this.#ifWanted(key)?.granted(this.#now());
+  }
+
+  /** Must be called when an attempt of a waiting call has failed. */
+  refused(key: string): void {
+    if (this.isEnabled) this.#ifWanted(key)?.refused();
+  }
+
+  /** Like `onRelease` of the store, and counts the turns of other processes. */
+  onRelease(key: string, wake: () => void): (() => void) | undefined {
+    return this.#turnTaking.onTurnEnd(key, wake, (owner) => this.find(key)?.releaseReported(owner, this.#now()));
   }
 
   /** Releases an exclusive lock on one key. */
@@ -151,10 +175,10 @@ export class Turns {
         if (next.canTakeOver) next.takeOver();
         else this.nextCall(key)?.wake();
       };
-      return this.store.release(key, owner, undefined, { acquireNext });
+      return this.#turnTaking.passOn(key, owner, acquireNext);
     }
-    turn?.lastReleaseSent(owner, this.#now());
-    const release: TurnRelease = {
+    const end: TurnEnd = {
+      followsOther: turn?.followsOther ?? false,
       needsCount: turn?.needsCountAt(this.#now()) ?? false,
       othersWait: (processes) => {
         const known = turn ?? this.#add(key);
@@ -163,7 +187,8 @@ export class Turns {
         known.lastReleaseAnswered();
       },
     };
-    const released = this.store.release(key, owner, undefined, release);
+    turn?.lastReleaseSent(owner, this.#now());
+    const released = this.#turnTaking.endTurn(key, owner, end);
     if (!turn) return released;
     return released.finally(() => {
       turn.lastReleaseAnswered();

@@ -9,7 +9,7 @@ import {
   runInBackground,
   type Runtime,
 } from '../../common/runtime.js';
-import type { TurnTakingStore } from '../../stores/support/turn-taking.js';
+import type { LockStore } from '../../stores/lock-store.js';
 import { AbortListeners } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
@@ -47,7 +47,7 @@ export class Waiters {
 
   constructor(
     readonly runtime: Runtime,
-    readonly store: Pick<TurnTakingStore, 'release' | 'takesTurns' | 'onRelease' | 'leaveQueue' | 'shared'>,
+    readonly store: Pick<LockStore, 'release' | 'takesTurns' | 'onRelease' | 'leaveQueue' | 'shared'>,
   ) {
     this.turns = new Turns(store, runtime, (key) => (this.#queues.size > 0 ? this.#queues.get(key)?.first : undefined));
   }
@@ -370,7 +370,7 @@ class Waiter implements WaitingCall, NextCall {
 
   #onOutcome(outcome: HeldLock | FailedAttempt, wasLast: boolean): void {
     const isRefused = isFailedAttempt(outcome);
-    if (isRefused) this.waiters.turns.find(this.key)?.refused();
+    if (isRefused) this.waiters.turns.refused(this.key);
     if (this.#state === 'ended') {
       if (!isRefused) void outcome.release();
       else if (this.#mayBeInStoreQueue(outcome)) this.waiters.store.leaveQueue?.(this.key, this.owner!);
@@ -383,7 +383,9 @@ class Waiter implements WaitingCall, NextCall {
     this.#isInStoreQueue = this.joinsQueue && outcome.queued === true;
     if (!this.#mayBeInStoreQueue(outcome)) this.#queue.queuedOwner = undefined;
     if (outcome.busyKey === this.key) this.#queue.recordAnswer(outcome);
-    if (wasLast || outcome.kind === 'permanent') return this.#fail(outcome.error(this.settings.waitMs));
+    // A last attempt would wait for the same outage again.
+    const isTooLate = outcome.kind === 'unavailable' && this.waiters.runtime.clock.monotonic() >= this.#expiresAt;
+    if (wasLast || isTooLate || outcome.kind === 'permanent') return this.#fail(outcome.error(this.settings.waitMs));
     if (outcome.busyKey !== this.key) return this.#waitForOtherKey(outcome.busyKey);
     if (this.#isInStoreQueue) this.#stopListening();
     else if (outcome.kind === 'busy') this.#listenForRelease();
@@ -450,12 +452,11 @@ class Waiter implements WaitingCall, NextCall {
   }
 
   #listenForRelease(): void {
-    const { store, turns, runtime } = this.waiters;
+    const { store, turns } = this.waiters;
     const { key } = this;
     const wake = (): void => this.wake();
-    const onReported = (owner: string): void => turns.find(key)?.releaseReported(owner, runtime.clock.monotonic());
     this.#unsubscribe ??= turns.isEnabled
-      ? store.onRelease?.(key, wake, undefined, onReported)
+      ? turns.onRelease(key, wake)
       : store.onRelease?.(key, wake, this.joinsQueue ? this.owner : undefined);
   }
 

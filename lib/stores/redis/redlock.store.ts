@@ -32,6 +32,7 @@ import { LockListing } from './quorum/lock-listing.js';
 import { forceRelease, inspectKey, IsDoneRequest } from './quorum/quorum-read.js';
 import { MajorityVote, NodeGroup } from './quorum/quorum-request.js';
 import { BatchRenewal, RenewRequest } from './quorum/renew-request.js';
+import { SplitVotes } from './quorum/split-votes.js';
 import { WaitingWriters } from './quorum/waiting-writers.js';
 
 export interface RedlockSettings {
@@ -79,7 +80,8 @@ export class RedlockStore implements PrimaryStore {
     private readonly settings: RedlockSettings,
     private readonly runtime: Runtime,
   ) {
-    this.#group = new NodeGroup(nodes, settings.nodeTimeoutMs, runtime.clock);
+    const splitVotes = nodes.length > 1 ? new SplitVotes(runtime) : undefined;
+    this.#group = new NodeGroup(nodes, settings.nodeTimeoutMs, runtime.clock, splitVotes);
     this.#tokens = new TokenProposer(runtime);
     this.#writers = new WaitingWriters(this.#group);
     if (nodes.every((node) => node.scan !== undefined)) this.list = (query) => new LockListing(this.#group).page(query);
@@ -176,11 +178,13 @@ export class RedlockStore implements PrimaryStore {
     return this.#group.nodes.length > 1;
   }
 
+  // The overloads keep the arguments of `TurnTakingStore` out of the public type.
+  release(key: string, owner: string, keepForMs?: number): Promise<boolean>;
   release(key: string, owner: string, keepForMs = 0, turn?: TurnRelease): Promise<boolean> {
     const request: NodeRequest = { verb: 'release', key, owner, ttlMs: keepForMs, minToken: 0 };
     this.#warnAboutLongLock(keepForMs, 'minHold');
     if (!turn || keepForMs > 0) return this.#release(request);
-    const { acquireNext, othersWait } = turn;
+    const { acquireNext, othersWait, followsOther } = turn;
     if (acquireNext) {
       return this.batch(() => {
         const released = this.#release({ ...request, verb: 'undo' });
@@ -188,9 +192,9 @@ export class RedlockStore implements PrimaryStore {
         return released;
       });
     }
-    // Processes that stand back make no attempts, so only a process that has waited itself knows that they may listen.
-    const hasWaited = this.#group.nodes.some((node) => node.isSubscribed?.(key));
-    return this.#release(hasWaited ? { ...request, alwaysPublishes: true } : request, othersWait);
+    // A process that stands back makes no attempts, so the nodes don't know that it waits. Otherwise only a refused
+    // attempt shows that, because a subscription lasts longer than its wait.
+    return this.#release(followsOther ? { ...request, alwaysPublishes: true } : request, othersWait);
   }
 
   /** Ends the lock of the owner that sends the request. */
@@ -238,6 +242,7 @@ export class RedlockStore implements PrimaryStore {
     }
   }
 
+  onRelease(key: string, wake: () => void, owner?: string): () => void;
   onRelease(key: string, wake: () => void, owner?: string, onReported?: (releasedBy: string) => void): () => void {
     if (owner !== undefined && this.#handOffs) return this.#handOffs.listen(owner, wake);
     const listener = onceQuorumNotified(this.#group.quorum, (releasedBy) => {

@@ -16,12 +16,14 @@ const MISSED_RENEWAL_MS = 1000;
  * 2. If fewer than a majority have this token, a second round writes it to the nodes with a lower one (`raiseFence`).
  * 3. If the attempt fails, each grant is undone, also one that arrives late.
  *
- * An attempt needs only the fastest majority. If two attempts each get some of the fast nodes, both wait for a slow one,
- * at most until its timeout.
+ * An attempt needs only the fastest majority. If two attempts each get some of the fast nodes, `SplitVotes` limits
+ * how long they wait for a slow one.
  */
 export class AcquireRequest extends QuorumRequest<AcquireResult> {
   /** `granted`: a majority granted the key, but the second round may still fail. */
   #state: 'voting' | 'granted' | 'failed' = 'voting';
+  readonly #sentAt = this.group.splitVotes?.now() ?? 0;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(
     group: NodeGroup,
@@ -41,15 +43,24 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
   protected override countVotes(): AcquireResult | undefined {
     const { yes, no, pending } = this;
     const { quorum } = this.group;
+    this.#cancelTimer?.();
     if (this.#state === 'failed') for (const { node } of yes.splice(0)) this.#undo(node);
     if (this.#state !== 'voting') return undefined;
     if (yes.length >= quorum) return this.#chooseToken();
-    if (yes.length + pending >= quorum) return undefined;
+    if (yes.length + pending >= quorum) return this.#waitForPending();
     if (yes.length + no.length + pending < quorum) throw new LockUnavailableError(this.request.key, this.failures);
     const { holder, votes } = findLeadingHolder(no);
     const isSplit = votes < quorum;
     // The pending replies may still show that one holder has a majority.
-    return isSplit && pending > 0 ? undefined : this.#refuse(isSplit, holder);
+    return isSplit && pending > 0 ? this.#waitForPending() : this.#refuse(isSplit, holder);
+  }
+
+  #waitForPending(): undefined {
+    const { quorum, splitVotes } = this.group;
+    // Without replies of a majority, the next attempt would need the pending nodes as well.
+    if (this.yes.length + this.no.length < quorum) return;
+    const { holder } = findLeadingHolder(this.no);
+    this.#cancelTimer = splitVotes?.limitWait(holder, this.#sentAt, () => this.resolve(this.#refuse(true, holder)));
   }
 
   protected override reject(error: unknown): void {

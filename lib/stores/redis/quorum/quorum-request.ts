@@ -11,6 +11,7 @@ import type {
   SuccessReply,
 } from '../node/lock-node.js';
 import { toNodeFailure } from '../node/node-errors.js';
+import type { SplitVotes } from './split-votes.js';
 
 /** The independent nodes of one store. */
 export class NodeGroup {
@@ -21,6 +22,8 @@ export class NodeGroup {
     readonly nodes: readonly LockNode[],
     private readonly nodeTimeoutMs: number,
     readonly clock: Pick<Clock, 'wall'>,
+    /** Only for several nodes. */
+    readonly splitVotes?: SplitVotes,
   ) {
     this.quorum = Math.floor(nodes.length / 2) + 1;
   }

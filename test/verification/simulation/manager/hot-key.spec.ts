@@ -37,6 +37,14 @@ describe('Turns at a hot key on three nodes, in simulated time', () => {
     expect(shares.at(-1)).toBeGreaterThan(0.05);
   });
 
+  it('give no further head starts to a process that is still subscribed, but no longer waits', async () => {
+    const processes = [...several(1, 1, 1), { callers: 1, roundTripMs: 2, pauseMs: 200 }];
+    const { handOffMs, longestWaitsMs } = await competeForHotKey({ processes, workMs: 2, durationMs: 1000 });
+    // A loop that is alone needs two round trips.
+    expect(handOffMs).toBeLessThan(2.5);
+    expect(longestWaitsMs.at(-1)).toBeLessThan(20);
+  });
+
   it('leave the key to nobody else if no other process waits', async () => {
     const { handOffMs } = await competeForHotKey({ processes: several(1, 16, 2), workMs: 1, durationMs: 500 });
     expect(handOffMs).toBeLessThan(2.5);

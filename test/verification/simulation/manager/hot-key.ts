@@ -19,9 +19,16 @@ const DEFAULT_TTL_MS = 30_000;
 
 /** Processes whose callers lock one key on three nodes again and again, without faults. */
 export interface HotKey {
-  readonly processes: readonly { readonly callers: number; readonly roundTripMs: number }[];
+  readonly processes: readonly HotKeyProcess[];
   readonly workMs: number;
   readonly durationMs: number;
+}
+
+interface HotKeyProcess {
+  readonly callers: number;
+  readonly roundTripMs: number;
+  /** The time between two calls of a caller. Default: none. */
+  readonly pauseMs?: number;
 }
 
 export interface HotKeyResult {
@@ -84,7 +91,7 @@ export async function competeForHotKey({ processes, workMs, durationMs }: HotKey
     return node;
   });
   let refusals = 0;
-  const waits = processes.map(({ callers, roundTripMs }, index) => {
+  const waits = processes.map(({ callers, roundTripMs, pauseMs }, index) => {
     const process = new SimulatedProcess(`p${index}`, 1, timeline, new Prng(index + 1));
     const link = new SteadyLink(process, timeline, roundTripMs / 2);
     const connections = nodes.map((node, place) => new LingeringConnection(`n${place}`, node, link, process));
@@ -98,7 +105,8 @@ export async function competeForHotKey({ processes, workMs, durationMs }: HotKey
         return new Promise((resolve) => process.timers.start(resolve, workMs));
       };
       await locks.withLock('hot', { wait: '3s' }, work).catch(() => refusals++);
-      void call();
+      if (pauseMs === undefined) void call();
+      else process.timers.start(() => void call(), pauseMs);
     };
     for (let caller = 0; caller < callers; caller++) process.timers.start(() => void call(), 1);
     return waitsMs;

@@ -48,6 +48,7 @@ export class Instance implements Sender {
   readonly #store: RedlockStore;
   readonly #clock: Clock;
   readonly #locks: HeldLocks[] = [];
+  readonly #timers = new Set<{ readonly callback: () => void; readonly dueAt: number }>();
   #attempts = 0;
   #pendingAttempts = 0;
 
@@ -70,7 +71,7 @@ export class Instance implements Sender {
       { nodeTimeoutMs, quarantineMs, log: () => undefined },
       {
         clock: this.#clock,
-        timers: { start: () => unsupported('a timer') },
+        timers: { start: (callback, delayMs) => this.#startTimer(callback, delayMs) },
         random: { fraction: () => (constantProposal ? 0 : random.fraction()), id: () => unsupported('an id') },
       },
     );
@@ -82,6 +83,21 @@ export class Instance implements Sender {
 
   get renewableLocks(): readonly HeldLocks[] {
     return this.#locks.filter(({ isValid, isRenewing }) => isValid && !isRenewing);
+  }
+
+  runDueTimers(): void {
+    for (const timer of this.#timers) {
+      if (timer.dueAt > this.#clock.monotonic()) continue;
+      this.#timers.delete(timer);
+      this.trace?.(`${this.name} runs a timer`);
+      timer.callback();
+    }
+  }
+
+  #startTimer(callback: () => void, delayMs: number): () => void {
+    const timer = { callback, dueAt: this.#clock.monotonic() + delayMs };
+    this.#timers.add(timer);
+    return () => void this.#timers.delete(timer);
   }
 
   acquire(keys: readonly string[], ttlMs: number): void {

@@ -86,6 +86,7 @@ class Simulation {
     for (let step = 0; step < steps; step++) {
       this.#nowMs += this.#random.between(0.01, this.#maxStepMs);
       if (this.conditions.expiry === 'timed') this.#network.timeOutDue();
+      for (const instance of this.#instances) instance.runDueTimers();
       this.#runEvent();
       await new Promise((resolve) => setImmediate(resolve)); // all promises that depend on this event settle
     }

@@ -1,0 +1,65 @@
+import { describe, expect, it } from '@jest/globals';
+import { pause } from '../../../../../lib/common/promises.js';
+import { LockManager } from '../../../../../lib/manager/lock-manager.js';
+import type { NodeReply } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
+import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { watch } from '../../../../support/manual-locks.js';
+import { promisedNode } from '../promised.js';
+
+const FREE: NodeReply = { status: 'yes', token: 1 };
+const TAKEN: NodeReply = { status: 'no', token: 0, holder: { owner: 'rival', remainingMs: 30_000 } };
+const GRANTED = { value: { acquired: true, fencingToken: 1 } };
+
+/** Each node always gives the same reply, after the same time. */
+function storeWith(...answers: (readonly [reply: NodeReply, afterMs: number])[]) {
+  const runtime = new ManualRuntime();
+  const undoneOn: number[] = [];
+  const nodes = answers.map(([reply, afterMs], index) =>
+    promisedNode(`node ${index}`, async ({ verb }) => {
+      if (verb === 'undo') undoneOn.push(index);
+      await pause(runtime, afterMs);
+      return reply;
+    }),
+  );
+  const store = new RedlockStore(nodes, { nodeTimeoutMs: 1000, quarantineMs: 0, log: () => undefined }, runtime);
+  return { runtime, store, undoneOn };
+}
+
+describe('An attempt whose fastest nodes disagree', () => {
+  it('gives up soon beside a slow node, and also undoes the late grant of that node', async () => {
+    const { runtime, store, undoneOn } = storeWith([FREE, 1], [TAKEN, 1], [FREE, 900]);
+    const attempt = watch(store.acquire('a', 'me', 30_000));
+    await runtime.advance(20);
+    expect(attempt.outcome).toEqual({ value: { acquired: false, splitVote: true } });
+    expect(undoneOn.splice(0)).toEqual([0, 2]);
+    await runtime.advance(1000);
+    expect(undoneOn).toContain(2);
+  });
+
+  it.each([
+    ['on one network', 1, 8],
+    ['in distant regions', 60, 110],
+    ['if no majority replies earlier', 800, 800],
+  ])('lets the last node decide %s, and keeps that grant', async (_, secondMs, lastMs) => {
+    const { runtime, store, undoneOn } = storeWith([TAKEN, 1], [FREE, secondMs], [FREE, lastMs]);
+    const attempt = watch(store.acquire('a', 'me', 30_000));
+    await runtime.advance(5000);
+    expect(attempt.outcome).toEqual(GRANTED);
+    expect(undoneOn).toEqual([]);
+  });
+
+  it.each([50, 300, 900])('is repeated until a node that needs %i ms has outvoted a leftover', async (slowMs) => {
+    const { runtime, store } = storeWith([FREE, 1], [TAKEN, 1], [FREE, slowMs]);
+    const call = watch(new LockManager(store, {}, runtime).acquire('a').then((lock) => lock.held));
+    await runtime.advance(4 * slowMs);
+    expect(call.outcome).toEqual({ value: true });
+  });
+
+  it('is repeated until a slow node has confirmed the holder', async () => {
+    const { runtime, store } = storeWith([FREE, 1], [TAKEN, 1], [TAKEN, 200]);
+    const call = watch(new LockManager(store, {}, runtime).acquire('a'));
+    await runtime.advance(1000);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockBusyError', retryAfterMs: 30_000 } });
+  });
+});
