@@ -5,6 +5,7 @@ import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import { SlotFinder, type SlotContext } from './slot-finder.js';
 import { SlotQueue, type SlotCaller } from './slot-queue.js';
+import { SlotSurveyor } from './slot-surveyor.js';
 import type { Wait, Waiters } from './waiters.js';
 
 /**
@@ -14,13 +15,16 @@ import type { Wait, Waiters } from './waiters.js';
 export class Semaphores {
   readonly #finders = new Map<string, SlotFinder>();
   readonly #queues = new Map<string, SlotQueue>();
+  readonly #surveyor: SlotSurveyor;
 
-  constructor(private readonly context: SlotContext & { readonly waiters: Waiters }) {}
+  constructor(private readonly context: SlotContext & { readonly waiters: Waiters }) {
+    this.#surveyor = new SlotSurveyor(context.store, context.runtime);
+  }
 
   /** Takes a free slot, if there is one. */
   async search(key: string, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
     const name = `${settings.slots} ${key}`;
-    const finder = this.#finders.get(name) ?? new SlotFinder(key, settings.slots!, this.context);
+    const finder = this.#finders.get(name) ?? new SlotFinder(key, settings.slots!, this.context, this.#surveyor);
     this.#finders.set(name, finder);
     finder.searches++;
     try {

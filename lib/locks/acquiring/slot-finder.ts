@@ -1,21 +1,17 @@
-import { RENEWALS_PER_TTL } from '../../common/deadline.js';
 import { LockBusyError } from '../../common/errors.js';
 import { slotKeys } from '../../common/lock-key.js';
-import { waitAtMost } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
-import type { LockState, LockStore } from '../../stores/lock-store.js';
+import type { LockStore } from '../../stores/lock-store.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
+import type { SlotSurveyor, Survey } from './slot-surveyor.js';
 
 export interface SlotContext {
   readonly store: LockStore;
   readonly runtime: Runtime;
   readonly acquirer: Acquirer;
 }
-
-/** The states of the slots, by index. One that could not be read is missing. */
-type Survey = Promise<readonly (LockState | undefined)[]>;
 
 /**
  * Looks for free slots of one semaphore. A search tries one slot. If that is taken, it reads all slots at once, and goes
@@ -33,6 +29,7 @@ export class SlotFinder {
     private readonly key: string,
     slots: number,
     private readonly context: SlotContext,
+    private readonly surveyor: SlotSurveyor,
   ) {
     this.#keys = slotKeys(key, slots);
     this.#next = Math.floor(context.runtime.random.fraction() * slots);
@@ -40,37 +37,35 @@ export class SlotFinder {
 
   /** @param isNeeded whether anyone still waits for the outcome */
   async search(settings: LockSettings, isNeeded: () => boolean): Promise<HeldLock | FailedAttempt> {
-    const { acquirer, store } = this.context;
+    const { acquirer, store, runtime } = this.context;
     const refusals: Refusal[] = [];
     let candidates = [...this.#keys.keys()];
+    let lateSurvey: Survey | undefined;
     while (candidates.length > 0 && isNeeded()) {
       const index = candidates.find((each) => each >= this.#next) ?? candidates[0]!;
       const outdated = this.#survey;
       this.#next = index + 1;
+      const sentAt = runtime.clock.monotonic();
       const outcome = await acquirer.attempt([this.#keys[index]!], settings);
       if (!isFailedAttempt(outcome) || isUnknown(outcome)) return outcome;
       refusals.push(outcome);
       candidates = candidates.filter((each) => each !== index);
       if (candidates.length < 2 || !store.inspect || !isNeeded()) continue;
+      const tryingAllMs = (runtime.clock.monotonic() - sentAt) * candidates.length;
       // Searches share a survey that began after their attempt.
-      if (this.#survey === outdated) this.#survey = this.#readAll(settings);
-      const states = await this.#survey!;
+      if (!lateSurvey && this.#survey === outdated) {
+        this.#survey = this.surveyor.start(this.#keys, settings.ttlMs, tryingAllMs);
+      }
+      const survey: Survey = lateSurvey ?? this.#survey!;
+      if (!(await survey.isInTime)) lateSurvey = survey;
       candidates = candidates.filter((each) => {
-        const state = states[each];
+        const state = survey.states[each];
         if (!state?.locked || acquirer.isUnanswered(state.owner)) return true;
         refusals.push({ kind: 'busy', retryAfterMs: state.remainingMs });
         return false;
       });
     }
     return allTaken(this.key, this.#keys.length, refusals);
-  }
-
-  async #readAll({ ttlMs }: LockSettings): Survey {
-    const { store, runtime } = this.context;
-    const states: LockState[] = [];
-    const send = (): Promise<unknown>[] => this.#keys.map(async (key, at) => (states[at] = await store.inspect!(key)));
-    await waitAtMost(runtime, ttlMs / RENEWALS_PER_TTL, Promise.allSettled(store.batch ? store.batch(send) : send()));
-    return states;
   }
 }
 
