@@ -1,17 +1,16 @@
 /**
- * `npm run bench -- [--smoke | --write] [--json] [--only <name> | --against <folder>] [--rounds <factor>]`, or
+ * `npm run bench -- [--smoke | --write] [--json] [--only <name>] [--against <release>] [--rounds <factor>]`, or
  * `--render`.
  *
  * - `--write` updates results.json, docs/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
  * - `--smoke` only checks that the scenarios run, and `--json` prints the tables as JSON.
  * - `--rounds 3` triples the number of rounds.
- * - `--against` compares free locks and hand-offs with those of another built clone.
+ * - `--against` compares this build with a released commit, or with the folder of a built clone. The exit code is 1 if a
+ *   cell is marked as worse. `--only` then selects stores and loads. `--only builds` compares the CPU time instead.
  *
  * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
  * without a network.
  */
-import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { ChildProcess } from '../test/support/child-process.js';
 import { startEtcd, stopEtcd } from '../test/support/etcd-server.js';
@@ -19,7 +18,10 @@ import { KubernetesServer } from '../test/support/kubernetes-server.js';
 import { PostgresServer } from '../test/support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../test/support/redis-server.js';
 import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.js';
+import { compareWithBuild } from './comparison/compare.js';
+import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';
+import { findOtherBuild } from './other-build.js';
 import { describeMachine, readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
@@ -42,14 +44,19 @@ const { smoke, write, render, json, only, against } = values;
 // With --json, stdout contains only the result.
 const log = (line: string): void => (json ? console.error(line) : console.log(line));
 
-const selected = against === undefined ? SCENARIOS.filter(isSelected) : BUILDS;
-const hasUnknownName = only.some((word) => !selected.some(({ name }) => matches(name, word)));
-const isInvalid = against !== undefined && (write || only.length > 0 || !existsSync(join(against, 'dist/esm')));
-if (hasUnknownName || isInvalid || !(Number(values.rounds) > 0) || (smoke && write)) {
-  const names = SCENARIOS.map(({ name }) => name).join(' | ');
+const otherClone = against === undefined ? undefined : findOtherBuild(against);
+const scenarios = against === undefined ? SCENARIOS : BUILDS;
+const selected = against !== undefined && only.length === 0 ? [] : scenarios.filter(isSelected);
+const cellNames = against === undefined ? [] : [...STORES, ...LOADS].map(({ name }) => name);
+const isKnown = (word: string): boolean =>
+  selected.length > 0 ? selected.some(({ name }) => matches(name, word)) : cellNames.includes(word);
+const isInvalid = against !== undefined && (write || otherClone === undefined);
+if (!only.every(isKnown) || isInvalid || !(Number(values.rounds) > 0) || (smoke && write)) {
   console.error(
-    `usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name> | --against <folder>] | --render\nnames: ${names}, or the part before a dash`,
+    'usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name>] [--against <released commit or built clone>] | --render',
   );
+  console.error(`names: ${scenarios.map(({ name }) => name).join(' | ')}, or the part before a dash`);
+  if (cellNames.length > 0) console.error(`or stores and loads: ${cellNames.join(' | ')}`);
   process.exit(2);
 }
 if (render) {
@@ -57,7 +64,7 @@ if (render) {
   process.exit(0);
 }
 
-await installPeers(log);
+if (against === undefined) await installPeers(log);
 const machine = describeMachine();
 const today = new Date().toISOString().slice(0, 10);
 const scale = smoke ? SMOKE_SCALE : fullScale(Number(values.rounds));
@@ -70,6 +77,12 @@ const runQueue = async (): Promise<void> => {
 };
 // Scenarios may run in parallel only if their figures don't count.
 await Promise.all(Array.from({ length: smoke ? 2 : 1 }, runQueue));
+if (otherClone !== undefined && selected.length === 0) {
+  const { table, isWorse } = await compareWithBuild(against!, otherClone, only, scale);
+  tables['comparison'] = table;
+  log(tableText(table));
+  if (isWorse && !smoke) failed.push('comparison');
+}
 if (failed.length > 0) process.exitCode = 1;
 if (json) console.log(JSON.stringify({ machine, smoke, tables, failed }, undefined, 2));
 
@@ -101,7 +114,7 @@ async function runInProcess({ name, nodes = 0, server }: Scenario): Promise<Tabl
       urls,
       serverUrl: otherServer?.url ?? '',
       ...(otherServer?.serviceAccount === undefined ? {} : { serviceAccount: otherServer.serviceAccount }),
-      ...(against === undefined ? {} : { otherClone: resolve(against) }),
+      ...(otherClone === undefined ? {} : { otherClone }),
     };
     const file = new URL('./scenario-process.ts', import.meta.url);
     child = await ChildProcess.start(file, { args: [name, JSON.stringify(settings)] });

@@ -19,6 +19,8 @@ const LEAST_CHART_ROWS = 6;
 const GB = 2 ** 30;
 const require = createRequire(import.meta.url);
 
+export const PACKAGE_VERSION = (require('../package.json') as { version: string }).version;
+
 /** The results by scenario name, as bench/results.json keeps them. */
 export type Results = Readonly<Record<string, Result>>;
 
@@ -118,11 +120,12 @@ function runLine(run: string, shown: readonly ShownResult[], hasSeveralRuns: boo
   return hasSeveralRuns ? `- ${run}: ${titles.join(' · ')}` : `${run}.`;
 }
 
-/** Describes the machine and the versions of servers and clients. */
+/** Describes the machine and the versions of this package, the servers and the clients. */
 export function describeMachine(): string {
   const [cpu] = cpus();
   const postgres = findPostgresBin();
   return [
+    `nestjs-fenced-lock ${PACKAGE_VERSION}`,
     `${cpus().length} × ${cpu?.model.trim() ?? 'unknown CPU'}`,
     `${Math.round(totalmem() / GB)} GB`,
     `load ${loadavg()[0]!.toFixed(1)} at the start`,

@@ -48,6 +48,12 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/hot-key.js')).competeBehindDelay(settings),
   },
   {
+    name: 'many-keys',
+    nodes: 3,
+    server: 'postgres',
+    run: async (settings) => (await import('./scenarios/many-keys.js')).competeForManyKeys(settings),
+  },
+  {
     name: 'renewal',
     run: async (settings) => (await import('./scenarios/renewal.js')).renewLocks(settings),
   },
@@ -96,7 +102,7 @@ export const SCENARIOS: readonly Scenario[] = [
   consensus('kubernetes', async () => (await import('./scenarios/consensus.js')).lockOnKubernetes),
 ];
 
-/** Run instead of the others with `--against`. Their results say nothing about the package, so no page shows them. */
+/** Run with `--against` and `--only builds`. Their results say nothing about the package, so no page shows them. */
 export const BUILDS: readonly Scenario[] = [
   ...[1, 64].map((concurrency): Scenario => ({
     name: `builds-${concurrency}`,

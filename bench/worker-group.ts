@@ -26,7 +26,7 @@ export interface OpenContender {
 export interface WorkerTasks {
   /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
   readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
-  /** Lets callers compete for one key again and again, for a time. */
+  /** Lets callers compete for their keys again and again, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Grant[]>;
 }
 
@@ -40,7 +40,8 @@ export interface KeyWorkload extends Workload {
 
 /** Times are in ms on the clock of `machineTime`. */
 export interface TimedCompetition {
-  readonly key: string;
+  /** The callers are spread over these keys in turn. */
+  readonly keys: readonly string[];
   readonly callers: number;
   readonly startsAt: number;
   readonly endsAt: number;

@@ -29,9 +29,10 @@ async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sa
 }
 
 async function competeForTime(client: LockClient, settings: TimedCompetition): Promise<Grant[]> {
-  const { key, callers, startsAt, endsAt, holds } = settings;
+  const { keys, callers, startsAt, endsAt, holds } = settings;
   const grants: Grant[] = [];
   const runCaller = async (caller: number): Promise<void> => {
+    const key = keys[caller % keys.length]!;
     while (machineTime() < endsAt) {
       const grant: Grant = { caller, acquiredAt: 0, releasedAt: 0 };
       await client.lock(key, async () => {

@@ -60,18 +60,18 @@ export async function handOff(settings: ScenarioSettings, comparison: Comparison
   }
 }
 
-/** Returns all grants of the key in their order. */
+/** Returns all grants in their order. */
 export async function compete(
   group: WorkerGroup,
   contender: OpenContender,
   durationMs: number,
-  { holds = true } = {},
+  { holds = true, keys = 1 } = {},
 ): Promise<Grant[]> {
   const callersPerProcess = CALLERS / group.size;
   const startsAt = machineTime() + START_DELAY_MS;
-  // A new key each time, because callers of the previous run may still wait for theirs.
-  const key = `bench:handoff:${contender.name}:${startsAt}`;
-  const settings = { key, callers: callersPerProcess, startsAt, endsAt: startsAt + durationMs, holds };
+  // New keys each time, because callers of the previous run may still wait for theirs.
+  const names = Array.from({ length: keys }, (_, index) => `bench:handoff:${contender.name}:${startsAt}:${index}`);
+  const settings = { keys: names, callers: callersPerProcess, startsAt, endsAt: startsAt + durationMs, holds };
   const results = await group.run('competeForTime', contender, settings);
   return results
     .flatMap((grants, index) => grants.map((grant) => ({ ...grant, caller: index * callersPerProcess + grant.caller })))
