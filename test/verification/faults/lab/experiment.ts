@@ -7,6 +7,7 @@ import { TTL_MS, type Adapter } from './adapters.js';
 import { lockedKeys, type Cluster } from './clusters.js';
 import type { LeftKeys } from './findings.js';
 import { Ledger } from './ledger.js';
+import { RECOVERY_LIMIT_MS } from './limits.js';
 import { GUARDS, PATIENCE_MS } from './messages.js';
 import { WorkerProcess, type OwnSettings } from './worker-process.js';
 
@@ -14,11 +15,6 @@ const WORKERS = ['a', 'b', 'c', 'd'];
 const BASELINE_MS = 2500;
 /** The workers go on for this time after the recovery, so that late messages arrive. */
 const AFTER_RECOVERY_MS = 1000;
-/**
- * After an outage, etcd needs up to 9 s: it elects a leader, which extends the leases of all locks. The page says 8 s,
- * because the results of other packages come from a run with that limit.
- */
-const RECOVERY_LIMIT_MS = 12_000;
 const HOLD_CHECK_MS = 40;
 
 export type ExperimentOptions = Partial<Pick<OwnSettings, 'ttlMs' | 'isPatient'>>;

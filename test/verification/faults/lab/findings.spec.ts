@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { adapterOf } from './adapters.js';
-import { findingsOf, type Evidence } from './findings.js';
+import { findingsOf, type Evidence, type Findings } from './findings.js';
 import { violations } from './limits.js';
 import type { HoldRecord, Write } from './messages.js';
+import { describeResult } from './page.js';
 
 const KEY = 'job';
 let token = 0;
@@ -151,5 +152,18 @@ describe('The checks of the fault lab', () => {
     expect(violations({ ...findingsOf(evidence(correctHolds())), ...measured }, [], adapterOf('ours-3'))).toEqual([
       words,
     ]);
+  });
+});
+
+describe('A cell of the published tables', () => {
+  const cell = (adapter: string, changes: Partial<Findings>): string => {
+    const findings = { ...findingsOf(evidence(correctHolds())), ...changes };
+    return describeResult({ fault: 'kill', adapter, findings }, 8000);
+  };
+
+  it.each(['ours-3', 'redlock'])('has a ✓ only if %s has met each requirement', (adapter) => {
+    expect(cell(adapter, { nextGrantMs: 1000 })).toBe('✓ next lock after 1.00 s');
+    expect(cell(adapter, { nextGrantMs: 5000 })).toMatch(/^✗ the next lock was granted 5000 ms after/);
+    expect(cell(adapter, { recoveryMs: 9000 })).toBe('✗ not all workers get the lock again within 8 s');
   });
 });

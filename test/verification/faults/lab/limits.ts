@@ -17,6 +17,11 @@ export type LimitName =
   | 'no losses'
   | 'no overlap';
 
+/**
+ * For all libraries: the time after a fault within which each worker must get the lock again. After an outage, etcd needs
+ * about 9 s: it elects a leader, which extends the leases of all locks.
+ */
+export const RECOVERY_LIMIT_MS = 12_000;
 const NOTIFICATION_MS = 50;
 const PAUSE_OVERLAP_MS = 20;
 const RECOVERY_MS = 100;

@@ -1,12 +1,13 @@
 import { parseArgs } from 'node:util';
 import { installPeers } from '../../../../bench/contenders/peers.js';
-import { describeMachine } from '../../../../bench/report.js';
+import { describeMachine, PACKAGE_VERSION } from '../../../../bench/report.js';
 import { LabServers } from '../lab-servers.js';
 import { measurePauses } from '../replicas/pauses.js';
 import { ADAPTERS, adapterOf, type Adapter } from './adapters.js';
 import { type ExperimentResult, runExperiment } from './run-experiment.js';
 import type { Fault } from './fault.js';
 import { FAULTS, faultOf } from './faults.js';
+import { RECOVERY_LIMIT_MS } from './limits.js';
 import { writePage } from './page.js';
 import { plan, readResults, writeResults, type Result, type Results } from './results.js';
 
@@ -93,7 +94,12 @@ async function main(): Promise<void> {
   if (adapters.some(({ role }) => role === 'peer')) await installPeers(console.log);
   const command = `npm run faults --${values.peers ? ' --peers' : ''} --write`;
   const run = `${new Date().toISOString().slice(0, 10)}, \`${command}\`, ${describeMachine()}`;
-  let kept: Results = values.resume ? readResults() : { run, results: [] };
+  const newRun: Results = { run, version: PACKAGE_VERSION, recoveryLimitMs: RECOVERY_LIMIT_MS, results: [] };
+  let kept = values.resume ? readResults() : newRun;
+  if (kept.version !== newRun.version || kept.recoveryLimitMs !== newRun.recoveryLimitMs) {
+    console.error('The saved results are of another version or recovery limit. Start a new run without --resume.');
+    process.exit(2);
+  }
   const isDone = (fault: string, adapter: string): boolean =>
     kept.results.some((result) => result.fault === fault && result.adapter === adapter);
   const servers = await LabServers.start(5);

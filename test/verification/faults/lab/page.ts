@@ -18,14 +18,23 @@ import { plan, readResults, violationsOf, type Result, type Results } from './re
 /** Shorter overlaps are within the measurement error. */
 const MIN_OVERLAP_MS = 1;
 
-/** Describes a result in a table cell: the problems, or the most important figure if there were none. */
-export function describeResult(findings: Findings, fault: Fault, adapter: Adapter): string {
-  const limits = fault.limits(adapter);
+/**
+ * Describes a result in a table cell: the problems, or the most important figure if there were none. A missed requirement
+ * has a ✗. A problem that the requirements of this fault allow has no sign.
+ */
+export function describeResult(result: Result, recoveryLimitMs: number): string {
+  const { findings } = result;
+  const adapter = adapterOf(result.adapter);
+  const limits = faultOf(result.fault).limits(adapter);
+  const hasRecovered = findings.recoveryMs !== null && findings.recoveryMs <= recoveryLimitMs;
   const wrong = [
     ...describeHarm(findings),
     ...describeDelays(findings, limits, adapter),
+    ...(hasRecovered ? [] : [`not all workers get the lock again within ${recoveryLimitMs / 1000} s`]),
     ...describeLeftovers(findings),
   ];
+  const missed = violationsOf(result);
+  if (missed.length > 0 || !hasRecovered) return `✗ ${(wrong.length > 0 ? wrong : missed).join('; ')}`;
   if (wrong.length > 0) return wrong.join('; ');
   const figure = describeSuccess(findings, limits);
   return figure === '' ? '✓' : `✓ ${figure}`;
@@ -66,7 +75,6 @@ function describeDelays(f: Findings, limits: readonly LimitName[], adapter: Adap
       f.losses > 0 &&
       `${f.losses} ${f.losses === 1 ? 'lock' : 'locks'} lost without a reason`,
     isGrantLate(f, limits, adapter) && `recovery takes ${duration(f.grantAfterFaultMs ?? 0)}`,
-    f.recoveryMs === null && 'not all workers get the lock again within 8 s',
   ].filter((text) => text !== false);
 }
 
@@ -119,29 +127,32 @@ export function writePage(): void {
 }
 
 /** Returns the text between the markers. */
-export function figuresOf({ run, results }: Results): string {
+export function figuresOf(all: Results): string {
+  const { run, results, recoveryLimitMs } = all;
   return [
     '',
     `${run}.`,
     '',
+    `With each package, all workers must get the lock again within ${recoveryLimitMs / 1000} s after the fault.`,
+    '',
     ...missingCells(results),
     '## Results for each store',
     '',
-    ...matrix(results, STORES),
+    ...matrix(all, STORES),
     '',
     'etcd and ZooKeeper have three servers each. Kubernetes has one API server, which also counts as the leader, and as most of the servers.',
     '',
-    ...matrix(results, CLUSTERS, STORES),
+    ...matrix(all, CLUSTERS, STORES),
     '',
     '## Comparison with other packages, on three nodes',
     '',
-    ...matrix(results, PEERS, STORES),
+    ...matrix(all, PEERS, STORES),
     '',
-    ...Object.keys(chartsOf({ run, results })).map((file) => `![${titleOf(file)}](reliability/${file})`),
+    ...Object.keys(chartsOf(all)).map((file) => `![${titleOf(file)}](reliability/${file})`),
     '',
     '## Mutations',
     '',
-    '| mutation | detected by the fault | as |',
+    `| mutation of ${all.version} | detected by the fault | as |`,
     '|---|---|---|',
     ...results
       .filter(({ adapter }) => adapterOf(adapter).detectedBy !== undefined)
@@ -149,7 +160,7 @@ export function figuresOf({ run, results }: Results): string {
         const { id, name, role } = adapterOf(result.adapter);
         const seen =
           role === 'control'
-            ? describeResult(result.findings, faultOf(result.fault), adapterOf(result.adapter))
+            ? describeResult(result, recoveryLimitMs)
             : (violationsOf(result)[0] ?? '**not detected**');
         return `| ${name}<br>\`${id}\` | \`${result.fault}\` | ${seen} |`;
       }),
@@ -171,20 +182,24 @@ function missingCells(results: readonly Result[]): string[] {
 }
 
 /** Faults with the same title share a row. Those that the table of `earlierIds` has described only have their id. */
-function matrix(results: readonly Result[], ids: readonly string[], earlierIds: readonly string[] = []): string[] {
+function matrix(
+  { results, version, recoveryLimitMs }: Results,
+  ids: readonly string[],
+  earlierIds: readonly string[] = [],
+): string[] {
   const adapters = ids.map(adapterOf);
   const faultsOf = (some: readonly string[]): Fault[] =>
     FAULTS.filter((fault) => results.some((one) => one.fault === fault.id && some.includes(one.adapter)));
   const shown = faultsOf(ids);
   const described = faultsOf(earlierIds).map(({ title }) => title);
   return [
-    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**` : name}<br>\`${id}\``).join(' | ')} |`,
+    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**, ${version}` : name}<br>\`${id}\``).join(' | ')} |`,
     `|---|${adapters.map(() => '---|').join('')}`,
     ...[...new Set(shown.map(({ title }) => title))].map((title) => {
       const faults = shown.filter((fault) => fault.title === title);
       const cells = adapters.map((adapter) => {
         const result = faults.flatMap(({ id }) => find(results, id, adapter) ?? [])[0];
-        return result ? describeResult(result.findings, faultOf(result.fault), adapter) : '–';
+        return result ? describeResult(result, recoveryLimitMs) : '–';
       });
       const description = described.includes(title) ? '' : `${title}<br>`;
       return `| ${description}${faults.map(({ id }) => `\`${id}\``).join(', ')} | ${cells.join(' | ')} |`;

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { adapterOf, type Adapter } from './adapters.js';
 import type { Fault } from './fault.js';
 import { faultOf } from './faults.js';
@@ -16,20 +16,24 @@ export interface Result {
 export interface Results {
   /** The date, the command and the machine. */
   readonly run: string;
+  /** The version of this package that the run has measured. */
+  readonly version: string;
+  /** The `RECOVERY_LIMIT_MS` of the run. */
+  readonly recoveryLimitMs: number;
   readonly results: readonly Result[];
 }
 
 const FILE = new URL('./results.json', import.meta.url);
 
 export function readResults(): Results {
-  return existsSync(FILE) ? (JSON.parse(readFileSync(FILE, 'utf8')) as Results) : { run: '', results: [] };
+  return JSON.parse(readFileSync(FILE, 'utf8')) as Results;
 }
 
-export function writeResults({ run, results }: Results): void {
+export function writeResults({ results, ...header }: Results): void {
   const rounded = (_: string, value: unknown): unknown =>
     typeof value === 'number' ? Math.round(value * 1000) / 1000 : value;
   const lines = results.map((result) => ` ${JSON.stringify(result, rounded)}`);
-  writeFileSync(FILE, `{ "run": ${JSON.stringify(run)}, "results": [\n${lines.join(',\n')}\n] }\n`);
+  writeFileSync(FILE, `${JSON.stringify(header).slice(0, -1)}, "results": [\n${lines.join(',\n')}\n] }\n`);
 }
 
 /** Describes each violated limit. Other libraries are compared with the limits of this package. */
