@@ -1,4 +1,5 @@
-import { Logger, Module } from '@nestjs/common';
+import { Logger, Module, ValidationPipe } from '@nestjs/common';
+import { APP_PIPE } from '@nestjs/core';
 import { ScheduleModule } from '@nestjs/schedule';
 import { DistributedLockModule } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
@@ -22,6 +23,7 @@ import { TransfersService } from './transfers.service.js';
     BillingService,
     TransfersService,
     { provide: Pool, useFactory: connectDatabase },
+    { provide: APP_PIPE, useValue: new ValidationPipe({ forbidUnknownValues: true }) },
   ],
 })
 export class AppModule {}

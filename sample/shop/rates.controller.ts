@@ -1,5 +1,5 @@
-import { Controller, Logger, Param, Post } from '@nestjs/common';
-import { CurrentLock, fencedTransaction, Lock, WithLock } from 'nestjs-fenced-lock';
+import { Controller, Logger, NotFoundException, Param, Post } from '@nestjs/common';
+import { fencedTransaction, FencingToken, WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
@@ -19,11 +19,12 @@ export class RatesController {
    */
   @Post(':currency')
   @WithLock('rate:{0}', { wait: '20s' })
-  async update(@Param('currency') currency: string, @CurrentLock() lock: Lock): Promise<void> {
+  async update(@Param('currency') currency: string, @FencingToken() token?: number): Promise<void> {
     const rate = await this.bank.exchangeRate(currency);
-    await fencedTransaction(this.pool, lock, (tx) =>
+    const { rowCount } = await fencedTransaction(this.pool, { resource: `rate:${currency}`, token }, (tx) =>
       tx.query('UPDATE rates SET rate = $2 WHERE currency = $1', [currency, rate]),
     );
+    if (rowCount === 0) throw new NotFoundException(`The shop has no rate for ${currency}.`);
     this.logger.log(`Set the rate of ${currency} to ${rate}`);
   }
 }

@@ -1,9 +1,31 @@
-import { Body, ConflictException, Controller, Logger, Param, ParseIntPipe, Post } from '@nestjs/common';
+import {
+  Body,
+  ConflictException,
+  Controller,
+  Logger,
+  NotFoundException,
+  Param,
+  ParseIntPipe,
+  Post,
+} from '@nestjs/common';
+import { IsString, Matches, NotContains } from 'class-validator';
 import { WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
-const PRICE = 50;
+export const PRICE = 50;
+
+export class PurchaseDto {
+  @IsString()
+  @Matches(/\S/, { message: 'buyer must not be empty' })
+  @NotContains('\0') // PostgreSQL would refuse this character, after the buyer has paid.
+  readonly buyer!: string;
+}
+
+interface Ticket {
+  readonly id: number;
+  readonly buyer: string | null;
+}
 
 @Controller('tickets')
 export class TicketsController {
@@ -17,9 +39,10 @@ export class TicketsController {
   /** Serves one buyer of a ticket at a time. Meanwhile, other buyers get 409 with Retry-After and are not charged. */
   @Post(':id/purchase')
   @WithLock('ticket:{0}')
-  async purchase(@Param('id', ParseIntPipe) id: number, @Body('buyer') buyer: string): Promise<void> {
-    const { rows } = await this.pool.query<{ buyer: string | null }>('SELECT buyer FROM tickets WHERE id = $1', [id]);
-    if (rows[0]?.buyer !== null) throw new ConflictException(`Ticket ${id} is not for sale.`);
+  async purchase(@Param('id', ParseIntPipe) id: number, @Body() { buyer }: PurchaseDto): Promise<Ticket> {
+    const { rows } = await this.pool.query<Ticket>('SELECT * FROM tickets WHERE id = $1::bigint', [id]);
+    if (!rows[0]) throw new NotFoundException(`Ticket ${id} does not exist.`);
+    if (rows[0].buyer !== null) throw new ConflictException(`Ticket ${id} is not for sale.`);
 
     await this.bank.charge(buyer, PRICE);
 
@@ -28,5 +51,6 @@ export class TicketsController {
     // Happens only if the lock expired while this process was frozen. The buyer needs a refund then.
     if (rowCount === 0) throw new ConflictException(`Ticket ${id} was sold to another buyer.`);
     this.logger.log(`Sold ticket ${id} to ${buyer}`);
+    return { id, buyer };
   }
 }

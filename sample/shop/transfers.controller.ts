@@ -1,12 +1,14 @@
-import { Body, Controller, Post, ValidationPipe } from '@nestjs/common';
-import { IsInt, IsPositive, IsString } from 'class-validator';
+import { Body, Controller, Post } from '@nestjs/common';
+import { IsInt, IsPositive, Matches } from 'class-validator';
 import { TransfersService } from './transfers.service.js';
 
+const ACCOUNT_ID = /^[\w-]{1,64}$/;
+
 class TransferDto {
-  @IsString()
+  @Matches(ACCOUNT_ID)
   readonly from!: string;
 
-  @IsString()
+  @Matches(ACCOUNT_ID)
   readonly to!: string;
 
   @IsInt()
@@ -19,7 +21,7 @@ export class TransfersController {
   constructor(private readonly transfers: TransfersService) {}
 
   @Post()
-  async transfer(@Body(ValidationPipe) { from, to, amount }: TransferDto): Promise<void> {
+  async transfer(@Body() { from, to, amount }: TransferDto): Promise<void> {
     await this.transfers.transfer(from, to, amount);
   }
 }

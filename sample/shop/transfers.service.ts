@@ -1,4 +1,4 @@
-import { ConflictException, Injectable, Logger } from '@nestjs/common';
+import { BadRequestException, ConflictException, Injectable, Logger, NotFoundException } from '@nestjs/common';
 import { fencedTransaction, LockManager } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
@@ -15,13 +15,18 @@ export class TransfersService {
 
   /** Locks both accounts in one step, so transfers in opposite directions can't deadlock. */
   async transfer(from: string, to: string, amount: number): Promise<void> {
+    if (from === to) throw new BadRequestException('A transfer needs two different accounts.');
+
     await this.locks.withLock([`account:${from}`, `account:${to}`], { wait: '20s' }, async (lock) => {
       // The database refuses this transfer if its lock has expired and another one has begun.
       const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
-        tx.query<{ balance: number }>('SELECT balance FROM accounts WHERE id = $1', [from]),
+        tx.query<{ id: string; balance: number }>('SELECT id, balance FROM accounts WHERE id IN ($1, $2)', [from, to]),
       );
-      if (!rows[0] || rows[0].balance < amount)
-        throw new ConflictException(`Account ${from} has less than ${amount} €.`);
+      const sender = rows.find(({ id }) => id === from);
+      const recipient = rows.find(({ id }) => id === to);
+      if (!sender) throw new NotFoundException(`Account ${from} does not exist.`);
+      if (!recipient) throw new NotFoundException(`Account ${to} does not exist.`);
+      if (sender.balance < amount) throw new ConflictException(`Account ${from} has less than ${amount} €.`);
 
       await this.bank.checkForFraud(from, to, amount);
 
