@@ -2,7 +2,10 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { json } from 'node:stream/consumers';
 import type { AddressInfo } from 'node:net';
+import { LockManager } from 'nestjs-fenced-lock';
 import { BankService, type ChargeOptions } from '../shop/bank.service.js';
+import { BillingLedger } from './billing-ledger.js';
+import { refuseOtherSites } from './other-sites.js';
 
 type Operation = 'charge' | 'fraud check' | 'exchange rate' | 'long job' | 'short job';
 
@@ -12,8 +15,10 @@ export interface BankRequest {
   readonly instance: string;
   readonly customer?: string;
   readonly idempotencyKey?: string;
-  readonly token?: number;
+  readonly token?: number | undefined;
 }
+
+const USUAL_RATE = 1.1;
 
 type Handler = (request: BankRequest) => Promise<unknown> | void;
 
@@ -22,6 +27,7 @@ type Handler = (request: BankRequest) => Promise<unknown> | void;
  * work.
  */
 export class BankServer {
+  readonly ledger = new BillingLedger();
   private readonly handlers = new Map<Operation, Handler>();
 
   private constructor(private readonly server: Server) {}
@@ -30,7 +36,12 @@ export class BankServer {
     const server = createServer();
     const bank = new BankServer(server);
     server.on('request', (request, response) => {
-      void bank.handle(request).then((result) => response.end(JSON.stringify(result ?? null)));
+      refuseOtherSites(request, response, () => {
+        bank.handle(request).then(
+          (result) => response.end(JSON.stringify(result ?? null)),
+          () => response.writeHead(400).end(),
+        );
+      });
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     return bank;
@@ -47,6 +58,11 @@ export class BankServer {
     this.handlers.set(operation, handler);
   }
 
+  /** Responds to all further requests at once. */
+  removeHandlers(): void {
+    this.handlers.clear();
+  }
+
   async close(): Promise<void> {
     const closed = once(this.server, 'close');
     this.server.close();
@@ -56,7 +72,9 @@ export class BankServer {
 
   private async handle(message: IncomingMessage): Promise<unknown> {
     const request = (await json(message)) as BankRequest;
-    return this.handlers.get(request.operation)?.(request);
+    const result = await this.handlers.get(request.operation)?.(request);
+    this.ledger.add(request);
+    return result;
   }
 }
 
@@ -78,7 +96,8 @@ export class BankClient extends BankService {
   }
 
   override async exchangeRate(): Promise<number> {
-    return (await this.send({ operation: 'exchange rate' })) as number;
+    const rate = await this.send({ operation: 'exchange rate', token: LockManager.current()?.fencingToken });
+    return typeof rate === 'number' ? rate : USUAL_RATE;
   }
 
   async run(operation: 'long job' | 'short job', token: number): Promise<void> {

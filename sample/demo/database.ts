@@ -17,13 +17,28 @@ export async function openDatabase(url: string | undefined): Promise<Database> {
     const statements = [
       `DROP SCHEMA IF EXISTS ${SCHEMA} CASCADE`,
       `CREATE SCHEMA ${SCHEMA}`,
-      ...tables.split(';\n').filter(Boolean),
+      ...splitStatements(tables),
     ];
     for (const statement of statements) await database.query(statement);
     return database;
   } catch (error) {
     await database.end();
     throw error;
+  }
+}
+
+/** Splits at semicolons that end a line. Git for Windows checks files out with CRLF. */
+export function splitStatements(sql: string): string[] {
+  return sql.split(/;\s*$/m).flatMap((statement) => statement.trim() || []);
+}
+
+/**
+ * Variables such as PGSSLMODE describe the user's own database. pg applies them to every connection, also in the
+ * processes that this one starts.
+ */
+export function removePostgresVariables(): void {
+  for (const name of Object.keys(process.env)) {
+    if (/^PG[A-Z]/i.test(name)) delete process.env[name];
   }
 }
 

@@ -1,5 +1,4 @@
 import {
-  Body,
   Controller,
   Get,
   Inject,
@@ -10,7 +9,6 @@ import {
   type ExecutionContext,
 } from '@nestjs/common';
 import { SchedulerRegistry } from '@nestjs/schedule';
-import { CronTime } from 'cron';
 import {
   CurrentLock,
   fencedTransaction,
@@ -48,10 +46,8 @@ export class DemoController {
   }
 
   @Post('billing')
-  startBilling(@Body('schedule') schedule: string): void {
-    const job = this.scheduler.getCronJob('billing');
-    job.setTime(new CronTime(schedule, 'UTC'));
-    job.start();
+  startBilling(): void {
+    this.scheduler.getCronJob('billing').start();
   }
 
   @Post('long-job')

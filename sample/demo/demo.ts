@@ -1,20 +1,24 @@
 import { MemoryStore } from 'nestjs-fenced-lock';
 import { BankServer } from './bank.js';
 import { BrokenStore } from './broken-store.js';
-import { openDatabase } from './database.js';
-import { startInstance, startInstances, waitUntilReady, type Instance, type InstanceOptions } from './instances.js';
+import { openDatabase, removePostgresVariables } from './database.js';
+import { startInstances, waitUntilReady, type Instance, type InstanceOptions } from './instances.js';
 import { startPostgres, startRedisServers, type LocalRedis } from './local-servers.js';
-import { Report, type Check } from './report.js';
+import { PageServer } from './page-server.js';
+import { loadPageScenarios } from './page-scenarios.js';
+import { Playground } from './playground.js';
+import type { Check } from './protocol.js';
+import { Report } from './report.js';
 import { billing } from './scenarios/billing.js';
 import { frozenInstance } from './scenarios/frozen-instance.js';
 import { interruptedBilling } from './scenarios/interrupted-billing.js';
-import { redisOutage, skippedRedisOutage } from './scenarios/redis-outage.js';
-import type { Scenario, ScenarioContext } from './scenarios/scenario.js';
+import { redisOutage, OUTAGE_TITLE } from './scenarios/redis-outage.js';
+import { runScenario, type Scenario, type ScenarioContext } from './scenarios/scenario.js';
 import { tickets } from './scenarios/tickets.js';
 import { transfers } from './scenarios/transfers.js';
 
 export interface DemoSettings {
-  /** Ends after a few billing runs instead of at Ctrl-C. */
+  /** Ends after the checks, instead of serving the page until Ctrl-C. */
   readonly once: boolean;
   /** Starts three Redis servers and a PostgreSQL for this run. */
   readonly startServers: boolean;
@@ -25,10 +29,12 @@ export interface DemoSettings {
   readonly breakLock: boolean;
 }
 
-/** Starts servers and instances, runs the scenarios, and stops everything. */
+/** Starts servers and instances, runs the scenarios, serves the page, and stops everything. */
 export class Demo {
   private readonly report = new Report();
   private readonly cleanups: (() => Promise<unknown>)[] = [];
+  /** The latest instance of each name. */
+  private readonly started = new Map<string, Instance>();
   private ownRedis: readonly LocalRedis[] = [];
 
   constructor(
@@ -40,38 +46,57 @@ export class Demo {
   async run(): Promise<boolean> {
     const checks: Check[] = [];
     try {
-      const context = await this.setUp();
-      for (const scenario of this.scenarios) checks.push(...(await this.unlessInterrupted(scenario(context))));
-      const untilInterrupted = this.settings.once ? undefined : this.interruption();
-      const lastScenario = billing(context, untilInterrupted);
-      checks.push(...(await (untilInterrupted ? lastScenario : this.unlessInterrupted(lastScenario))));
+      const page = await PageServer.start();
+      this.cleanups.push(() => page.close());
+      const context = await this.setUp(page.url);
+      for (const scenario of this.scenarios)
+        checks.push(...(await this.unlessInterrupted(runScenario(scenario, context))));
+      if (!this.settings.once) {
+        page.serve(new Playground(context, await loadPageScenarios(this.ownRedis), this.started));
+        this.report.results(checks);
+        this.report.nextSteps(page.url, context.instances[0].url);
+        await this.interruption();
+      }
     } finally {
       for (const cleanUp of this.cleanups.reverse()) await cleanUp();
     }
-    this.report.results(checks);
+    // After the shutdown, so that no log follows the results.
+    if (this.settings.once) this.report.results(checks);
     return checks.every(({ passed }) => passed);
   }
 
   private get scenarios(): readonly Scenario[] {
-    const scenarios = [tickets, transfers, frozenInstance, ...(this.settings.breakLock ? [] : [interruptedBilling])];
-    if (this.ownRedis.length > 0) return [...scenarios, redisOutage(this.ownRedis)];
-    return this.settings.redisNodes.length > 0 ? [...scenarios, skippedRedisOutage] : scenarios;
+    const scenarios = [tickets(), transfers, frozenInstance()];
+    if (this.ownRedis.length > 0) scenarios.push(redisOutage(this.ownRedis));
+    else if (this.settings.redisNodes.length > 0) scenarios.push(() => this.skipRedisOutage());
+    scenarios.push(billing);
+    if (!this.settings.breakLock) scenarios.push(interruptedBilling);
+    return scenarios;
   }
 
-  private async setUp(): Promise<ScenarioContext> {
+  private async skipRedisOutage(): Promise<readonly Check[]> {
+    this.report.heading(
+      `Skipped: ${OUTAGE_TITLE}`,
+      'It kills every Redis server, and these are yours. `npm start -- --redis` starts servers for it.',
+    );
+    return [];
+  }
+
+  private async setUp(pageUrl: string): Promise<ScenarioContext> {
     const { report, interrupted: signal } = this;
     const { startServers, breakLock } = this.settings;
+    if (!this.settings.databaseUrl) removePostgresVariables();
     const redisNodes = startServers ? await this.startRedis() : this.settings.redisNodes;
     // Only instances in this process can share its PGlite.
     const databaseUrl = this.settings.databaseUrl ?? (redisNodes.length > 0 ? await this.startPostgres() : undefined);
     const database = await openDatabase(databaseUrl);
     this.cleanups.push(() => database.end());
     const bank = await BankServer.start();
-    const started: Instance[] = [];
     this.cleanups.push(async () => {
-      // The bank closes first, so that no instance waits for its response.
+      // The bank closes last, so that a billing run in progress can end. `shutdownTimeout` limits the wait for it.
+      bank.removeHandlers();
+      await Promise.all([...this.started.values()].map((instance) => instance.close()));
       await bank.close();
-      await Promise.all(started.map((instance) => instance.close()));
     });
 
     const locks =
@@ -89,8 +114,9 @@ export class Demo {
       signal,
       memoryStore: breakLock ? new BrokenStore() : new MemoryStore(),
       bankUrl: bank.url,
+      pageUrl,
       onLog: (instance, message) => report.log(instance, message),
-      onStart: (instance) => started.push(instance),
+      onStart: (instance) => this.started.set(instance.name, instance),
     };
     const instances = await startInstances(['shop-1', 'shop-2', 'shop-3'], options);
     report.note(`Every lock, live: ${instances[0].url}/locks`);
@@ -100,12 +126,6 @@ export class Demo {
       bank,
       report,
       signal,
-      restart: async (instance) => {
-        await instance.close();
-        started.splice(started.indexOf(instance), 1);
-        signal.throwIfAborted();
-        Object.assign(instance, await startInstance(instance.name, options));
-      },
       startInstances: (names, onFailover) => startInstances(names, { ...options, onFailover }),
       waitUntilReady: () => waitUntilReady(instances, signal),
     };

@@ -11,6 +11,8 @@ export interface InstanceSettings {
   readonly breakLock: boolean;
   readonly databaseUrl: string | undefined;
   readonly bankUrl: string;
+  readonly pageUrl: string;
+  readonly port: number;
   /** Whether locks move to the database while Redis is unreachable. */
   readonly failover: boolean;
 }
@@ -28,12 +30,12 @@ try {
   process.exit(1);
 }
 
-async function run({ name, databaseUrl = '', bankUrl }: InstanceSettings): Promise<void> {
+async function run({ name, databaseUrl = '', bankUrl, pageUrl, port }: InstanceSettings): Promise<void> {
   // Ctrl-C reaches all processes of the terminal, but the demo decides when each instance closes.
   process.on('SIGINT', () => undefined);
   const database = connect(databaseUrl);
   const onLog = (_instance: string, message: string): void => send({ type: 'log', message });
-  const app = await startShop({ name, locks: lockOptions(settings), database, bankUrl, onLog });
+  const app = await startShop({ name, locks: lockOptions(settings), database, bankUrl, pageUrl, port, onLog });
 
   app.enableShutdownHooks(['SIGTERM']);
 
@@ -64,8 +66,8 @@ function lockOptions({
     // The other instances have no fallback, so these must not share locks with them.
     namespace: 'failover',
     // A lock survives the move to PostgreSQL if two thirds of its ttl are longer than `failoverAfter`, even if an
-    // instance is so slow that the others have to wait for its lease.
-    defaults: { ttl: '4s' },
+    // instance is so slow that the others have to wait for its lease. On a busy machine, the move takes seconds.
+    defaults: { ttl: '10s' },
     fallback: postgres({ connection: connectionTo(databaseUrl) }),
     // Shorter than the defaults, with which the move takes 3 s and the return 10 s.
     failover: {

@@ -1,9 +1,14 @@
 import { styleText } from 'node:util';
+import type { Check } from './protocol.js';
 
-export interface Check {
-  readonly name: string;
-  readonly result: string;
-  readonly passed: boolean;
+/** Where a scenario says what happens: the terminal or the page. */
+export interface ScenarioReport {
+  scenario(title: string, explanation: string): void;
+  /** The times of further events count from now. */
+  startTimeline(): void;
+  event(source: string, message: string, token?: number): void;
+  /** The outcome in one sentence. */
+  summary(text: string): void;
 }
 
 type Style = 'bold' | 'dim' | 'red' | 'green' | (typeof COLORS)[number];
@@ -14,9 +19,10 @@ const NAME_WIDTH = 6;
 const MESSAGE_WIDTH = 58;
 
 /** Prints what happens, and the results. */
-export class Report {
+export class Report implements ScenarioReport {
   private readonly colors = new Map<string, Style>();
   private scenarios = 0;
+  private showsLogs = true;
   private timelineStart: number | undefined;
 
   scenario(title: string, explanation: string): void {
@@ -25,6 +31,7 @@ export class Report {
 
   heading(title: string, explanation?: string): void {
     this.timelineStart = undefined;
+    this.showsLogs = true;
     console.log(`\n${style('bold', title)}`);
     if (explanation) console.log(style('dim', explanation));
   }
@@ -33,14 +40,19 @@ export class Report {
     console.log(text);
   }
 
+  summary(text: string): void {
+    console.log(style('bold', text));
+  }
+
   /** Until the next heading, prints seconds instead of the time of day, and hides the logs of the instances. */
   startTimeline(): void {
     this.timelineStart = performance.now();
+    this.showsLogs = false;
   }
 
   /** Prints a log message of an instance. */
   log(instance: string, message: string): void {
-    if (this.timelineStart === undefined) this.event(instance, message);
+    if (this.showsLogs) this.event(instance, message);
   }
 
   event(source: string, message: string, token?: number): void {
@@ -60,6 +72,17 @@ export class Report {
       const verdict = passed ? style('green', 'ok') : style('red', 'FAILED');
       console.log(`${name.padEnd(width('name'))}  ${result.padEnd(width('result'))}  ${verdict}`);
     }
+  }
+
+  /** Prints what to try, and hides further logs so that it stays on the screen. */
+  nextSteps(pageUrl: string, shopUrl: string): void {
+    this.heading('Try it yourself');
+    this.showsLogs = false;
+    console.log(`Open the demo:  ${pageUrl}`);
+    // The command has no quotes, because shells differ in them. In Windows PowerShell, `curl` is another program.
+    const curl = process.platform === 'win32' ? 'curl.exe' : 'curl';
+    console.log(`Buy a ticket:   ${curl} ${shopUrl}/tickets/1/purchase -d buyer=me`);
+    console.log('Press Ctrl-C to stop.');
   }
 
   private time(): string {

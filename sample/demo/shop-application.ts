@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsoleLogger, type DynamicModule, type INestApplication } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -11,6 +12,8 @@ import { BillingService } from '../shop/billing.service.js';
 import { BankClient } from './bank.js';
 import type { Database } from './database.js';
 import { DemoController, LocalhostGuard } from './demo.controller.js';
+import { refuseOtherSites } from './other-sites.js';
+import { UnprotectedController } from './unprotected.controller.js';
 
 /**
  * Shorter than the default of 30 s, so that the demo doesn't take long: the lock of a frozen instance expires after
@@ -27,6 +30,9 @@ export interface ShopOptions {
   readonly locks: DistributedLockModuleOptions;
   readonly database: Database;
   readonly bankUrl: string;
+  readonly pageUrl: string;
+  /** With 0, or if the port is taken, the shop listens on a free one. */
+  readonly port: number;
   readonly onLog: LogListener;
 }
 
@@ -34,13 +40,14 @@ export interface ShopOptions {
  * Starts the shop as it is, with other settings for its locks and database, the bank of the demo, and a faster
  * schedule.
  */
-export async function startShop({ name, locks, database, bankUrl, onLog }: ShopOptions): Promise<INestApplication> {
+export async function startShop(options: ShopOptions): Promise<INestApplication> {
+  const { name, locks, database, bankUrl, pageUrl, port, onLog } = options;
   const imports = Reflect.getMetadata('imports', AppModule) as DynamicModule[];
   const lockModule = imports.find(({ module }) => module === DistributedLockModule)!;
   const dashboard = { path: '/locks', guards: [LocalhostGuard], hosts: ['localhost'], release: true };
   const testingModule = await Test.createTestingModule({
     imports: [AppModule, LockDashboardModule.forRoot(dashboard)],
-    controllers: [DemoController],
+    controllers: [DemoController, UnprotectedController],
     providers: [Pool, BankService],
   })
     .overrideModule(lockModule)
@@ -53,14 +60,24 @@ export async function startShop({ name, locks, database, bankUrl, onLog }: ShopO
     .useClass(DemoBillingService)
     .compile();
   const app = testingModule.createNestApplication({ logger: new DemoLogger(onLog), forceCloseConnections: true });
-  app.use((_request: unknown, _response: unknown, next: () => void) => currentInstance.run(name, next));
-  await app.listen(0, '127.0.0.1');
+  app.use(refuseOtherSites);
+  app.use((request: IncomingMessage, response: ServerResponse, next: () => void) => {
+    if (request.url === '/') response.writeHead(302, { Location: pageUrl }).end();
+    else currentInstance.run(name, next);
+  });
+  await app.init();
+  await app.listen(port, '127.0.0.1').catch(() => app.listen(0, '127.0.0.1'));
   return app;
 }
 
-/** The scenarios set the schedule, and start the job. With `threshold`, a busy instance runs it up to 0.9 s late. */
+/** A scenario starts the job. With `threshold`, a busy instance runs it up to 0.9 s late. */
 class DemoBillingService extends BillingService {
-  @Cron('0 6 1 * *', { name: 'billing', disabled: true, threshold: 900 })
+  @Cron(`*/${BILLING_INTERVAL_MS / 1000} * * * * *`, {
+    name: 'billing',
+    timeZone: 'UTC',
+    disabled: true,
+    threshold: 900,
+  })
   override bill(): Promise<void> {
     return super.bill();
   }
@@ -90,7 +107,10 @@ class DemoLogger extends ConsoleLogger {
 
   override error(message: unknown, ...details: unknown[]): void {
     // A warning has already named the lost lock.
-    if (!(message instanceof LockLostError)) super.error(message, ...details);
+    if (message instanceof LockLostError) return;
+    // The billing reports that it is delayed while a scenario has stopped Redis.
+    if (details.at(-1) === 'WithLock') this.pass(message);
+    else super.error(message, ...details);
   }
 
   private pass(message: unknown): void {

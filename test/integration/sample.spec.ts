@@ -4,6 +4,7 @@ import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { DemoState } from '../../sample/demo/protocol.js';
 import { eventually } from '../support/eventually.js';
 import type { Exit, ManagedProcess } from '../support/managed-process.js';
 import { PostgresServer } from '../support/postgres-server.js';
@@ -25,7 +26,7 @@ const CHECKS = [
   'work taken over',
   'late write of the frozen instance',
   'interrupted billing completed',
-  '(billing at|billed exactly once)',
+  'billing at',
 ];
 
 const OUTAGE_CHECKS = [
@@ -96,7 +97,8 @@ describe('the demo of the sample', () => {
   }
 
   it('starts servers and one process for each instance, moves locks to PostgreSQL and back, bills through a pause, and leaves nothing behind', async () => {
-    const child = await start(['--redis', '--once']);
+    // These variables describe a database of the user, and not the one that the demo starts.
+    const child = await start(['--redis', '--once'], { PGSSLMODE: 'require', PGREPLICATION: 'true' });
     await child.waitForOutput(/Billing every [^]*Billed 3 accounts/, LIMIT_MS);
     // The demo and its instances, which are in its process group, sleep through two scheduled times.
     process.kill(-child.pid, 'SIGSTOP');
@@ -121,6 +123,26 @@ describe('the demo of the sample', () => {
 
     expectSuccess(once);
     expect(once.output).toContain('one process, memory store · PGlite');
+  });
+
+  it('repeats the outage of Redis for the page, completes a billing run afterwards, and stays quiet', async () => {
+    const child = await start(['--redis']);
+    await child.waitForOutput('Press Ctrl-C', LIMIT_MS);
+    const url = /Open the demo: +(\S+)/.exec(child.output)![1]!;
+    for (const id of ['outage', 'outage', 'deploy']) {
+      expect((await fetch(`${url}scenarios/${id}`, { method: 'POST' })).status).toBe(202);
+      const ended = await eventually(
+        async () => {
+          const { scenarios } = (await (await fetch(`${url}state`)).json()) as DemoState;
+          const scenario = scenarios.find((each) => each.id === id)!;
+          expect(scenario.isRunning).toBe(false);
+          return scenario;
+        },
+        { timeoutMs: LIMIT_MS, everyMs: 500 },
+      );
+      expect(ended.outcomes).toEqual([expect.objectContaining({ state: 'passed' })]);
+    }
+    expect(child.output).toMatch(/Press Ctrl-C to stop\.\n$/);
   });
 
   it('ends on Ctrl-C while Redis is unreachable, and leaves nothing behind', async () => {
@@ -150,12 +172,12 @@ describe('the demo of the sample', () => {
 
     afterAll(() => postgres?.stop());
 
-    it('uses it and running Redis nodes with three processes until Ctrl-C, and then prints the results', async () => {
+    it('uses it and running Redis nodes with three processes until Ctrl-C', async () => {
       const servers = await Promise.all([RedisServer.start(), RedisServer.start(), RedisServer.start()]);
       try {
         const nodes = servers.map(({ url }) => url).join(',');
         const child = await start([], { DATABASE_URL: postgres.url, REDIS_NODES: nodes });
-        await child.waitForOutput(/(Billed 3 accounts[^]*?){5}/, LIMIT_MS);
+        await child.waitForOutput('Press Ctrl-C', LIMIT_MS);
         child.signal('SIGINT');
         const endless = await end(child);
 

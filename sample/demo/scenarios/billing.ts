@@ -1,9 +1,10 @@
 import { setTimeout } from 'node:timers/promises';
-import type { Check } from '../report.js';
+import { scheduledTimeOf } from '../billing-ledger.js';
+import type { Check } from '../protocol.js';
 import { BILLING_INTERVAL_MS } from '../shop-application.js';
-import { post, TIMEOUT_MS, waitUntil, type ScenarioContext } from './scenario.js';
+import { post, waitUntil, type ScenarioContext } from './scenario.js';
 
-const ACCOUNTS = ['a', 'b', 'c'];
+export const ACCOUNTS = ['a', 'b', 'c'];
 const RUNS = 3;
 
 interface Charge {
@@ -13,47 +14,29 @@ interface Charge {
   readonly instance: string;
 }
 
-/**
- * Every instance has the same scheduled job. Ends after a few runs, or when `interrupted` resolves if that is given.
- */
-export async function billing(
-  { instances, bank, report, signal }: ScenarioContext,
-  interrupted?: Promise<void>,
-): Promise<readonly Check[]> {
+/** Starts the same scheduled job on every instance, and checks its first runs. The job continues afterwards. */
+export async function billing({ instances, bank, report, signal }: ScenarioContext): Promise<readonly Check[]> {
   report.scenario(
-    `Billing every ${BILLING_INTERVAL_MS / 1000} s${interrupted ? ', until Ctrl-C' : ''}`,
+    `Billing every ${BILLING_INTERVAL_MS / 1000} s`,
     "@Cron() and @WithLock('job:billing') on every instance: each time, one of them runs the job, and the others skip it.",
   );
   const startedAt = Date.now();
   const charges: Charge[] = [];
-  bank.on('charge', ({ customer, instance, idempotencyKey = '' }) => {
-    const [, scheduledTime = ''] = idempotencyKey.split(' ');
-    charges.push({ scheduledAt: Date.parse(scheduledTime), customer, instance });
+  bank.on('charge', (request) => {
+    const scheduledAt = scheduledTimeOf(request);
+    // On Redis servers that an earlier demo has used, `catchUp` also runs times from before this one.
+    if (scheduledAt === undefined || scheduledAt < startedAt - BILLING_INTERVAL_MS) return;
+    charges.push({ scheduledAt, customer: request.customer, instance: request.instance });
   });
-  await Promise.all(
-    instances.map((instance) =>
-      post(instance, '/demo/billing', { schedule: `*/${BILLING_INTERVAL_MS / 1000} * * * * *` }),
-    ),
-  );
+  await Promise.all(instances.map((instance) => post(instance, '/demo/billing')));
 
   // After a pause, `catchUp` runs the missed times late. So a time fails only if it stays without charges for long.
   const timeOfRun = (run: number): number => (charges[0]?.scheduledAt ?? startedAt) + run * BILLING_INTERVAL_MS;
   const isCharged = (time: number): boolean => countCharges(time, charges).every((count) => count > 0);
-  if (!interrupted) {
-    for (let run = 0; run < RUNS; run++) await waitUntil(() => isCharged(timeOfRun(run)), signal);
-    // A second run of the last time would charge now.
-    await setTimeout(BILLING_INTERVAL_MS / 2, undefined, { signal });
-    return Array.from({ length: RUNS }, (_, run) => checkRun(timeOfRun(run), charges));
-  }
-
-  await interrupted;
-  const checks: Check[] = [];
-  for (let time = timeOfRun(0); time <= Date.now(); time += BILLING_INTERVAL_MS) {
-    if (isCharged(time) || Date.now() - time > TIMEOUT_MS) checks.push(checkRun(time, charges));
-  }
-  const failed = checks.filter(({ passed }) => !passed);
-  const result = `${checks.length - failed.length} of ${checks.length}`;
-  return [{ name: 'billed exactly once', result, passed: failed.length === 0 }, ...failed];
+  for (let run = 0; run < RUNS; run++) await waitUntil(() => isCharged(timeOfRun(run)), signal);
+  // A second run of the last time would charge now.
+  await setTimeout(BILLING_INTERVAL_MS / 2, undefined, { signal });
+  return Array.from({ length: RUNS }, (_, run) => checkRun(timeOfRun(run), charges));
 }
 
 /** Returns how often each account was charged for this scheduled time. */

@@ -1,32 +1,51 @@
+import { scheduledTimeOf } from '../billing-ledger.js';
+import type { Instance } from '../instances.js';
+import { ACCOUNTS } from './billing.js';
 import { post, waitUntil, type Scenario } from './scenario.js';
 
-const DUE_IN_MS = 4000;
+const CHECK = 'interrupted billing completed';
 
-/** A deployment replaces the instance that runs the monthly billing job. The new instance completes the run. */
-export const interruptedBilling: Scenario = async ({ instances: [, , instance], bank, report, restart, signal }) => {
+/** A deploy replaces the instance that is in the middle of the next billing run. The job must have been started. */
+export const interruptedBilling: Scenario = async ({ instances, bank, report, signal }) => {
   report.scenario(
-    'A deployment interrupts the monthly billing',
-    'With catchUp, the new instance runs it again for the same month, and the bank ignores the charges that it knows.',
+    'A deploy interrupts the billing',
+    'With catchUp, an instance runs it again for the same scheduled time, and the bank ignores the charges that it knows.',
   );
-  const charges = new Map<string | undefined, string | undefined>();
-  let isInterrupted = false;
-  bank.on('charge', async ({ customer, idempotencyKey }) => {
-    if (charges.size === 1 && !isInterrupted) {
-      isInterrupted = true;
+  report.startTimeline();
+  report.event('demo', 'waits for the next billing run');
+  let interrupted: { scheduledAt: number; instance: Instance } | undefined;
+  bank.on('charge', async (request) => {
+    const { customer = '' } = request;
+    const scheduledAt = scheduledTimeOf(request);
+    const instance = instances.find(({ name }) => name === request.instance);
+    if (scheduledAt === undefined || !instance) return;
+
+    const charged = bank.ledger.chargedFor(scheduledAt);
+    if (!interrupted && charged.length === 1) {
+      interrupted = { scheduledAt, instance };
+      report.event(instance.name, `has charged account ${charged[0]}, and waits for the bank to charge ${customer}`);
       await new Promise(() => undefined);
     }
-    report.event('bank', charges.has(idempotencyKey) ? `has already charged ${customer}` : `charges ${customer}`);
-    charges.set(idempotencyKey, customer);
+    if (scheduledAt !== interrupted?.scheduledAt) return;
+    const repeat = `repeats the run: the bank ignores the second charge of ${customer}`;
+    report.event(instance.name, charged.includes(customer) ? repeat : `charges account ${customer}`);
   });
-  const due = new Date(Date.now() + DUE_IN_MS);
-  const schedule = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} ${due.getUTCDate()} * *`;
-  await post(instance, '/demo/billing', { schedule });
-  await waitUntil(() => isInterrupted, signal);
+  await waitUntil(() => interrupted !== undefined, signal);
+  if (!interrupted) {
+    report.summary('No billing run has begun. If you have paused the job, resume it in the dashboard.');
+    return [{ name: CHECK, result: 'no run has begun', passed: false }];
+  }
 
-  report.event(instance.name, 'is replaced while it waits for the bank');
-  await restart(instance);
-  await post(instance, '/demo/billing', { schedule });
-  await waitUntil(() => charges.size >= 3, signal);
-  const charged = [...charges.values()].sort().join(', ');
-  return [{ name: 'interrupted billing completed', result: `charged ${charged}`, passed: charged === 'a, b, c' }];
+  const { scheduledAt, instance } = interrupted;
+  report.event(instance.name, 'shuts down for the deploy');
+  await instance.close();
+  await instance.start();
+  await post(instance, '/demo/billing');
+  report.event(instance.name, 'has started again');
+
+  await waitUntil(() => bank.ledger.chargedFor(scheduledAt).length >= ACCOUNTS.length, signal);
+  const charged = bank.ledger.chargedFor(scheduledAt).toSorted().join(', ');
+  const passed = charged === ACCOUNTS.join(', ');
+  report.summary(passed ? 'Run completed: each account is charged once' : `The run has charged ${charged}`);
+  return [{ name: CHECK, result: `charged ${charged}`, passed }];
 };

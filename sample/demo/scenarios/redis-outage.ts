@@ -3,10 +3,11 @@ import type { FailoverState, FailoverStateChange } from 'nestjs-fenced-lock';
 import type { BankServer } from '../bank.js';
 import type { Instance, Instances } from '../instances.js';
 import type { LocalRedis } from '../local-servers.js';
-import type { Check, Report } from '../report.js';
+import type { Check } from '../protocol.js';
+import type { ScenarioReport } from '../report.js';
 import { post, waitUntil, type Reply, type Scenario } from './scenario.js';
 
-const TITLE = 'All Redis servers fail and come back';
+export const OUTAGE_TITLE = 'All Redis servers fail and come back';
 const JOBS_PER_STEP = 10;
 const SHORT_JOB_MS = 30;
 const REQUEST_INTERVAL_MS = 100;
@@ -21,10 +22,11 @@ export const redisOutage =
   (redis: readonly LocalRedis[]): Scenario =>
   async ({ startInstances, waitUntilReady, bank, report, signal: interrupted }) => {
     report.scenario(
-      TITLE,
+      OUTAGE_TITLE,
       'Three more instances with forRoot({ nodes, fallback: postgres(…) }): locks move to PostgreSQL and back.',
     );
     const failover = new FailoverHistory(report);
+    report.event('demo', 'starts three more instances, which have a fallback');
     const instances = await startInstances(['shop-4', 'shop-5', 'shop-6'], (change) => failover.add(change));
     // The nodes begin with a quarantine for this namespace, in which PostgreSQL grants the locks.
     await waitUntil(() => failover.state === 'REDIS', interrupted);
@@ -32,7 +34,7 @@ export const redisOutage =
     report.startTimeline();
     const jobs = new OutageJobs(instances, bank, report, failover);
     const interruptions: Check[] = [];
-    await jobs.runDuring(async (signal) => {
+    const failAndReturn = async (signal: AbortSignal): Promise<void> => {
       const waitForShortJobs = (): Promise<boolean> => {
         const enough = jobs.short.tokens.length + JOBS_PER_STEP;
         return waitUntil(() => jobs.short.tokens.length >= enough, signal);
@@ -42,12 +44,16 @@ export const redisOutage =
       report.event('redis', `kill -9 to all ${redis.length} servers`);
       const killedAt = performance.now();
       await Promise.all(redis.map((server) => server.kill()));
-      if (!(await waitUntil(() => failover.state === 'POSTGRES', signal))) return;
-      const worksOnPostgres = await waitForShortJobs();
+      // Also after a failure, the other scenarios need Redis again.
+      const worksOnPostgres = await waitUntil(() => failover.state === 'POSTGRES', signal)
+        .then((hasMoved) => hasMoved && waitForShortJobs())
+        .catch(() => false);
+      interrupted.throwIfAborted();
 
       report.event('redis', 'all servers started again, without data');
       const restartedAt = performance.now();
       await Promise.all(redis.map((server) => server.restart()));
+      if (failover.state === undefined) return;
       if (!(await waitUntil(() => failover.state === 'REDIS', signal))) return;
       const worksOnRedis = await waitForShortJobs();
 
@@ -60,20 +66,12 @@ export const redisOutage =
       });
       jobs.endLongJob();
       await waitUntil(() => jobs.long.tokens.length > 1, signal);
-    });
-    await Promise.all(instances.map((instance) => instance.close()));
+    };
+    await jobs.runDuring(failAndReturn).finally(() => Promise.all(instances.map((instance) => instance.close())));
     await waitUntilReady();
+    report.summary(jobs.summary());
     return [failover.check(), ...jobs.checks(), ...interruptions];
   };
-
-/** For Redis servers that the demo did not start. */
-export const skippedRedisOutage: Scenario = async ({ report }) => {
-  report.heading(
-    `Skipped: ${TITLE}`,
-    'It kills every Redis server, and these are yours. `npm start -- --redis` starts servers for it.',
-  );
-  return [];
-};
 
 /**
  * The failover states in their order. Each instance reports all changes, at its own time, and a slow one can miss some.
@@ -82,7 +80,7 @@ class FailoverHistory {
   private readonly states: FailoverState[] = [];
   private epoch = 0;
 
-  constructor(private readonly report: Report) {}
+  constructor(private readonly report: ScenarioReport) {}
 
   get state(): FailoverState | undefined {
     return this.states.at(-1);
@@ -126,7 +124,7 @@ export class OutageJobs {
   constructor(
     private readonly instances: Instances,
     bank: BankServer,
-    private readonly report: Report,
+    private readonly report: ScenarioReport,
     failover: FailoverHistory,
   ) {
     this.nextLongJobs = new RepeatedRequests('/demo/long-job', 'next long job', report, failover);
@@ -161,6 +159,11 @@ export class OutageJobs {
     } finally {
       stopped.abort();
     }
+  }
+
+  summary(): string {
+    const longJob = this.longReply?.status === 201 ? 'kept its lock' : 'failed';
+    return `The long job ${longJob}, and ${this.shortJobs.count(201)} short jobs were done`;
   }
 
   checks(): Check[] {
@@ -205,7 +208,7 @@ class RepeatedRequests {
   constructor(
     private readonly path: string,
     private readonly job: string,
-    private readonly report: Report,
+    private readonly report: ScenarioReport,
     private readonly failover: FailoverHistory,
   ) {}
 

@@ -3,20 +3,19 @@ import type { FailoverStateChange } from 'nestjs-fenced-lock';
 import type { BankServer } from '../bank.js';
 import type { Database } from '../database.js';
 import type { Instance, InstanceNames, Instances } from '../instances.js';
-import type { Check, Report } from '../report.js';
+import type { Check } from '../protocol.js';
+import type { ScenarioReport } from '../report.js';
 
 export interface ScenarioContext {
   readonly instances: Instances;
   readonly database: Database;
   readonly bank: BankServer;
-  readonly report: Report;
+  readonly report: ScenarioReport;
   /** Starts three more instances, whose locks move to the database while Redis is unreachable. */
   readonly startInstances: (
     names: InstanceNames,
     onFailover: (change: FailoverStateChange) => void,
   ) => Promise<Instances>;
-  /** Shuts the instance down, and starts a new one in its place. */
-  readonly restart: (instance: Instance) => Promise<void>;
   /** Aborts at Ctrl-C. */
   readonly signal: AbortSignal;
   /** Resolves when `instances` can lock again. */
@@ -25,6 +24,11 @@ export interface ScenarioContext {
 
 /** Uses the shop and returns what it found. */
 export type Scenario = (context: ScenarioContext) => Promise<readonly Check[]>;
+
+/** Afterwards, the bank responds as usual again, for the next scenario and for requests of the user. */
+export function runScenario(scenario: Scenario, context: ScenarioContext): Promise<readonly Check[]> {
+  return scenario(context).finally(() => context.bank.removeHandlers());
+}
 
 export interface Reply {
   readonly status: number;
@@ -47,9 +51,9 @@ export async function post(instance: Instance, path: string, body: object = {}):
 }
 
 const POLL_MS = 50;
-export const TIMEOUT_MS = 20_000;
+const TIMEOUT_MS = 60_000;
 
-/** Returns false if the condition is still not true after 20 s. Rejects when the signal aborts. */
+/** Returns false if the condition is still not true after a minute. Rejects when the signal aborts. */
 export async function waitUntil(condition: () => boolean, signal: AbortSignal): Promise<boolean> {
   const deadline = performance.now() + TIMEOUT_MS;
   while (!condition()) {

@@ -1,0 +1,196 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { createServer, get } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import type { Locator, Page } from 'playwright-core';
+import type { DemoState } from '../../sample/demo/protocol.js';
+import { TestBrowser, type Faults } from '../support/browser.js';
+import { startTypeScript } from '../support/child-process.js';
+import { eventually } from '../support/eventually.js';
+import type { ManagedProcess } from '../support/managed-process.js';
+import { onTestFinished } from '../support/on-test-finished.js';
+import { contrastFaults } from './dashboard/contrast.js';
+
+const START_LIMIT_MS = 600_000;
+const PATIENCE = { timeoutMs: 150_000, everyMs: 200 };
+const BUYERS = 'Twelve buyers want one ticket';
+const FROZEN = 'An instance freezes';
+const DEPLOY = 'A deploy interrupts the billing';
+
+let demo: ManagedProcess;
+let browser: TestBrowser;
+let page: Page;
+let faults: Faults;
+let pageUrl: string;
+
+beforeAll(async () => {
+  const env = { DATABASE_URL: undefined, REDIS_NODES: undefined };
+  demo = await startTypeScript('sample/demo/main.ts', [], { env, needsLoader: true });
+  await demo.waitForOutput('Press Ctrl-C', START_LIMIT_MS);
+  pageUrl = /Open the demo: +(\S+)/.exec(demo.output)![1]!;
+  browser = await TestBrowser.start();
+  ({ page, faults } = await browser.open(pageUrl));
+  page.context().setDefaultTimeout(PATIENCE.timeoutMs);
+}, START_LIMIT_MS);
+
+afterAll(async () => {
+  await browser?.stop();
+  await demo?.stop();
+});
+
+const card = (name: string): Locator => page.getByRole('region', { name });
+const readState = async (): Promise<DemoState> => (await fetch(`${pageUrl}state`)).json() as Promise<DemoState>;
+const shopUrl = async (): Promise<string> => (await readState()).instances[0]!.url;
+
+/** Returns the status of the request that the button sends. */
+async function press(title: string): Promise<number> {
+  const [response] = await Promise.all([page.waitForResponse(/scenarios/), card(title).getByRole('button').click()]);
+  return response.status();
+}
+
+/** Waits for the end of the scenario. The page could still show an earlier run, so this asks the demo, too. */
+async function expectVerdicts(title: string, verdicts: string[]): Promise<void> {
+  const { outcomes } = await eventually(async () => {
+    const scenario = (await readState()).scenarios.find((each) => each.title === title)!;
+    expect(scenario.isRunning).toBe(false);
+    return scenario;
+  }, PATIENCE);
+  expect(outcomes.map(({ summary }) => summary)).toEqual(verdicts);
+  expect(outcomes.at(-1)!.checks.filter(({ passed }) => !passed)).toEqual([]);
+  await eventually(
+    async () => expect(await card(title).getByRole('status').allInnerTexts()).toEqual(verdicts),
+    PATIENCE,
+  );
+}
+
+describe('The shop', () => {
+  it('sells a ticket for the printed request, and only once', async () => {
+    const [, url = '', form] = /curl (\S+) -d (\S+)/.exec(demo.output)!;
+    const buy = (): Promise<Response> => fetch(url, { method: 'POST', body: new URLSearchParams(form) });
+
+    expect(await (await buy()).json()).toEqual({ id: 1, buyer: 'me' });
+    expect((await buy()).status).toBe(409);
+    await card('Tickets').getByRole('row', { name: '1 me' }).waitFor();
+  });
+
+  it.each<[string, unknown, number]>([
+    ['/tickets/99/purchase', { buyer: 'me' }, 404],
+    ['/tickets/99999999999/purchase', { buyer: 'me' }, 404],
+    ['/tickets/2/purchase', undefined, 400],
+    ['/tickets/2/purchase', [], 400],
+    ['/tickets/2/purchase', { buyer: ' ' }, 400],
+    ['/tickets/2/purchase', { buyer: 5 }, 400],
+    ['/tickets/2/purchase', { buyer: 'a\0' }, 400],
+    ['/transfers', { from: 'b', to: 'unknown', amount: 5 }, 404],
+    ['/transfers', { from: 'unknown', to: 'b', amount: 5 }, 404],
+    ['/transfers', { from: 'b', to: 'b', amount: 5 }, 400],
+    ['/transfers', { from: 'b', amount: 5 }, 400],
+    ['/transfers', { from: 'b', to: 'a', amount: -5 }, 400],
+    ['/transfers', { from: 'b', to: 'a', amount: 1e12 }, 409],
+    ['/rates/XYZ', undefined, 404],
+  ])('refuses %s and %j with %i, and changes nothing', async (path, body, status) => {
+    const { tickets, accounts } = await readState();
+    const headers = { 'content-type': 'application/json' };
+    const response = await fetch((await shopUrl()) + path, { method: 'POST', headers, body: JSON.stringify(body) });
+
+    expect(response.status).toBe(status);
+    expect(await readState()).toMatchObject({ tickets, accounts });
+  });
+});
+
+describe('The page of the demo', () => {
+  it('shows the shop, and links to the dashboard', async () => {
+    await card('Balances').getByRole('row', { name: 'Together 3000 €' }).waitFor();
+    expect(await card('Instances').getByRole('rowheader').allInnerTexts()).toEqual(['shop-1', 'shop-2', 'shop-3']);
+    expect(await card('Last billing runs').innerText()).toMatch(/shop-\d\s+a, b, c/);
+    expect(await card('Redis fails and returns').innerText()).toContain('npm start -- --redis');
+    expect((await fetch(await shopUrl())).url).toBe(pageUrl);
+
+    const [dashboard] = await Promise.all([page.context().waitForEvent('page'), page.getByRole('link').click()]);
+    await dashboard.getByText('live', { exact: true }).waitFor();
+    await dashboard.close();
+  });
+
+  it('marks the lines that make the difference', async () => {
+    expect(await card(BUYERS).locator('mark').allInnerTexts()).toEqual(["@WithLock('ticket:{0}')"]);
+    for (const { source } of (await readState()).scenarios) {
+      expect(source.lines.some(({ isMarked }) => isMarked)).toBe(true);
+      expect(source.lines.length).toBeLessThan(16);
+    }
+  });
+
+  it('compares the buyers without and with the lock, again and again', async () => {
+    for (let run = 0; run < 2; run++) {
+      expect(await press(BUYERS)).toBe(202);
+      await expectVerdicts(BUYERS, ['12 charges for one ticket', '1 charge for one ticket']);
+    }
+  });
+
+  it('shows an overwritten rate, and both tokens of the refused write', async () => {
+    expect(await press(FROZEN)).toBe(202);
+    await expectVerdicts(FROZEN, ['New rate overwritten: it is 1.1 again', 'Late write refused: the rate stays 1.2']);
+
+    const texts = await card(FROZEN).getByRole('group', { name: 'With the' }).locator('.token').allInnerTexts();
+    const [first = NaN, second, late] = texts.map((text) => Number(text.replace('token ', '')));
+    expect(second).toBeGreaterThan(first);
+    expect(late).toBe(first);
+  });
+
+  it.each([
+    ['light', 1280],
+    ['dark', 360],
+  ] as const)('is readable in %s colors at %i pixels, without errors or other servers', async (colorScheme, width) => {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 900 });
+
+    expect(await contrastFaults(page)).toEqual([]);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+    expect(faults.list).toEqual([]);
+  });
+
+  it('completes the billing after a deploy, and says meanwhile why another button has to wait', async () => {
+    // The second request waits in the browser, so that a slow click can't come after the end of the deploy.
+    const deployStarted = page.waitForResponse(/scenarios\/deploy/);
+    await page.route(/scenarios\/buyers/, (route) => deployStarted.then(() => route.continue()), { times: 1 });
+    const refusal = card(BUYERS).getByRole('alert');
+    const refusalText = refusal.innerText();
+    await card(BUYERS).getByRole('button').click();
+    await card(DEPLOY).getByRole('button').click();
+
+    expect(await refusalText).toContain(`“${DEPLOY}” is still running`);
+    await expectVerdicts(DEPLOY, ['Run completed: each account is charged once']);
+    expect(await card(DEPLOY).innerText()).toContain('the bank ignores the second charge');
+    await refusal.waitFor({ state: 'detached' });
+  });
+
+  it('lets no other site press a button or buy a ticket', async () => {
+    const targets = [`${pageUrl}scenarios/buyers`, `${await shopUrl()}/tickets/3/purchase`];
+    const forms = targets.map(
+      (url) => `<form method="post" action="${url}"><button name="buyer" value="x">Send</button></form>`,
+    );
+    const site = createServer((_, response) => response.setHeader('Content-Type', 'text/html').end(forms.join('')));
+    await once(site.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void site.close());
+
+    for (const [index, target] of targets.entries()) {
+      const { page: other } = await browser.open(`http://127.0.0.1:${(site.address() as AddressInfo).port}`);
+      const [response] = await Promise.all([
+        other.waitForResponse(target),
+        other.getByRole('button').nth(index).click(),
+      ]);
+      expect(response.status()).toBe(403);
+      await other.context().close();
+    }
+    const [underOtherName] = await once(get(pageUrl, { headers: { host: 'shop.example' } }), 'response');
+    expect(underOtherName.resume().statusCode).toBe(403);
+  });
+
+  it('has printed nothing since the address, and ends on Ctrl-C in the middle of a scenario', async () => {
+    expect(demo.output).toMatch(/\nResults\n[^]*Press Ctrl-C to stop\.\n$/);
+    expect(await press(DEPLOY)).toBe(202);
+    demo.signal('SIGINT');
+
+    expect((await demo.exited).code).toBe(0);
+    await page.getByText('The demo does not respond').waitFor();
+  });
+});
