@@ -1,7 +1,7 @@
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import { SimulatedPostgres, type RegisteredInstance } from './postgres-server.js';
-import { defaultSettings, hastySettings } from './settings.js';
+import { defaultSettings, formerTtlSettings, hastySettings } from './settings.js';
 import type { VersionName } from './versions.js';
 
 export type Fault =
@@ -50,7 +50,11 @@ const correct = {
 } as const;
 const withDefaults = { ...correct, chooseSettings: defaultSettings };
 const routine = { ...withDefaults, isRoutine: true, faults: ROUTINE_FAULTS };
-const reboots = { ...routine, faults: ['deploy', 'deploy', 'deploy', 'death', 'all nodes', 'reboot'] } as const;
+const reboots = {
+  ...routine,
+  chooseSettings: formerTtlSettings,
+  faults: ['deploy', 'deploy', 'deploy', 'death', 'all nodes', 'reboot'],
+} as const;
 const twoNames = { ...withDefaults, faults: PASSING_FAULTS, differences: 'two names' } as const;
 const newNames = { ...withDefaults, faults: ROUTINE_FAULTS, differences: 'each name' } as const;
 const twoDatabases = { ...routine, faults: ['deploy'], differences: 'two databases' } as const;

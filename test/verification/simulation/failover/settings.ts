@@ -12,6 +12,8 @@ export const SHUTDOWN_TIMEOUT_MS = DEFAULT_TIMEOUT_MS / TIME_SCALE;
 export interface Settings {
   /** The first is the ttl of `defaults`. */
   readonly ttls: readonly number[];
+  /** After this time of a run, each instance uses only its first ttl. */
+  readonly longTtlsEndAt?: number;
   readonly nodeTimeoutMs: number;
   readonly quarantineMs: number;
   readonly failover: FailoverSettings;
@@ -33,6 +35,13 @@ export function defaultSettings(nodes: number, prng: Prng): Settings {
       returnAfterMs: failover.returnAfterMs / TIME_SCALE,
     },
   };
+}
+
+/** The defaults, and a very long ttl that is used only at the beginning of the run. */
+export function formerTtlSettings(nodes: number, prng: Prng): Settings {
+  const defaults = defaultSettings(nodes, prng);
+  const [ttlMs] = defaults.ttls;
+  return { ...defaults, ttls: [ttlMs!, 10 * ttlMs!], longTtlsEndAt: 300 };
 }
 
 /** Shorter times than by default, so that locks expire and the state changes during more of the faults. */
