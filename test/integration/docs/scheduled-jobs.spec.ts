@@ -52,13 +52,13 @@ it('The page on tenants shows a loop that finishes the other tenants, and report
   expect(errors.mock.calls.flat()).toEqual(['east', 'west'].map((tenant) => expect.stringContaining(tenant)));
 });
 
-async function startExample(name: string, page = 'docs/scheduled-jobs.md') {
+async function startExample(name: string, page = 'docs/scheduled-jobs.md', options: { clock?: ManualRuntime } = {}) {
   const snippets = new Snippets(page);
   await snippets.write();
   const { [name]: Service } = await snippets.claim(`class ${name}`).load<any>();
   const log = jest.spyOn(console, 'log').mockReturnValue();
   const app = await Test.createTestingModule({
-    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot()],
+    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot(options)],
     providers: [Service],
   }).compile();
   onTestFinished(() => Promise.all([app.close(), snippets.remove()]).then(() => log.mockRestore()));
@@ -84,6 +84,26 @@ it('The page on tenants shows a locked loop that fails for one tenant, and compl
   expect(log.mock.calls.flat()).toEqual(
     ['north', 'south', 'north'].map((tenant) => `Statement of ${tenant} for ${period}`),
   );
+});
+
+it('The page on tenants shows how to retry a month that has used all its attempts', async () => {
+  const clock = new ManualRuntime();
+  await clock.advance(86_400_000);
+  const { app, log } = await startExample('StatementsService', 'docs/tenant-jobs.md', { clock });
+  const errors = jest.spyOn(Logger, 'error').mockReturnValue();
+  onTestFinished(async () => errors.mockRestore());
+  log.mockImplementation((line: string) => {
+    if (line.includes('north')) throw new RangeError('no account');
+  });
+  const [locks, at] = [app.get(LockManager), new Date('2030-01-01T03:00Z')];
+  await app.get(TestLocks).catchUp('StatementsService.sendAll', '2d');
+  expect((await locks.jobs())[0]!.incomplete).toMatchObject({ result: 'failed', attempts: 7, scheduledAt: at });
+
+  log.mockReset().mockReturnValue();
+  await locks.retryJob('StatementsService.sendAll', { at });
+  await clock.advance(60_000);
+  await eventually(async () => expect((await locks.jobs())[0]!.incomplete).toBeUndefined());
+  expect(log.mock.calls.flat()).toEqual([`Statement of north for ${at.toISOString()}`]);
 });
 
 it('The page on scheduled jobs shows a cleanup without options that runs once each night', async () => {
