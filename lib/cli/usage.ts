@@ -65,6 +65,7 @@ Options of jobs:
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
+                         If the report names a range of runs, this resolves all of them.
   --forget               remove this job from the list until it runs again.
   --pause                keep all instances from starting this job.
   --resume               end that pause. The times in it are not caught up.

@@ -1,5 +1,11 @@
 import type { Attention } from '../jobs/reporting/job-attention.js';
-import { describeHangingRun, explainIncomplete, explainOverdue, isUnattended } from '../jobs/reporting/job-messages.js';
+import {
+  describeHangingRun,
+  describeOtherGivenUpRuns,
+  explainIncomplete,
+  explainOverdue,
+  isUnattended,
+} from '../jobs/reporting/job-messages.js';
 import type { JobStatus } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import type { JobRow } from './protocol.js';
@@ -21,7 +27,9 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
       incomplete: {
         scheduledAt: incomplete.scheduledAt.getTime(),
         result: incomplete.result,
-        reason: explainIncomplete(job),
+        reason: [explainIncomplete(job), describeOtherGivenUpRuns(job)].filter(Boolean).join(' '),
+        ...(incomplete.range && { last: incomplete.range.last.getTime() }),
+        ...(job.givenUp && { hasGivenUp: true }),
         ...(incomplete.harmless && { harmless: true }),
         ...(incomplete.resolveOnly && { resolveOnly: true }),
         ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
@@ -51,6 +59,6 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   if (incomplete.retry === 'delayed' || (incomplete.harmless && !overdue)) return undefined;
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
-  if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested)) return undefined;
+  if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
   return incomplete.resolveOnly || !nextAt ? 'resolve' : 'retry';
 }

@@ -130,6 +130,10 @@ export interface JobRow {
     readonly scheduledAt: number;
     readonly result: string;
     readonly reason: string;
+    /** Set if it stands for several runs: the scheduled time of the last one. */
+    readonly last?: number;
+    /** With `times: 'all'`: the job has given up a run, which needs a person even during a pause. */
+    readonly hasGivenUp?: true;
     /** Nobody has to act. */
     readonly harmless?: true;
     readonly resolveOnly?: true;

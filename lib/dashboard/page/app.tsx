@@ -106,7 +106,14 @@ export function App({ path }: { readonly path: string }) {
         </div>
       </main>
       {announcements}
-      {jobRequest && <JobDialog request={jobRequest} url={`${path}/jobs`} onClose={onJobDialogClosed} />}
+      {jobRequest && (
+        <JobDialog
+          request={jobRequest}
+          last={state.jobs.find(({ name }) => name === jobRequest.name)?.incomplete?.last}
+          url={`${path}/jobs`}
+          onClose={onJobDialogClosed}
+        />
+      )}
       {lockToRelease && <ReleaseDialog lock={lockToRelease} url={`${path}/release`} onClose={onReleaseDialogClosed} />}
     </>
   );

@@ -26,12 +26,14 @@ const TEXTS = {
 
 export interface JobDialogProps {
   readonly request: JobRequest;
+  /** Set if the incomplete run of the job stands for several: the scheduled time of the last one. */
+  readonly last?: number | undefined;
   readonly url: string;
   readonly onClose: (outcome?: string) => void;
 }
 
 /** Repeats or resolves the incomplete run of a job, or pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, url, onClose }: JobDialogProps) {
+export function JobDialog({ request, last, url, onClose }: JobDialogProps) {
   const { name } = request;
   const { action, effect, outcome } = TEXTS[request.action];
   return (
@@ -53,6 +55,9 @@ export function JobDialog({ request, url, onClose }: JobDialogProps) {
     >
       {'scheduledAt' in request ? 'The run of' : 'The job'} <b>{name}</b>
       {'scheduledAt' in request && ` for ${formatDateTime(request.scheduledAt)}`} {effect}.
+      {request.action === 'resolve' &&
+        last !== undefined &&
+        ` The same applies to each run up to ${formatDateTime(last)}.`}
     </ConfirmDialog>
   );
 }

@@ -4,7 +4,7 @@ import type { JobRow } from '../protocol.js';
 export function problemOf({ hanging, paused, overdue, incomplete }: JobRow): string | undefined {
   // A pause does not end a run. A hanging run is also the cause of the other problems.
   if (hanging !== undefined) return 'hanging';
-  if (paused) return undefined;
+  if (paused && !incomplete?.hasGivenUp) return undefined;
   if (overdue !== undefined) return 'overdue';
   return incomplete?.harmless ? undefined : incomplete?.result;
 }

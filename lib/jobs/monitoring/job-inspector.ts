@@ -5,6 +5,7 @@ import { holderOf, markName } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { hasMark, type JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
+import { withGivenUpRuns } from '../planning/given-up-runs.js';
 import { owedEntries } from '../planning/incomplete-run.js';
 import { findHoldings, IDLE_CHECK_MS, URGENT_CHECK_MS, type Holding } from '../planning/job-planner.js';
 import { isSettled, type JobRecord } from '../record/job-record.js';
@@ -148,7 +149,10 @@ export class JobInspector {
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
       gone.has(token) ? 'lost' : findState({ ...job.record, times }, token),
     );
-    return { record: this.view(job), events, now };
+    const own = this.ownJobs.find(job.id);
+    if (own?.switch) this.records.change(label, (record) => withGivenUpRuns(record, own.schedule, now));
+    // A reader must not depend on an instance with the job having checked it already.
+    return { record: withGivenUpRuns(this.view(job), undefined, now), events, now };
   }
 
   /** A time is not missed while this instance still handles its tick, or its key has a holder since that tick. */

@@ -20,12 +20,14 @@ import { withAbandonedRun } from '../record/abandoned-run.js';
 import { recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
 import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
+import { findRecentProblem } from '../reporting/job-status.js';
 import { JobWarnings } from '../reporting/job-warnings.js';
 import type { RunObserver } from '../running/run-observer.js';
 import { toAnnouncement } from '../storage/compatibility.js';
 import type { JobEvents } from '../storage/job-events.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import { isSameLedger } from '../storage/record-format.js';
 import { inSlices } from '../storage/slices.js';
 
 /** Several changes that follow each other, as at the start of an application, share one check. */
@@ -56,6 +58,8 @@ interface Agenda {
   running: readonly Holding[];
   /** The incomplete run that the last inspection has found. */
   incomplete: Plan['incomplete'];
+  /** The ledger at the last inspection. */
+  ledger: JobRecord['ledger'];
   registeredAt: number | undefined;
   scheduler: string | undefined;
   hasAnnounced: boolean;
@@ -208,6 +212,7 @@ export class JobMonitor implements RunObserver {
     const isLost = (entry: TimeEntry): boolean => isLostExecution(entry, new Set(goneTokens), job.readAt);
     return (
       JSON.stringify(incomplete) !== JSON.stringify(this.#agendaOf(job.id).incomplete) ||
+      !isSameLedger(job.record.ledger, this.#agendaOf(job.id).ledger) ||
       earlier.length > 0 ||
       // The next time of a backlog needs its entry first.
       view.times.length !== job.record.times.length ||
@@ -230,9 +235,10 @@ export class JobMonitor implements RunObserver {
       return job ? { ...each, job, plan: this.#plan(job, each.record) } : [];
     });
     this.#warnings.report(
-      planned.map(({ id, status, attention, record, plan }) => ({
+      planned.map(({ id, status, attention, record, events, now, plan }) => ({
         id,
         job: { ...status, ...attention },
+        recent: status.givenUp ? findRecentProblem({ record, events, now }) : status.incomplete,
         earlier: plan.earlier,
         record,
         timeAfter: ownJobs.find(id)?.schedule.timeAfter,
@@ -242,6 +248,7 @@ export class JobMonitor implements RunObserver {
       const { id } = job;
       const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
+      this.#agendaOf(id).ledger = job.record.ledger;
       this.#agendaOf(id).registeredAt = job.record.schedules[0]?.since;
       await Promise.all([own && this.#store(own, job, listedJob, plan), this.#act(job, plan)]);
     };
@@ -312,6 +319,7 @@ export class JobMonitor implements RunObserver {
       inspectAt: Infinity,
       running: [],
       incomplete: undefined,
+      ledger: undefined,
       registeredAt: undefined,
       scheduler: undefined,
       hasAnnounced: false,

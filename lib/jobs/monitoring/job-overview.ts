@@ -4,13 +4,25 @@ import type { JobInspector } from './job-inspector.js';
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
-import { canRetry, lastExecutionOf, latestEntry, toIncompleteRun } from '../planning/incomplete-run.js';
-import { withResolvedRun } from '../record/abandoned-run.js';
+import {
+  canRetry,
+  lastExecutionOf,
+  latestEntry,
+  toIncompleteRun,
+  type IncompleteRun,
+} from '../planning/incomplete-run.js';
 import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
+import { spanResolved } from '../record/ledger-transitions.js';
 import { findDisplacedRequest, findRequest, requested, requestEnded } from '../record/requested-runs.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
-import { describeFullRequests, describeIgnoredPause, describeRefusedRetry } from '../reporting/job-messages.js';
+import {
+  describeFullRequests,
+  describeIgnoredPause,
+  describeRefusedRetry,
+  SUMMARY_RETRY,
+  UNCOUNTED_RETRY,
+} from '../reporting/job-messages.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
@@ -93,8 +105,10 @@ export class JobOverview {
       if (kind === 'retry') return this.#change(job, (record, now) => requested(record, shownTime, now));
       return this.#change(job, (record, now) => requestEnded(record, findRequest(record, shownTime)!, 'resolved', now));
     }
-    if (isShown && kind === 'resolved' && shownTime === job.record.abandoned?.time)
-      return this.#change(job, withResolvedRun);
+    const time = Number(expected ?? shownTime);
+    const givenUp = job.status.givenUp?.find(({ scheduledAt }) => Number(scheduledAt) === time);
+    const isLatest = time === latestEntry(job.record, job.now)?.time;
+    if (givenUp && (givenUp.range || !isLatest)) return this.#decideOnGivenUp(job, kind, givenUp);
     return this.#decideOnLatest(job, kind, expected);
   }
 
@@ -107,8 +121,20 @@ export class JobOverview {
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
     if (!job) return undefined;
-    const latest = await this.#decideOnLatest(job, 'retry', scheduledAt);
-    if (latest) return latest;
+    return (await this.#decideOnLatest(job, 'retry', scheduledAt)) ?? this.#requestEarlier(job, scheduledAt);
+  }
+
+  #decideOnGivenUp(job: ListedJob, kind: Decision['kind'], { scheduledAt, range }: IncompleteRun): Promise<JobRecord> {
+    const span = { first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) };
+    if (kind === 'resolved') return this.#change(job, (record, now) => spanResolved(record, span, now));
+    if (range?.includesCompleted) throw new LockOptionsError('retry of job', job.status.name, SUMMARY_RETRY);
+    if (range && !range.count) throw new LockOptionsError('retry of job', job.status.name, UNCOUNTED_RETRY);
+    return this.#requestEarlier(job, scheduledAt);
+  }
+
+  #requestEarlier(job: ListedJob, scheduledAt: Date): Promise<JobRecord> {
+    const { name } = job.status;
+    const time = scheduledAt.getTime();
     if (!canRetry(job.record)) throw toRefusedRetry(job);
     const states = [findTime(job.record, time)?.state, findRequest(job.record, time)?.state];
     if (states.includes('running'))
@@ -177,7 +203,7 @@ export class JobOverview {
   #list(): readonly ListedJob[] {
     const registered = [...this.#states].filter(([, { record }]) => record.schedules.length > 0);
     const records = registered.map(([, { record }]) => record);
-    const jobs = registered.filter(([, { record }]) => !hasSuccessor(record, records));
+    const jobs = registered.filter(([, { record }]) => hasUnfinishedRuns(record) || !hasSuccessor(record, records));
     const names = toUniqueNames(jobs.map(([, { record }]) => record));
     const before = new Map(this.#listed.map((job) => [job.id, job]));
     const listed = jobs.map(([id, state], index) => {
@@ -194,6 +220,11 @@ export class JobOverview {
 
 function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
   return new LockOptionsError('retry of job', status.name, describeRefusedRetry(attention));
+}
+
+/** The times after the last run of a renamed job look missed, but its successor has had them. */
+function hasUnfinishedRuns({ ledger, schedules: [current] }: JobRecord): boolean {
+  return ledger?.open.some(({ first }) => first < (current!.nextAt ?? Infinity)) ?? false;
 }
 
 /** Whether the cron job of a loop was renamed: a new one with the same schedule has run at the next time of the old one. */

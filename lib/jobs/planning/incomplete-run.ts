@@ -19,6 +19,20 @@ import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEnt
 export interface IncompleteRun {
   /** For an `@Interval` method, the start of the run. */
   readonly scheduledAt: Date;
+  /**
+   * With `times: 'all'`: set if this stands for several successive runs that were given up, from `scheduledAt` on.
+   * `retryJob()` starts the first of them, and `resolveJob()` resolves all of them.
+   */
+  readonly range?: {
+    /** The scheduled time of the last run. */
+    readonly last: Date;
+    /** The number of runs. After a part of the range was resolved, it is missing until an instance has checked the job. */
+    readonly count?: number;
+    /** There were too many runs to count, so `count` is a lower limit. */
+    readonly hasMore?: true;
+    /** There were too many runs to keep apart, so completed runs lie between them. Only `resolveJob()` ends the report. */
+    readonly includesCompleted?: true;
+  };
   /** As in `JobRun` and `MissedTimes`. */
   readonly result: 'failed' | 'lost' | 'missed' | 'skipped';
   /**
@@ -64,11 +78,11 @@ export interface IncompleteRun {
  * Returns the entries that count, oldest first. A time without a run counts only for the current schedule, and only when
  * no run can start for it any more. A time in a pause does not count.
  */
-export function owedEntries(record: JobRecord, now: number): TimeEntry[] {
+export function owedEntries(record: JobRecord, now: number, graceMs = START_GRACE_MS): TimeEntry[] {
   const [current] = record.schedules;
   const schedule = current && scheduleIdOf(current);
   const isOwed = (entry: TimeEntry): boolean =>
-    entry.schedule === schedule && entry.time + START_GRACE_MS <= now && !isInPause(record, entry.time);
+    entry.schedule === schedule && entry.time + graceMs <= now && !isInPause(record, entry.time);
   return record.times.filter((entry) => entry.executions > 0 || isOwed(entry));
 }
 
@@ -253,10 +267,4 @@ function hasFinalError(record: JobRecord, entry: TimeEntry, now: number): boolea
 /** The executions of a call are those of its loop. */
 function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
   return (entry.type === 'call' && findTime(record, entry.time)) || entry;
-}
-
-export function findAbandonedRun({ abandoned }: JobRecord): IncompleteRun | undefined {
-  if (!abandoned || abandoned.isResolved) return undefined;
-  const { time, state, executions } = abandoned;
-  return { scheduledAt: new Date(time), result: state, attempts: executions, resolveOnly: true };
 }

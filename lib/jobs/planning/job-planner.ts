@@ -87,14 +87,13 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     .map((time) => decidingEntry(entries, time))
     .filter((entry) => toIncompleteRun(record, entry, now));
   const [request] = findRequests(record, 'waiting');
+  const mayBeRetried = (latest && awaitsOperator(record, latest, now)) || isBeingRepaired(record, now);
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
     // One instance could not start the run, but another one still can until the grace period ends.
     ...record.times.map(({ time, executions }) => (executions === 0 ? time + START_GRACE_MS : Infinity)),
-    active && !isPaused(record) && (next || request || (latest && awaitsOperator(record, latest, now)))
-      ? now + URGENT_CHECK_MS
-      : Infinity,
+    active && !isPaused(record) && (next || request || mayBeRetried) ? now + URGENT_CHECK_MS : Infinity,
     (next && retryTimeOf(next)) ?? Infinity,
   ];
   return {
@@ -157,7 +156,9 @@ function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry
 /** Returns the oldest entry that `catchUp` repeats. Without a backlog, it repeats only the latest time. */
 function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
   const latestTime = latestEntry(record, now)?.time;
-  return owedEntries(record, now).find(
+  // A time that has joined a backlog has no tick left to wait for. In its grace period, a later one would overtake it.
+  const graceMs = record.schedules[0]?.catchesUpAll ? 0 : START_GRACE_MS;
+  return owedEntries(record, now, graceMs).find(
     (entry) => (entry.time === latestTime || isInBacklog(record, entry)) && findRetry(record, entry, now) === 'catchUp',
   );
 }
@@ -247,6 +248,11 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
   // Instances without the job don't read the record for each time of a frequent one.
   const runsBetweenChecks = current.lastRun !== undefined && current.nextAt - current.lastRun < IDLE_CHECK_MS;
   return runsBetweenChecks ? Infinity : current.nextAt + START_GRACE_MS;
+}
+
+/** An operator who has retried one of several runs that were given up is likely to act on the next one. */
+function isBeingRepaired({ ledger, requests = [] }: JobRecord, now: number): boolean {
+  return ledger !== undefined && ledger.open.length > 0 && requests.some(({ at }) => now - at < RECONSIDER_MS);
 }
 
 /** Whether an operator is likely to ask for another execution. */

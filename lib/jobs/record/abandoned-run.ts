@@ -5,8 +5,8 @@ import { merge } from './record-merge.js';
 import type { TimeEntry } from './time-entry.js';
 
 /**
- * With `times: 'all'`, a later run does not cover an earlier one. So the record keeps the last run of a rare job that has
- * started and was given up, until an operator resolves it.
+ * Releases without a ledger report only the last run of a rare job with `times: 'all'` that has started and was given up.
+ * The record keeps that run for them, so that a rollback does not end the alert.
  * @param earlier the entries of the incomplete runs whose times are about to be settled, oldest first
  */
 export function withAbandonedRun(

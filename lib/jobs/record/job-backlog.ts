@@ -1,6 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
-import { scheduleIdOf, type JobRecord } from './job-record.js';
+import { isSameSchedule, isSettled, scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
@@ -31,16 +31,22 @@ export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: nu
   const { timeAfter } = schedule;
   if (!timeAfter) return undefined;
   const all = record.times.filter(({ backlog, type }) => backlog !== undefined && type !== 'call');
-  const expired = all.filter((entry) => isWaiting(entry) && entry.catchUpUntil! <= now);
+  // A deployment can have shortened the window.
+  const { catchUpMs = Infinity } = record.schedules.find((each) => isSameSchedule(each, schedule)) ?? {};
+  const expired = all.filter(
+    (entry) => isWaiting(entry) && Math.min(entry.catchUpUntil!, entry.time + catchUpMs) <= now,
+  );
   if (expired.length > 0) return merge(record, [{ times: expired.map(leftOut) }], now);
   // Only an instance with the schedule of a backlog knows its times.
   const entries = all.filter((entry) => entry.schedule === scheduleIdOf(schedule));
   for (const [index, last] of entries.entries()) {
     const previous = entries[index - 1];
-    if (!previous || previous.backlog !== last.backlog || isWaiting(previous) || !isWaiting(last)) continue;
+    if (!previous || previous.backlog !== last.backlog || !isWaiting(last)) continue;
+    if (isWaiting(previous) && !isSettled(record, previous)) continue;
     const time = timeAfter(previous.time);
     if (time >= last.time) continue;
-    return merge(record, [{ times: [{ ...last, time, catchUpUntil: last.catchUpUntil! - last.time + time }] }], now);
+    const catchUpUntil = last.catchUpUntil! - last.time + time;
+    return merge(record, [{ times: [{ ...last, time, catchUpUntil, aliveUntil: undefined }] }], now);
   }
   return undefined;
 }

@@ -1,5 +1,6 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
+import type { Ledger } from './ledger.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
@@ -123,7 +124,9 @@ export interface JobRecord {
   readonly decision?: Decision | undefined;
   /** The last pause, which is also kept after its end. */
   readonly pause?: Pause | undefined;
-  /** The last run that was given up. */
+  /** With `times: 'all'`: the times that were given up. */
+  readonly ledger?: Ledger | undefined;
+  /** The last run that was given up, for releases without a ledger. */
   readonly abandoned?: AbandonedRun | undefined;
   /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
   readonly requests?: readonly RequestedRun[] | undefined;
@@ -183,7 +186,7 @@ export function findSuspensions(record: JobRecord, { since }: RecordedSchedule):
   return pausesOf(record).filter(({ until = Infinity }) => since < until);
 }
 
-function pausesOf({ pause }: JobRecord): PausedTime[] {
+export function pausesOf({ pause }: JobRecord): PausedTime[] {
   if (!pause) return [];
   return pause.earlierSince === undefined ? [pause] : [{ since: pause.earlierSince, until: pause.earlierUntil }, pause];
 }

@@ -22,6 +22,7 @@ import {
   type RecordPart,
   type ScheduleName,
 } from './job-record.js';
+import { toLedger } from './ledger-facts.js';
 import { merge } from './record-merge.js';
 import { findOffSchedules, isReplaced } from './replaced-schedules.js';
 import {
@@ -264,7 +265,8 @@ export function resumed(record: JobRecord, now: number): JobRecord {
 
 /** Records that all incomplete runs before `settledBefore` have been reported. */
 export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
-  return merge(record, [{ settledBefore }], now);
+  const ledger = toLedger(record, record.ledger ? [record.ledger] : [], settledBefore, now);
+  return merge(record, [{ settledBefore, ledger }], now);
 }
 
 export function forgotten(record: JobRecord, now: number): JobRecord {

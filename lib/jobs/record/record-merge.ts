@@ -9,6 +9,8 @@ import {
   type RecordPart,
   type RequestedRun,
 } from './job-record.js';
+import { toLedger } from './ledger-facts.js';
+import type { Ledger } from './ledger.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
 const MOST_SCHEDULES = 4;
@@ -66,7 +68,8 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     requests: mergeRequests(requests.filter(({ requestedAt }) => requestedAt >= forgottenAt)),
     obstacle: latestFact('obstacle'),
   };
-  return compact(merged, now);
+  const ledgers = all.flatMap((part) => part.ledger ?? []);
+  return compact(merged, ledgers, now);
 }
 
 function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[] {
@@ -105,9 +108,12 @@ function splitByFirstKey(copies: TimeEntry[]): TimeEntry[][] {
 }
 
 /** Keeps the record small, however long the job runs or fails. */
-function compact(record: JobRecord, now: number): JobRecord {
+function compact(record: JobRecord, ledgers: readonly Ledger[], now: number): JobRecord {
   const entries = withFewCalls(withoutRepeatedCalls(record));
-  const past = withoutInnerMisses(entries.filter(({ time }) => time <= now));
+  const past = withoutInnerMisses(
+    record,
+    entries.filter(({ time }) => time <= now),
+  );
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ executions }) => executions > 0);
   const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
@@ -118,7 +124,12 @@ function compact(record: JobRecord, now: number): JobRecord {
     ...past.filter(({ time }) => time >= settledBefore),
     ...future.filter(({ time }) => time >= firstFuture),
   ];
-  return { ...record, times, settledBefore };
+  return {
+    ...record,
+    times,
+    settledBefore,
+    ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore, now),
+  };
 }
 
 /** Returns 0 unless there are more times than `count`. */
@@ -128,13 +139,13 @@ function nthLastTime(entries: readonly TimeEntry[], count: number): number {
 }
 
 /** The first and the last of successive times without a run stand for all of them. */
-function withoutInnerMisses(entries: readonly TimeEntry[]): TimeEntry[] {
+function withoutInnerMisses(record: JobRecord, entries: readonly TimeEntry[]): TimeEntry[] {
   return entries.filter((entry, index) => {
     const isMiss = (other: TimeEntry | undefined): boolean =>
       other?.executions === 0 &&
       other.schedule === entry.schedule &&
       other.backlog === entry.backlog &&
-      (entry.backlog === undefined || isWaiting(other) === isWaiting(entry));
+      (entry.backlog === undefined || (isWaiting(other) === isWaiting(entry) && !isSettled(record, other)));
     return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
   });
 }

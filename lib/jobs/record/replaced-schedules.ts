@@ -80,12 +80,19 @@ export function isScheduledTime({ schedules }: JobRecord, own: JobSchedule, time
   );
 }
 
-/** Returns the first time that the previous schedule still owed when this one took over. */
+/** Returns the times of the schedule with this id. Undefined if the record does not have that schedule any more. */
+export function findTimeAfter({ schedules }: JobRecord, own: JobSchedule, id: string): TimeAfter | undefined {
+  if (scheduleIdOf(own) === id) return own.timeAfter;
+  const other = schedules.find((each) => scheduleIdOf(each) === id);
+  return other && readSchedule(own, other)?.timeAfter;
+}
+
+/** Returns the first time that the previous schedule still owed when this one took over, and until when it owed times. */
 export function findLeftTime(
   record: JobRecord,
   own: ScheduleName,
   now: number,
-): { text: string; time: number } | undefined {
+): { schedule: RecordedSchedule; time: number; until: number } | undefined {
   const stored = record.schedules.find((each) => isSameSchedule(each, own));
   if (!stored) return undefined;
   const tookOverAt = stored.returnedAt ?? stored.since;
@@ -105,7 +112,8 @@ export function findLeftTime(
     !(record.decision?.kind === 'resolved' && record.decision.time === time) &&
     !record.requests?.some((request) => request.time === time);
   const time = [...unstarted.map((entry) => entry.time), previous.nextAt ?? Infinity].find(isOwed);
-  return time === undefined || !hasCommonTimes(record, previous) ? undefined : { text: previous.text, time };
+  if (time === undefined || !hasCommonTimes(record, previous)) return undefined;
+  return { schedule: previous, time, until: tookOverAt - START_GRACE_MS };
 }
 
 function readSchedule(own: JobSchedule, { text, zone }: ScheduleName): OtherSchedule | undefined {

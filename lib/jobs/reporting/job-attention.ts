@@ -38,7 +38,7 @@ export type WatchedJob = JobStatus & Attention;
 
 export function toAttention(
   record: JobRecord,
-  { overdue, incomplete, paused, runs }: JobStatus,
+  { overdue, incomplete, givenUp, paused, runs }: JobStatus,
   hasJob: boolean,
   now: number,
 ): Attention {
@@ -58,7 +58,7 @@ export function toAttention(
   return {
     hasJob,
     isFrequent: frequent,
-    needsAction: overdue || (incomplete !== undefined && !healsItself && !isOff),
+    needsAction: overdue || givenUp !== undefined || (incomplete !== undefined && !healsItself && !isOff),
     hasCatchUp: hasCatchUp(record),
     canRetry: canRetry(record),
     isLoop,

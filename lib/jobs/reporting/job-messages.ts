@@ -6,6 +6,7 @@ import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
+import { isWaiting } from '../record/time-entry.js';
 import type { Attention } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
@@ -21,11 +22,27 @@ type ReportedJob = JobStatus & Partial<Attention>;
 /** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
 export function describeProblem(job: ReportedJob, flags: string): string | undefined {
   const subject = `${job.name} (${job.schedule})`;
-  if (job.paused) return undefined;
+  if (job.paused && !job.givenUp) return undefined;
   if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
   if (!job.incomplete) return undefined;
   const time = formatTime(job.incomplete.scheduledAt);
   return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+/** Lists the runs that were given up, except for the one that `describeProblem` explains. */
+export function describeOtherGivenUpRuns({ name, incomplete, givenUp = [] }: JobStatus): string | undefined {
+  const others = givenUp.filter(
+    (run) => Number(run.scheduledAt) !== Number(incomplete?.scheduledAt) || (run.range && !incomplete?.range),
+  );
+  if (others.length === 0) return undefined;
+  return `These runs of ${name} were given up too, and each needs a retry or has to be marked as resolved: ${others.map(describeRuns).join(', ')}.`;
+}
+
+/** Returns the scheduled time of a run, or the number and both ends of several. */
+export function describeRuns({ scheduledAt, range }: IncompleteRun): string {
+  if (!range) return formatTime(scheduledAt);
+  const { last, count = 'the', hasMore } = range;
+  return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(scheduledAt)} to ${formatTime(last)}`;
 }
 
 /** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
@@ -84,7 +101,7 @@ function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
 
 /** Returns sentences that each begin with a space. */
 function adviseOnIncomplete(job: ReportedJob, flags: string): string {
-  const { retry, blockedBy, requested, resolveOnly, harmless } = job.incomplete!;
+  const { retry, blockedBy, requested, resolveOnly, harmless, range } = job.incomplete!;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
   if (retry === 'delayed') return '';
@@ -96,8 +113,10 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   // The command line can't tell whether an instance is about to repeat the run, which `--forget` would drop.
   if (retry)
     return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
-  if (job.isFrequent && !job.overdue && !requested) return ' The job runs again within minutes.';
-  const isOff = job.nextAt === undefined;
+  if (job.isFrequent && !job.overdue && !requested && !job.givenUp) return ' The job runs again within minutes.';
+  const isOff = job.nextAt === undefined && !job.paused;
+  if (range && !resolveOnly && !isOff)
+    return ` Check what was done. Then run \`${command} --retry\` to start the first of them, or \`--resolve\` to mark all of them as resolved.`;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
   const action =
     resolveOnly || isOff
@@ -118,6 +137,7 @@ const MISS_CAUSES = {
 
 function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
   const { result, attempts, requested, cause } = incomplete;
+  if (incomplete.range) return explainRange(incomplete);
   if (requested && attempts === 0) return 'an operator has asked for it.';
   if (result === 'missed' && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
@@ -135,6 +155,20 @@ function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
       ? `it was missed, because ${MISS_CAUSES[cause]}.`
       : 'it was missed. No instance has recorded a start.',
   }[result];
+}
+
+const RANGE_RESULTS = {
+  failed: 'They have failed.',
+  lost: 'They were interrupted.',
+  missed: 'They have not started.',
+  skipped: 'They have not started.',
+};
+
+function explainRange(run: IncompleteRun): string {
+  const detail = run.range!.includesCompleted
+    ? 'They are too many to list, and completed runs lie between them. The log of the instances names each one.'
+    : RANGE_RESULTS[run.result];
+  return `\`catchUp\` has given up ${describeRuns(run)}. ${detail}`;
 }
 
 /** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */
@@ -197,18 +231,28 @@ function describeLastRun(job: ReportedJob, flags: string): string {
   }
 }
 
+interface Miss {
+  readonly job: ReportedJob;
+  readonly run: IncompleteRun;
+  /** The last of the missed times that follow it. */
+  readonly last?: number | undefined;
+}
+
 /** Returns one report for times that several jobs have missed, as after a downtime. */
-export function describeMissedJobs(misses: readonly { job: ReportedJob; run: IncompleteRun }[], flags: string): string {
-  const jobs = [...new Set(misses.map(({ job }) => job))];
-  const entries = jobs.map((job) => {
-    const times = misses.filter((miss) => miss.job === job).map(({ run }) => Number(run.scheduledAt));
+export function describeMissedJobs(misses: readonly Miss[], flags: string): string {
+  const jobs = [...new Map(misses.map(({ job }) => [job.name, job])).values()];
+  const ranges = jobs.map((job) => {
+    const times = misses
+      .filter((miss) => miss.job.name === job.name)
+      .flatMap(({ run: { scheduledAt }, last = scheduledAt }) => [Number(scheduledAt), Number(last)]);
     // While no run has followed, the history knows when the gap began.
     const gap = job.missed.filter(({ until }) => !until).map(({ scheduledAt }) => Number(scheduledAt));
-    const range = new Set([Math.min(...times, ...gap), Math.max(...times)]);
-    return `${job.name} (${[...range].map((time) => formatTime(new Date(time))).join(' to ')})`;
+    return { job, first: Math.min(...times, ...gap), last: Math.max(...times) };
   });
+  const entries = ranges.map(({ job, first, last }) => `${job.name} (${formatRange(first, last)})`);
+  const startsAll = misses.every(({ run }) => run.retry) && ranges.every(({ job, first }) => catchesUpFrom(job, first));
   const urgent = jobs.filter(({ needsAction }) => needsAction).map(({ name }) => name);
-  const outlook = misses.every(({ run }) => run.retry)
+  const outlook = startsAll
     ? '`catchUp` starts them again.'
     : 'They continue with their next times, but not every missed time gets a run.';
   const advice =
@@ -216,6 +260,16 @@ export function describeMissedJobs(misses: readonly { job: ReportedJob; run: Inc
       ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${urgent.join(', ')}.`
       : `${outlook} \`${COMMAND}${flags}\` shows their runs.`;
   return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
+}
+
+/** Without `times: 'all'`, only the latest time gets a run. With it, the oldest time that still waits has an entry. */
+function catchesUpFrom({ record, incomplete }: ReportedJob, first: number): boolean {
+  if (!record?.schedules[0]?.catchesUpAll) return first === Number(incomplete?.scheduledAt);
+  return record.times.some((entry) => entry.time === first && isWaiting(entry));
+}
+
+function formatRange(first: number, last: number): string {
+  return [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
 }
 
 export function describeRecovery(name: string): string {
@@ -248,8 +302,8 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
 }
 
 /** Follows `describeEarlierRun` if later times were missed too. */
-export function describeFurtherMisses(until: number): string {
-  return `The same applies to each later time before ${formatTime(new Date(until))}.`;
+export function describeFurtherMisses(first: number, last: number): string {
+  return `The same applies to each scheduled time from ${formatRange(first, last)}.`;
 }
 
 /** Scheduled times that follow each other, and that have had no run. */
@@ -260,10 +314,11 @@ export interface GivenUpTimes {
 }
 
 export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, last: number, flags: string): string {
-  const times = [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
+  const times = formatRange(first, last);
   return (
     `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, and times whose work another schedule may have done. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times.`
+    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times. ` +
+    `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
   );
 }
 
@@ -327,6 +382,11 @@ export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, 
     `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\`, and \`--resume\` after the second time.`
   );
 }
+
+export const SUMMARY_RETRY =
+  'completed runs lie between those that were given up. Ask for each open run by its time, with `--at` or `{ at }`, and then mark the range as resolved.';
+export const UNCOUNTED_RETRY =
+  'only an instance that has the job can find the first open run of this range. Try again in a few seconds, or give the time with `--at` or `{ at }`.';
 
 export function describeRefusedRetry({ isLoop }: Attention): string {
   const rule = isLoop

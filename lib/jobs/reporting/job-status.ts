@@ -1,11 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
-import {
-  findAbandonedRun,
-  findIncompleteRun,
-  findRequestedRun,
-  latestEntry,
-  type IncompleteRun,
-} from '../planning/incomplete-run.js';
+import { findGivenUpRuns } from '../planning/given-up-runs.js';
+import { findIncompleteRun, findRequestedRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   isInPause,
   isPaused,
@@ -79,9 +74,14 @@ export interface JobStatus {
   readonly overdue: boolean;
   /**
    * Set if the latest scheduled time has no completed run, and none is running. Otherwise, it can be an earlier time that
-   * an operator has asked for, or with `times: 'all'`, the last earlier run that was given up.
+   * an operator has asked for. If neither needs a person, the first of `givenUp` takes their place.
    */
   readonly incomplete?: IncompleteRun;
+  /**
+   * With `times: 'all'`: the runs that are not completed, and that no instance will start, oldest first. Each stays here
+   * until it is retried or resolved. Undefined if there are none.
+   */
+  readonly givenUp?: readonly IncompleteRun[];
   /** Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. */
   readonly hanging?: HangingRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
@@ -124,15 +124,20 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const runs = runsOf(events);
   // Metrics and warnings need this without the history.
   const success = record.success ?? events.findLast(({ type }) => type === 'done');
-  const incomplete =
-    withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record) ?? findAbandonedRun(record);
+  const givenUp = findGivenUpRuns(record, now);
+  const recent = findRecentProblem({ record, events, now }, runs);
+  // A range includes its first run until the retry of that run has succeeded.
+  const oldest = givenUp.find(({ scheduledAt }) => Number(scheduledAt) !== Number(recent?.scheduledAt));
+  const incomplete = recent && !recent.retry ? recent : (oldest ?? recent);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';
-  const missed = findMissedTimes(events, lacksRun, now).filter(
+  // A run on request says nothing about the times around it.
+  const regular = events.filter(({ run }) => run?.nextTime === undefined);
+  const missed = findMissedTimes(regular, lacksRun, now).filter(
     ({ scheduledAt }) => !isInPause(record, Number(scheduledAt)),
   );
   return {
@@ -141,14 +146,22 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(nextAt === undefined ? {} : { nextAt: new Date(nextAt) }),
     overdue: now > overdueTimeOf(record) && !hasCurrentDecision,
     ...(incomplete ? { incomplete } : {}),
+    ...(givenUp.length > 0 ? { givenUp } : {}),
     ...(hanging ? { hanging } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(current.isOff ? { off: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: withFirstMiss(missed, incomplete),
+    missed: withFirstMiss(runs.reduce(withoutRequestedTime, missed), recent).filter(
+      ({ scheduledAt, until }) => until || Number(scheduledAt) <= now,
+    ),
   };
+}
+
+/** Returns the problem of the latest scheduled time, or else that of a time that an operator has asked for. */
+export function findRecentProblem({ record, events, now }: JobState, runs = runsOf(events)): IncompleteRun | undefined {
+  return withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record);
 }
 
 /** The last success decides, or a later change of the schedule. Infinity if the job is off or paused, or has a date. */
@@ -192,6 +205,17 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     ...(transferred ? { transferred } : {}),
     ...(mode && JOB_KINDS[mode]?.isLoop && key ? { key } : {}),
   };
+}
+
+/** A run that an operator has asked for takes only its own time out of a gap. */
+function withoutRequestedTime(missed: readonly MissedTimes[], { run }: RunEvent): MissedTimes[] {
+  const { scheduledAt: time = 0, nextTime } = run;
+  return missed.flatMap((gap) => {
+    const [from, until] = [Number(gap.scheduledAt), Number(gap.until ?? Infinity)];
+    if (nextTime === undefined || time < from || time >= until) return gap;
+    const later = nextTime < until ? [{ ...gap, scheduledAt: new Date(nextTime) }] : [];
+    return from < time ? [...later, { ...gap, until: new Date(time) }] : later;
+  });
 }
 
 /** Adds a missed first time, which the history can't show, because no run came before it. */

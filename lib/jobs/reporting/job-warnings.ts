@@ -1,9 +1,9 @@
 import { isFrequent, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
 import { canRetry, type IncompleteRun } from '../planning/incomplete-run.js';
-import { isPaused, isSameSchedule, type JobRecord, type ScheduleName } from '../record/job-record.js';
+import { isPaused, isSameSchedule, scheduleIdOf, type JobRecord, type ScheduleName } from '../record/job-record.js';
 import { describeDifference, findLeftTime } from '../record/replaced-schedules.js';
-import type { TimeAfter } from '../scheduled-times.js';
+import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
   describeCloseRuns,
@@ -27,6 +27,8 @@ const REMEMBERED_TIMES = 20;
 export interface Finding {
   readonly id: string;
   readonly job: WatchedJob;
+  /** The problem of the latest time or of a request. In `job`, an earlier run that was given up can take its place. */
+  readonly recent: IncompleteRun | undefined;
   /** The incomplete runs before the latest scheduled time. */
   readonly earlier: readonly IncompleteRun[];
   readonly record: JobRecord;
@@ -40,6 +42,8 @@ interface News {
   readonly text: string;
   /** Set if the problem is a missed time, which can share a warning with those of other jobs. */
   readonly missed?: IncompleteRun | undefined;
+  /** The last of the missed times that follow it. */
+  readonly last?: number | undefined;
 }
 
 interface TimeReport {
@@ -60,7 +64,7 @@ interface Logged {
   lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
   /** The last report for each scheduled time. */
   readonly times: Map<number, TimeReport>;
-  /** The last time of a backlog that was named as given up. */
+  /** The last time without a run that was named as given up. */
   givenUpUntil: number;
   /** For each kind of report, the scheduled time that was logged last. */
   readonly kinds: Map<string, number>;
@@ -81,11 +85,11 @@ export class JobWarnings {
       ...this.#findHangingNews(finding),
     ]);
     const misses = news.filter(({ missed }) => missed);
-    const isList = misses.some(({ job }) => job.isFrequent || job !== misses[0]!.job);
+    const isList = misses.some(({ job }) => job.isFrequent || job.name !== misses[0]!.job.name);
     for (const { text, missed } of news) if (!(isList && missed)) this.context.log.warn(text);
     if (!isList) return;
     const text = describeMissedJobs(
-      misses.map(({ job, missed }) => ({ job, run: missed! })),
+      misses.map(({ job, missed, last }) => ({ job, run: missed!, last })),
       this.context.warnings.commandFlags,
     );
     const now = this.context.runtime.clock.monotonic();
@@ -141,25 +145,35 @@ export class JobWarnings {
     if (!left) return;
     logged.hasLeftTimes = true;
     const times = { name, first: left.time, canRetry: canRetry(record) };
-    this.context.log.warn(describeLeftTimes(times, left.text, this.context.warnings.commandFlags));
+    this.context.log.warn(describeLeftTimes(times, left.schedule.text, this.context.warnings.commandFlags));
   }
 
   /** With `times: 'all'`, no later run covers a time, so each one that is given up is named, however frequent the job is. */
   #findEarlierNews(finding: Finding): News[] {
-    const { job, earlier, record } = finding;
+    const { earlier, record } = finding;
     const isBacklog = record.schedules[0]?.catchesUpAll === true;
     const isGivenUp = ({ attempts, retry }: IncompleteRun): boolean =>
       isBacklog && attempts === 0 && retry !== 'requested';
     const others = earlier
       .filter((run) => !isGivenUp(run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
-    const logged = this.#loggedOf(finding.id);
-    const times = earlier.filter(isGivenUp).map(({ scheduledAt }) => Number(scheduledAt));
-    const [first, last] = [times[0]!, times.at(-1) ?? 0];
-    if (last <= logged.givenUpUntil) return others;
-    logged.givenUpUntil = last;
-    const givenUp = { name: job.name, first, canRetry: canRetry(record) };
-    return [...others, { job, text: describeGivenUpTimes(givenUp, last, this.context.warnings.commandFlags) }];
+    return [...others, ...this.#findGivenUpNews(finding)];
+  }
+
+  /** Names the ranges of times that have had no run. The latest time has its own report. */
+  #findGivenUpNews({ id, job, record, recent }: Finding): News[] {
+    const logged = this.#loggedOf(id);
+    const missed = (job.givenUp ?? [])
+      .filter(isWithoutRun)
+      .map(({ scheduledAt, range }) => ({ first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) }))
+      .filter(({ last }) => last > logged.givenUpUntil && last !== Number(recent?.scheduledAt))
+      // While nothing runs, a range grows with each scheduled time. It is named again when a run has followed.
+      .filter(({ first, last }) => first > logged.givenUpUntil || last < (record.schedules[0]!.lastRun ?? 0));
+    logged.givenUpUntil = missed.at(-1)?.last ?? logged.givenUpUntil;
+    return missed.map(({ first, last }) => {
+      const times = { name: job.name, first, canRetry: canRetry(record) };
+      return { job, text: describeGivenUpTimes(times, last, this.context.warnings.commandFlags) };
+    });
   }
 
   #toEarlierNews({ id, job, record, timeAfter }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
@@ -172,18 +186,20 @@ export class JobWarnings {
     const kind = isDropped ? 'dropped' : run.result;
     if (!isNews(logged, { ...run, retry: undefined }, kind, kind) && !mustBeNamed) return [];
     logged.times.set(time, { state: kind, told: 'stays incomplete' });
-    // The record has only the first and the last of successive times without a run.
-    const next = record.times.find((entry) => entry.time > time);
-    const hasMore = run.attempts === 0 && next?.executions === 0 && (timeAfter?.(time) ?? Infinity) < next.time;
+    const last = run.attempts === 0 && timeAfter ? findLastMiss(record, time, timeAfter) : undefined;
     const text = describeEarlierRun(job, run, this.context.warnings.commandFlags);
     const missed = !isDropped && !mustBeNamed && isMissed(run) ? run : undefined;
-    return [{ job, text: hasMore ? `${text} ${describeFurtherMisses(next.time)}` : text, missed }];
+    return [{ job, text: last ? `${text} ${describeFurtherMisses(time, last)}` : text, missed, last }];
   }
 
   /** A job that is both overdue and incomplete has one problem. */
-  #findLatestNews({ id, job }: Finding): News[] {
+  #findLatestNews({ id, job: listed, recent }: Finding): News[] {
     const logged = this.#loggedOf(id);
-    const { overdue, incomplete, paused } = job;
+    // A new instance reminds of the oldest run that was given up, unless `#findGivenUpNews` does that.
+    const oldest = logged.times.size === 0 ? listed.givenUp?.find((run) => !isWithoutRun(run)) : undefined;
+    const incomplete = recent ?? oldest;
+    const job = incomplete ? { ...listed, incomplete } : listed;
+    const { overdue, paused } = job;
     if (paused) return [];
     // A run that fails again after a request is news, although its report is the same.
     if (incomplete?.requested && incomplete.retry) logged.times.delete(Number(incomplete.scheduledAt));
@@ -235,6 +251,23 @@ export class JobWarnings {
 /** Returns the fields whose change deserves a new warning. The cause depends on which instance has written the record last. */
 function stateOf(run: IncompleteRun): string {
   return JSON.stringify({ ...run, cause: undefined, otherSchedule: undefined, harmless: undefined });
+}
+
+function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
+  return attempts === 0 && !range?.includesCompleted;
+}
+
+/** Returns the last of the missed times between this one and the next entry. They have no entries of their own. */
+function findLastMiss(
+  { times, schedules: [current] }: JobRecord,
+  time: number,
+  timeAfter: TimeAfter,
+): number | undefined {
+  const next = times.find((entry) => entry.time > time);
+  if (!next || timeAfter(time) >= next.time) return undefined;
+  // After a pause or a change of the schedule, the times before the next run were not due.
+  const isContinued = next.schedule === scheduleIdOf(current!) && !(time < current!.since && current!.since <= next.at);
+  return next.executions === 0 || isContinued ? latestTime(timeAfter, next.time - 1) : undefined;
 }
 
 function isMissed({ result, attempts, blockedBy }: IncompleteRun): boolean {

@@ -54,10 +54,11 @@ export function toArchiveEntry({ type: _, ...event }: StoredEvent): string {
 
 /** Returns how much an instance needs of the history of a job for its own reports. Undefined if it needs none. */
 export function findNeededScope(record: JobRecord, isOwn: boolean, now: number): HistoryScope | undefined {
-  const { label, times, requests = [], abandoned, schedules } = record;
+  const { label, times, requests = [], abandoned, ledger, schedules } = record;
   const isLate = now > (schedules[0]?.nextAt ?? Infinity);
   const hasOpenRun =
     [...times, ...requests].some(({ state }) => state !== 'done' && state !== 'resolved') ||
+    (ledger !== undefined && ledger.open.length > 0) ||
     (abandoned !== undefined && !abandoned.isResolved);
   if (!isLate && !hasOpenRun) return isOwn ? 'schedule' : undefined;
   // The report about a crashed run names its process, also if a later run has started since.

@@ -39,6 +39,8 @@ export interface RecordedRun {
   readonly pod: string;
   readonly pid: number;
   readonly scheduledAt?: number | undefined;
+  /** Only for an earlier time that an operator has asked for: the scheduled time after it. */
+  readonly nextTime?: number | undefined;
   readonly startedAt: number;
   readonly attempt?: number | undefined;
   readonly durationMs?: number;

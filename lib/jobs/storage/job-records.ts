@@ -8,9 +8,9 @@ import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migrat
 import { findNeededScope } from './job-archive.js';
 import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
-import { encodeRecord, recordLogOf } from './record-format.js';
+import { encodeLedger, encodeRecord, ledgerLogOf, recordLogOf } from './record-format.js';
 import { inSlices } from './slices.js';
-import { readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
+import { entriesOfRecord, readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
 
 /** An open dashboard asks again within this time, and then needs only the new events. */
 const KEEP_HISTORY_MS = 60_000;
@@ -38,6 +38,8 @@ interface Slot {
   stored: string | undefined;
   /** The entries of its log that `record` includes. The next write removes them, and keeps those of concurrent writers. */
   merged: readonly string[];
+  /** The same for the log of its ledger. */
+  ledgerEntries: readonly string[];
   /** Counts the writes that have ended. A read can miss a write that ends after the read was sent. */
   writes: number;
   saving: Promise<void>;
@@ -47,8 +49,8 @@ interface Slot {
 }
 
 interface ReadRecord {
-  readonly entries: readonly string[];
-  /** The merge of the entries. */
+  readonly logs: SharedLogs;
+  /** The merge of the entries that these logs have for the job. */
   readonly stored: JobRecord | undefined;
   /** Also has the facts of former ids and of earlier releases. */
   readonly record: JobRecord | undefined;
@@ -103,8 +105,8 @@ export class JobRecords {
 
   /** Whether the store lacks a fact of this job. */
   isUnsaved(label: JobLabel): boolean {
-    const { record, stored } = this.#slotOf(label);
-    return !isEmpty(record) && encodeRecord(record).join('\n') !== stored;
+    const slot = this.#slotOf(label);
+    return !isEmpty(slot.record) && (encodeRecord(slot.record).join('\n') !== slot.stored || hasUnsavedLedger(slot));
   }
 
   /** Writes the record if it has changed. Changes during a write share the next one. */
@@ -122,13 +124,13 @@ export class JobRecords {
     const { now: readAt } = this.history;
     const slots = jobs.map(({ record }) => this.#slotOf(record.label));
     const writes = slots.map((slot) => slot.writes);
-    const logs = await this.history.readLogs(slots.map(({ id }) => recordLogOf(id)));
+    const logs = await this.history.readLogs(slots.flatMap((slot) => recordLogsOf(slot, slot.id)));
     for (const [index, slot] of slots.entries()) {
-      const entries = logs.get(recordLogOf(slot.id)) ?? [];
+      const entries = entriesOfRecord(logs, recordLogOf(slot.id));
       const text = entries.join('\n');
       if (slot.lastRead?.text !== text) slot.lastRead = { text, record: readRecord(entries, this.history.now) };
       const stored = slot.lastRead.record;
-      this.#absorb(slot, { entries, stored, record: stored }, slot.writes === writes[index], readAt);
+      this.#absorb(slot, { logs, stored, record: stored }, slot.writes === writes[index], readAt);
     }
   }
 
@@ -164,12 +166,23 @@ export class JobRecords {
     const write = async (): Promise<void> => {
       if (!isNeeded()) return;
       const [superseded, entries] = [slot.merged, encodeRecord(slot.record)];
+      // The ledger comes first, because the record may have dropped the entries of its times.
+      if (hasUnsavedLedger(slot)) await this.#writeLedger(slot);
       await this.history.write(recordLogOf(slot.id), superseded, entries, lifetimeOf(slot.record, this.history.now));
       slot.merged = [...slot.merged.filter((entry) => !superseded.includes(entry)), ...entries];
       slot.stored = entries.join('\n');
       slot.writes++;
     };
     return (slot.saving = slot.saving.then(write, write));
+  }
+
+  /** Only a change writes the ledger again, so it must not expire while a run is open. */
+  async #writeLedger(slot: Slot): Promise<void> {
+    const { id, record, ledgerEntries: superseded } = slot;
+    const entries = encodeLedger(record.ledger);
+    const keepForMs = record.ledger!.open.length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
+    await this.history.write(ledgerLogOf(recordLogOf(id)), superseded, entries, keepForMs);
+    slot.ledgerEntries = [...slot.ledgerEntries.filter((entry) => !superseded.includes(entry)), ...entries];
   }
 
   #toNeededLogs(logs: SharedLogs, isComplete: boolean, isForPerson: boolean): SharedLogs {
@@ -181,8 +194,7 @@ export class JobRecords {
   #absorbJob(slot: Slot, job: StoredJob, logs: SharedLogs, isCurrent: boolean, readAt: number): void {
     Object.assign(slot, { sharedEvents: job.events, recordIds: recordIdsOf(job) });
     const stored = job.copies.find(({ label }) => recordIdOf(label) === slot.id);
-    const entries = logs.get(recordLogOf(slot.id)) ?? [];
-    this.#absorb(slot, { entries, stored, record: job.record }, isCurrent, readAt);
+    this.#absorb(slot, { logs, stored, record: job.record }, isCurrent, readAt);
   }
 
   async #loadEvents(slots: readonly Slot[], ownIds: ReadonlySet<string>, isForPerson: boolean): Promise<never[]> {
@@ -259,11 +271,15 @@ export class JobRecords {
     for (const move of moves) await this.history.move(slot.id, move);
   }
 
-  #absorb(slot: Slot, { entries, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
+  #absorb(slot: Slot, { logs, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
     const isLost = isCurrent && !stored && slot.stored !== undefined;
     slot.record = merge(isLost ? emptied(slot.record) : slot.record, record ? [record] : [], this.history.now);
-    const merged = stored ? entries : [];
-    slot.merged = isCurrent ? merged : [...new Set([...slot.merged, ...merged])];
+    const toMerged = (log: string, known: readonly string[]): readonly string[] => {
+      const entries = (stored && logs.get(log)) ?? [];
+      return isCurrent ? entries : [...new Set([...known, ...entries])];
+    };
+    slot.merged = toMerged(recordLogOf(slot.id), slot.merged);
+    slot.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(slot.id)), slot.ledgerEntries);
     if (isLost && slot.lastEnd) {
       const { name, type, ...event } = slot.lastEnd;
       // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
@@ -278,13 +294,16 @@ export class JobRecords {
     for (const slot of this.#slots.values()) {
       const { label } = slot.record;
       if (label.id === id && label.variant !== undefined)
-        Object.assign(slot, { record: emptyRecord(label), merged: [] });
+        Object.assign(slot, { record: emptyRecord(label), merged: [], ledgerEntries: [] });
     }
   }
 
   #logsOf(slot: Slot): string[] {
     const ids = [...new Set([...slot.recordIds, slot.record.label.id])];
-    return [...ids.map(recordLogOf), ...namesOf(slot).flatMap((name) => this.history.logsOf(name, ids))];
+    return [
+      ...ids.flatMap((id) => recordLogsOf(slot, id)),
+      ...namesOf(slot).flatMap((name) => this.history.logsOf(name, ids)),
+    ];
   }
 
   #slotOf(label: JobLabel): Slot {
@@ -295,6 +314,7 @@ export class JobRecords {
       events: [],
       sharedEvents: [],
       merged: [],
+      ledgerEntries: [],
       readAt: 0,
       recordIds: [id],
       stored: undefined,
@@ -308,6 +328,16 @@ export class JobRecords {
 
 function isEmpty({ schedules, forgottenAt }: JobRecord): boolean {
   return schedules.length === 0 && forgottenAt === 0;
+}
+
+function hasUnsavedLedger({ record: { ledger }, ledgerEntries }: Slot): boolean {
+  return ledger !== undefined && !encodeLedger(ledger).every((entry) => ledgerEntries.includes(entry));
+}
+
+/** Leaves out the ledger of a job that is known to have none. */
+function recordLogsOf({ record: { schedules, ledger } }: Slot, id: string): string[] {
+  const log = recordLogOf(id);
+  return ledger || schedules.length === 0 || schedules[0]!.catchesUpAll ? [log, ledgerLogOf(log)] : [log];
 }
 
 function namesOf({ record, sharedEvents }: Slot): string[] {

@@ -13,6 +13,7 @@ import {
   type RequestedRun,
   type RunDurations,
 } from '../record/job-record.js';
+import { OPEN_RESULTS, type Ledger, type OpenSpan, type Span } from '../record/ledger.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
@@ -21,6 +22,9 @@ import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry
  * A record is stored in the log `<record id> record`, which earlier releases skip. An entry is a JSON array of items, and
  * an item is an array with its type and its fields, in the order of the tables below. A large record takes several
  * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
+ *
+ * But a release that rewrites a record drops what it has skipped. So the ledger has a log of its own, `<record id> ledger`,
+ * in the same format. Only a job that has given up a run has this log.
  */
 
 type Check = (value: unknown) => boolean;
@@ -122,6 +126,17 @@ const ITEMS = {
     isInterval: isFlag,
     returnedAt: optional(isTime),
   } satisfies Fields<RecordedSchedule>,
+  open: {
+    first: isTime,
+    last: isTime,
+    schedule: isText,
+    result: (value) => OPEN_RESULTS.some((result) => result === value),
+    executions: Number.isInteger,
+    count: optional(Number.isInteger),
+    hasMore: isFlag,
+    isSummary: isFlag,
+  } satisfies Fields<OpenSpan>,
+  closed: { first: isTime, last: isTime } satisfies Fields<Span>,
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
 type ItemType = keyof typeof ITEMS;
@@ -135,6 +150,10 @@ const LOG_NAME = /^([0-9a-f]{12}) record$/;
 
 export function recordLogOf(recordId: string): string {
   return `${recordId} record`;
+}
+
+export function ledgerLogOf(recordLog: string): string {
+  return recordLog.replace(/record$/, 'ledger');
 }
 
 export function isRecordLog(log: string): boolean {
@@ -166,6 +185,23 @@ export function encodeRecord(record: JobRecord): string[] {
     ...schedules.map((schedule) => encodeItem('schedule', schedule)),
     encodeItem('limits', record),
   ];
+  return toEntries(items);
+}
+
+/** The open spans come first: if only the first entries are written, no closed spans must be joined across them. */
+export function encodeLedger(ledger: Ledger | undefined): string[] {
+  const { open = [], closed = [] } = ledger ?? {};
+  return toEntries([
+    ...open.map((span) => encodeItem('open', span)),
+    ...closed.map((span) => encodeItem('closed', span)),
+  ]);
+}
+
+export function isSameLedger(one: Ledger | undefined, other: Ledger | undefined): boolean {
+  return one === other || encodeLedger(one).join() === encodeLedger(other).join();
+}
+
+function toEntries(items: readonly string[]): string[] {
   const entries: string[][] = [];
   for (const item of items) {
     const last = entries.at(-1);
@@ -205,6 +241,10 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
       return { schedules: [fields as RecordedSchedule] };
     case 'request':
       return { requests: [fields as RequestedRun] };
+    case 'open':
+      return { ledger: { open: [fields as OpenSpan], closed: [] } };
+    case 'closed':
+      return { ledger: { open: [], closed: [fields as Span] } };
     case 'obstacle':
     case 'decision':
     case 'pause':

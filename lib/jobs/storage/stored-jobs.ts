@@ -5,7 +5,7 @@ import { emptyRecord, recordIdOf, type JobRecord } from '../record/job-record.js
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
-import { decodeRecord, isRecordLog } from './record-format.js';
+import { decodeRecord, isRecordLog, ledgerLogOf } from './record-format.js';
 import { inSlices } from './slices.js';
 
 /** The data that the logs have about one job. */
@@ -32,6 +32,11 @@ type Trace = Pick<JobEvent, 'id' | 'key' | 'schedule' | 'mode' | 'run'> & {
   readonly expected?: ExpectedJob;
 };
 
+/** Returns the entries of the log of a record, and those of its ledger. */
+export function entriesOfRecord(logs: SharedLogs, recordLog: string): string[] {
+  return [recordLog, ledgerLogOf(recordLog)].flatMap((log) => logs.get(log) ?? []);
+}
+
 /** Returns undefined if the entries have no record. */
 export function readRecord(entries: readonly string[], now: number): JobRecord | undefined {
   const parts = decodeRecord(entries);
@@ -46,7 +51,9 @@ export async function readJobs(
   now: number,
 ): Promise<StoredJob[]> {
   const recordLogs = [...logs].filter(([log]) => isRecordLog(log));
-  const copies = await inSlices(recordLogs, (slice) => slice.flatMap(([, entries]) => readRecord(entries, now) ?? []));
+  const copies = await inSlices(recordLogs, (slice) =>
+    slice.flatMap(([log]) => readRecord(entriesOfRecord(logs, log), now) ?? []),
+  );
   const events = await inSlices(
     [...logs].filter(([log]) => !isRecordLog(log)),
     (slice) => readEvents(new Map(slice)),

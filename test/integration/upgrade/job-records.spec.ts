@@ -12,7 +12,7 @@ const world = setUpApplications();
 const EACH_MINUTE = '* * * * *';
 const MINUTE_MS = 60_000;
 const JOB = 'Billing.bill';
-const RELEASES = [LAST_RELEASE, ...allIfThorough<Release>(['31cea94', 'f16ca6f'])];
+const RELEASES: Release[] = [LAST_RELEASE, '18894c3', ...allIfThorough<Release>(['31cea94', 'f16ca6f'])];
 let store: ArchivingStore;
 let runs: number[];
 
@@ -58,7 +58,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
     await pass(18 * MINUTE_MS);
     await next.stop();
     expect(await sharedEntries()).toHaveLength(1);
-    for (const reader of ['today', LAST_RELEASE, '31cea94'] as const)
+    for (const reader of ['today', LAST_RELEASE, '18894c3', '31cea94'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
   });
 
@@ -86,10 +86,12 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
   });
 });
 
-const DIRECTIONS = allIfThorough<Release>([LAST_RELEASE, '31cea94']).flatMap((release): [Name, Name][] => [
-  [release, 'today'],
-  ['today', release],
-]);
+const DIRECTIONS = [LAST_RELEASE, ...allIfThorough<Release>(['18894c3', '31cea94'])].flatMap(
+  (release): [Name, Name][] => [
+    [release, 'today'],
+    ['today', release],
+  ],
+);
 
 describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to) => {
   it.each(['done', 'failed', 'lost', 'missed'])('a run that is %s keeps its state', async (result) => {
@@ -133,7 +135,7 @@ describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to
   });
 });
 
-it.each([LAST_RELEASE, '31cea94'] as const)(
+it.each([LAST_RELEASE, '18894c3', '31cea94'] as const)(
   'shows %s the run of a loop that first runs during the deployment',
   async (release) => {
     const old = await start(release, '0 4 1 * *');

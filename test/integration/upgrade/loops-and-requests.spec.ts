@@ -26,19 +26,22 @@ async function startLoop({ WithLock, DistributedLockModule: module }: Package, t
 }
 
 describe('An earlier release', () => {
-  it.each([LAST_RELEASE, '31cea94'] as const)('completes a loop that has thrown in this one: %s', async (name) => {
-    const release = await loadRelease(name);
-    const first = await startLoop(today, true);
-    await pass(11_000);
-    await first.stop();
-    const { app } = await startLoop(release, false);
-    await pass(20_000);
-    const jobs = [...(await app.get(release.LockManager).jobs()), ...(await world.operator.jobs())];
-    expect([runs, jobs.map(({ incomplete }) => incomplete)]).toEqual([
-      ['a', 'b'],
-      [undefined, undefined],
-    ]);
-  });
+  it.each([LAST_RELEASE, '18894c3', '31cea94'] as const)(
+    'completes a loop that has thrown in this one: %s',
+    async (name) => {
+      const release = await loadRelease(name);
+      const first = await startLoop(today, true);
+      await pass(11_000);
+      await first.stop();
+      const { app } = await startLoop(release, false);
+      await pass(20_000);
+      const jobs = [...(await app.get(release.LockManager).jobs()), ...(await world.operator.jobs())];
+      expect([runs, jobs.map(({ incomplete }) => incomplete)]).toEqual([
+        ['a', 'b'],
+        [undefined, undefined],
+      ]);
+    },
+  );
 
   it('leaves a request for an earlier time to an instance of this one, if it is 31cea94', async () => {
     const release = await loadRelease('31cea94');

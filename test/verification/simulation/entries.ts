@@ -27,6 +27,7 @@
 import type { Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
+import { simulate as simulateOpenRuns } from './jobs/open-runs.js';
 import * as jobs from './jobs/scenarios.js';
 import { simulate as simulateJobs } from './jobs/simulation.js';
 import * as manager from './manager/scenarios.js';
@@ -63,4 +64,5 @@ export const ENTRIES: readonly Entry[] = [
   ...entries('manager', simulateManager, manager),
   ...entries('failover', simulateFailover, failover),
   ...entries('jobs', simulateJobs, jobs),
+  ...entries('jobs', simulateOpenRuns, { SCENARIOS: jobs.OPEN_RUN_SCENARIOS, MUTATIONS: jobs.OPEN_RUN_MUTATIONS }),
 ];

@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import type { JobSchedule } from '../../../../lib/jobs/job.js';
-import { findAbandonedRun, type IncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
+import { findGivenUpRuns, withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
+import type { IncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
 import { hasEarlierWork, planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/abandoned-run.js';
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
@@ -162,7 +163,8 @@ describe('The turn in a backlog', () => {
   });
 });
 
-describe('A run that a backlog has given up', () => {
+describe('The given-up run that a record keeps for releases without a ledger', () => {
+  const findAbandonedRun = (job: JobRecord) => findGivenUpRuns(withGivenUpRuns(job, undefined, NOW), NOW)[0];
   const run = (day: number, result: IncompleteRun['result'], attempts = 1) => ({
     scheduledAt: new Date(T + day * DAY),
     result,
@@ -183,7 +185,7 @@ describe('A run that a backlog has given up', () => {
     ['is not kept for a frequent job', withTimes([]), [on(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
   ])('%s', (_, job, earlier, own, expected) => {
     const next = withAbandonedRun(job, earlier, own, NOW);
-    expect(findAbandonedRun(next)).toEqual(expected && { ...expected, resolveOnly: true });
+    expect(findAbandonedRun(next)).toEqual(expected);
     expect(findAbandonedRun(merge(withResolvedRun(next, NOW), [next], NOW))).toBeUndefined();
   });
 });

@@ -42,3 +42,15 @@ export class PromisedStarts {
     return [...this.#deadlines].filter(([, deadline]) => deadline < now).map(([run]) => run.split(' ')[0]!);
   }
 }
+
+/** Returns the ranges of missed times for which a warning about several jobs promises runs. */
+export function findPromisedRanges(
+  line: string,
+  at: number,
+): { job: string; first: number; last: number; at: number }[] {
+  if (!line.startsWith('These jobs') || !PROMISE.test(line)) return [];
+  return [...line.matchAll(/Jobs\.(\w+) \((.*?)\)/g)].map(([, job, range]) => {
+    const times = [...range!.matchAll(TIME)].map(([, day, clock]) => Date.parse(`${day}T${clock}Z`));
+    return { job: job!, first: times[0]!, last: times.at(-1)!, at };
+  });
+}

@@ -54,3 +54,58 @@ export const MUTATIONS: readonly Scenario[] = [
     mutate: (store) => ({ isDone: async (key, work) => !work.startsWith('start of') && store.isDone(key, work) }),
   },
 ];
+
+export const STORE_METHODS = [
+  'acquire',
+  'renew',
+  'release',
+  'markDone',
+  'isDone',
+  'inspect',
+  'appendToLog',
+  'readLogs',
+] as const;
+export const EPISODES = ['error', 'crash', 'slow', 'downtime', 'restarts', 'pauses', 'outage', 'data loss'] as const;
+export type Episode = (typeof EPISODES)[number];
+
+/** A job with `times: 'all'`, whose reports are compared with the simulation's own list of open runs. */
+export interface OpenRunScenario {
+  readonly name: string;
+  /** Changes each entry that an instance writes, which takes a fact away from its readers. */
+  readonly rewrite?: (entry: string) => string;
+  readonly periodMs: number;
+  readonly episodes: number;
+  /** The fault of each episode. Default: a random one. */
+  readonly episode?: Episode;
+  /** A job without a lock calls the method, which has `oncePerTick`. */
+  readonly isLoop?: true;
+  /** `sync` catches up only its latest time, and `report` has no `catchUp`. */
+  readonly otherJobs?: readonly ('sync' | 'report')[];
+}
+
+const FREQUENT = { periodMs: 60_000, episodes: 8 };
+const DOWNTIMES = { periodMs: 60_000, episodes: 3, episode: 'downtime' } as const;
+
+export const OPEN_RUN_SCENARIOS: readonly OpenRunScenario[] = [
+  { name: 'open runs of a frequent job', ...FREQUENT },
+  { name: 'open runs of a frequent loop', ...FREQUENT, isLoop: true },
+  { name: 'open runs around pauses', ...FREQUENT, episodes: 4, episode: 'pauses' },
+  { name: 'open runs of a rare job that fails', periodMs: 960_000, episodes: 1, episode: 'error' },
+  { name: 'open runs and promises after downtimes', ...DOWNTIMES, otherJobs: ['sync'] },
+  { name: 'open runs and missed times after downtimes', ...DOWNTIMES, otherJobs: ['report'] },
+];
+
+export const OPEN_RUN_MUTATIONS: readonly OpenRunScenario[] = [
+  {
+    name: 'open runs, the ledger is not stored',
+    ...FREQUENT,
+    episode: 'error',
+    rewrite: (entry) => entry.replaceAll('"open"', '"unknown"'),
+  },
+  {
+    name: 'open runs, a retry looks like a scheduled run',
+    ...DOWNTIMES,
+    otherJobs: ['report'],
+    rewrite: (entry) => entry.replace(/,"nextTime":\d+/, ''),
+  },
+];

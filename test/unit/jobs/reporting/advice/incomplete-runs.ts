@@ -291,6 +291,7 @@ export function incompleteRuns(): void {
     expect(world.linesWith('has changed')).toHaveLength(1);
     readLog('(*/20 * * * *) from 2030-01-01 03:20:00 UTC until the change');
     await Promise.all([second.app.get(Billing).bill(new Date(Number(DUE) + PERIOD_MS)), pass(1000)]);
+    await follow(await readJobs('is completed for 2030-01-01 03:20:00 UTC'), '--resolve');
     await expectEnd(second);
     expect(work.done).toEqual(['0', '20']);
   });

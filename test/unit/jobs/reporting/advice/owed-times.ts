@@ -42,7 +42,7 @@ export function owedTimes(): void {
       await passUntil(4 * PERIOD_MS - 500);
       const instance = await start(cronJob(RARE));
       await pass(70_000);
-      await followAt(readLog('each later time before 2030-01-01 04:00:00 UTC'));
+      await followAt(readLog('each scheduled time from 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
       await expectEnd(instance);
       expect(work.done).toEqual(['0', '80', '20']);
     });
@@ -54,8 +54,10 @@ export function owedTimes(): void {
       await pass(10_000);
       await followAt(readLog('without a run: 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
       await readJobs('an operator has asked for it');
+      await pass(70_000);
+      await follow(await readJobs('is completed for 2030-01-01 03:40:00 UTC'), '--retry');
       await expectEnd(instance);
-      expect(work.done).toEqual(['0', '60', '20']);
+      expect(work.done).toEqual(['0', '60', '20', '40']);
     });
 
     it('for a time of the previous schedule, which ends its warning', async () => {

@@ -1,0 +1,120 @@
+import type { JobSchedule } from '../job.js';
+import { hasCommonTimes, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
+import { opened, withTidyLedger } from '../record/ledger-transitions.js';
+import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
+import { describeDifference, findLeftTime, findOtherInCharge } from '../record/replaced-schedules.js';
+import { findRequest } from '../record/requested-runs.js';
+import { isWaiting } from '../record/time-entry.js';
+import {
+  canRetry,
+  decidingEntry,
+  findIncompleteRun,
+  findRetry,
+  latestEntry,
+  owedEntries,
+  toIncompleteRun,
+  type IncompleteRun,
+} from './incomplete-run.js';
+
+/**
+ * Enters each time into the ledger that the job owes, and that no instance will start.
+ * @param own undefined if this instance does not have the job
+ */
+export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined, now: number): JobRecord {
+  const spans = record.schedules[0]?.catchesUpAll
+    ? [...findSpansOfEntries(record, now), ...findLeftSpan(record, own, now)]
+    : [];
+  const next = opened(record, spans, own, now);
+  const complete = opened(next, findAbandonedSpan(next), own, now);
+  return own && complete.ledger ? withTidyLedger(complete, own, now) : complete;
+}
+
+/** Returns the runs in the ledger that wait for a person, oldest first. */
+export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[] {
+  if (!record.ledger) return [];
+  const latest = findIncompleteRun(record, now);
+  return record.ledger.open.flatMap((span) => {
+    if (span.first < span.last) return toRun(record, span);
+    if (isUnderWay(record, span.first, now) || isRequested(record, span.first)) return [];
+    return span.first === Number(latest?.scheduledAt) ? latest! : toRun(record, span);
+  });
+}
+
+/** Whether an execution for this time is running, or is still to come. */
+function isUnderWay(record: JobRecord, time: number, now: number): boolean {
+  return record.times
+    .filter((entry) => entry.time === time)
+    .some((entry) => {
+      const retry = findRetry(record, entry, now);
+      if (retry === 'catchUp' || entry.state === 'running') return true;
+      // A later scheduled time ends a request and a delay.
+      return retry !== undefined && latestEntry(record, now)?.time === time;
+    });
+}
+
+function isRequested(record: JobRecord, time: number): boolean {
+  const state = findRequest(record, time)?.state;
+  return state === 'waiting' || state === 'running';
+}
+
+function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
+  // Until a schedule is in charge, its times without a run can be those of a removed canary.
+  const owesEachTime = hasCommonTimes(record, record.schedules[0]!) && !findOtherInCharge(record, now);
+  const owed = owedEntries(record, now).filter(({ executions }) => executions > 0 || owesEachTime);
+  const entries = [...new Set(record.times.map(({ time }) => time))].map((time) => decidingEntry(record.times, time));
+  return entries.flatMap((entry, index) => {
+    if (entry.backlog === undefined || !owed.includes(entry)) return [];
+    const isGivenUp = toIncompleteRun(record, entry, now) !== undefined && !isUnderWay(record, entry.time, now);
+    const spans = isGivenUp ? [toOpenSpan(entry)] : [];
+    const next = entries[index + 1];
+    // The times between two entries get their turn only while the later one waits for its own.
+    if (owesEachTime && next && enclosesBacklog(entry, next) && !isWaiting(next))
+      spans.push(toMissedSpan(entry.time + 1, Math.min(next.time - 1, now), entry.schedule));
+    return spans;
+  });
+}
+
+/** An instance starts only the times of its own schedule, so those that the previous schedule has missed get no run. */
+function findLeftSpan(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
+  const left = own && findLeftTime(record, own, now);
+  return left?.schedule.catchesUpAll ? [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))] : [];
+}
+
+/** A release without a ledger keeps only the last run that it has given up. */
+function findAbandonedSpan({ abandoned, ledger, schedules: [current] }: JobRecord): OpenSpan[] {
+  if (!abandoned || abandoned.isResolved || !current) return [];
+  const { time, state, executions } = abandoned;
+  if (ledger?.open.some((span) => contains(span, spanAt(time)))) return [];
+  return [{ ...spanAt(time), schedule: scheduleIdOf(current), result: state, executions, count: 1 }];
+}
+
+function toMissedSpan(first: number, last: number, schedule: string): OpenSpan {
+  return { first, last, schedule, result: 'missed', executions: 0 };
+}
+
+function toRun(record: JobRecord, span: OpenSpan): IncompleteRun {
+  const { first, last, result, executions, count, hasMore, isSummary } = span;
+  const otherSchedule = describeOtherSchedule(record, span);
+  const range: IncompleteRun['range'] = {
+    last: new Date(last),
+    ...(count !== undefined && { count }),
+    ...(hasMore && { hasMore }),
+    ...(isSummary && { includesCompleted: true }),
+  };
+  return {
+    scheduledAt: new Date(first),
+    result,
+    attempts: executions,
+    ...(otherSchedule && { otherSchedule }),
+    ...(first < last && { range }),
+    ...((isSummary || !canRetry(record)) && { resolveOnly: true }),
+  };
+}
+
+function describeOtherSchedule({ schedules: [current, ...others] }: JobRecord, span: OpenSpan): string | undefined {
+  const other =
+    others.find((each) => scheduleIdOf(each) === span.schedule) ??
+    others.find(({ lastRun }) => lastRun !== undefined && span.result === 'missed');
+  return other && describeDifference(other, current!);
+}

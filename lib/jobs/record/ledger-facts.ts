@@ -1,0 +1,63 @@
+import { isInPause, isSettled, scheduleIdOf, type JobRecord } from './job-record.js';
+import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
+import { findOtherInCharge } from './replaced-schedules.js';
+import type { TimeEntry } from './time-entry.js';
+
+/** Returns the span for the time of an entry that is not completed. */
+export function toOpenSpan({ time, schedule, state, executions }: TimeEntry): OpenSpan {
+  const interruption = executions > 0 ? 'lost' : 'missed';
+  return { ...spanAt(time), schedule, result: state === 'failed' ? state : interruption, executions, count: 1 };
+}
+
+/** Whether the job owes each scheduled time between two successive entries, and has started none of them. */
+export function enclosesBacklog(entry: TimeEntry, next: TimeEntry): boolean {
+  const isSameBacklog = entry.backlog !== undefined && entry.backlog === next.backlog;
+  return isSameBacklog && entry.schedule === next.schedule && (entry.executions === 0 || next.executions === 0);
+}
+
+/**
+ * Merges the copies of a ledger, and adds what the record knows, before it drops its entries.
+ * @param keptFrom the record drops the earlier entries. Those that are not completed or resolved become open.
+ */
+export function toLedger(
+  record: JobRecord,
+  copies: readonly Ledger[],
+  keptFrom: number,
+  now: number,
+): Ledger | undefined {
+  const isKnown = ({ first }: OpenSpan): boolean =>
+    copies.some(({ open, closed }) => [...open, ...closed].some((span) => overlaps(span, spanAt(first))));
+  const dropped = findDroppedSpans(record, keptFrom, now).filter((span) => !isKnown(span));
+  if (copies.length === 0 && dropped.length === 0) return undefined;
+  const open = [...copies.flatMap((copy) => copy.open), ...dropped];
+  const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record).map(spanAt)];
+  const closed = ended.filter((each) => open.some((span) => overlaps(span, each)));
+  return mergeLedgers([...copies, { open: dropped, closed }], record.settledBefore);
+}
+
+function findDroppedSpans(record: JobRecord, keptFrom: number, now: number): OpenSpan[] {
+  if (!record.schedules[0]?.catchesUpAll) return [];
+  // A time without a run can belong to a removed canary.
+  const isOwed = ({ executions, schedule }: TimeEntry): boolean =>
+    executions > 0 || schedule === scheduleIdOf(findOtherInCharge(record, now) ?? record.schedules[0]!);
+  return record.times
+    .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined && isOwed(entry))
+    .filter((entry) => !isSettled(record, entry) && !isInPause(record, entry.time))
+    .map((entry) => {
+      const next = record.times.find(({ time }) => time > entry.time);
+      const standsForMore = entry.executions === 0 && next !== undefined && enclosesBacklog(entry, next);
+      return standsForMore ? { ...toOpenSpan(entry), last: next.time - 1, count: undefined } : toOpenSpan(entry);
+    });
+}
+
+/** Returns the times that are completed or resolved. Releases without a ledger record these facts too. */
+function findClosedTimes({ times, requests = [], decision, abandoned }: JobRecord): number[] {
+  const isDone = (time: number): boolean => times.every((entry) => entry.time !== time || entry.state === 'done');
+  const facts = [
+    ...times.filter(({ type, time }) => type !== 'call' && isDone(time)),
+    ...requests.filter(({ state }) => state === 'done' || state === 'resolved'),
+    ...(decision?.kind === 'resolved' ? [decision] : []),
+    ...(abandoned?.isResolved ? [abandoned] : []),
+  ];
+  return facts.map(({ time }) => time);
+}

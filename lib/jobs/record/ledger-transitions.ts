@@ -1,0 +1,111 @@
+import type { JobSchedule } from '../job.js';
+import { latestTime, type TimeAfter } from '../scheduled-times.js';
+import { withResolvedRun } from './abandoned-run.js';
+import { pausesOf, type JobRecord } from './job-record.js';
+import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
+import { merge } from './record-merge.js';
+import { findTimeAfter } from './replaced-schedules.js';
+
+/** With so many spans, and a closed one after each, the ledger still fits into one log. */
+export const MOST_OPEN_SPANS = 50;
+/** Runs that have started may each have done a part of their work, so a short series of them is not joined. */
+const MOST_SEPARATE_RUNS = 5;
+/** The search for each scheduled time blocks the process. */
+const MOST_COUNTED_TIMES = 1000;
+
+/**
+ * The scheduled times in these spans are given up, except for those in a pause.
+ * @param own undefined if this instance does not have the job. Then only spans with a count are added.
+ */
+export function opened(
+  record: JobRecord,
+  spans: readonly OpenSpan[],
+  own: JobSchedule | undefined,
+  now: number,
+): JobRecord {
+  const { open = [], closed = [] } = record.ledger ?? {};
+  const pauses = pausesOf(record).map(({ since, until = Infinity }) => ({ first: since, last: until - 1 }));
+  const added = spans.flatMap((span) => {
+    if (span.count !== undefined) return span;
+    const timeAfter = own && findTimeAfter(record, own, span.schedule);
+    if (!timeAfter) return [];
+    return subtract(span, [...open, ...closed, ...pauses]).flatMap((part) => toCounted(part, timeAfter));
+  });
+  return withSpans(record, { open: added }, now);
+}
+
+/** An operator has resolved all runs of this span. */
+export function spanResolved(record: JobRecord, span: Span, now: number): JobRecord {
+  const next = withSpans(record, { closed: [span] }, now);
+  return record.abandoned && contains(span, spanAt(record.abandoned.time)) ? withResolvedRun(next, now) : next;
+}
+
+/** Counts the spans that were cut, and keeps the ledger small. Both need the schedule. */
+export function withTidyLedger(record: JobRecord, own: JobSchedule, now: number): JobRecord {
+  const counted = openSpansOf(record).reduce((each, span) => withCount(each, span, own, now), record);
+  const joined = withSpans(counted, { open: findSeries(counted, own).filter(isWorthJoining).map(join) }, now);
+  const oldest = openSpansOf(joined).slice(0, 1 - MOST_OPEN_SPANS);
+  return oldest.length > 1 ? withSpans(joined, { open: [{ ...join(oldest), isSummary: true }] }, now) : joined;
+}
+
+function openSpansOf({ ledger }: JobRecord): readonly OpenSpan[] {
+  return ledger?.open ?? [];
+}
+
+function withSpans(record: JobRecord, { open = [], closed = [] }: Partial<Ledger>, now: number): JobRecord {
+  return open.length + closed.length > 0 ? merge(record, [{ ledger: { open, closed } }], now) : record;
+}
+
+/** Closes the margins that have no scheduled time, so that old copies of the span get the same ends. */
+function withCount(record: JobRecord, span: OpenSpan, own: JobSchedule, now: number): JobRecord {
+  const timeAfter = span.count === undefined && findTimeAfter(record, own, span.schedule);
+  if (!timeAfter) return record;
+  const open = toCounted(span, timeAfter);
+  return withSpans(record, { open, closed: subtract(span, open) }, now);
+}
+
+/** Returns nothing if the span has no scheduled time. */
+function toCounted(span: OpenSpan, timeAfter: TimeAfter): OpenSpan[] {
+  const first = timeAfter(span.first - 1);
+  let [last, count] = [first, 0];
+  for (let time = first; time <= span.last; time = timeAfter(time)) {
+    if (count === MOST_COUNTED_TIMES)
+      return [{ ...span, first, last: latestTime(timeAfter, span.last), count, hasMore: true }];
+    last = time;
+    count++;
+  }
+  return count > 0 ? [{ ...span, first, last, count }] : [];
+}
+
+/** Groups the spans that follow each other. The latest time stays alone, because its entry can still be retried. */
+function findSeries(record: JobRecord, own: JobSchedule): OpenSpan[][] {
+  const latest = record.times.at(-1)?.time;
+  const spans = openSpansOf(record).filter(({ last, count, isSummary }) => last !== latest && count && !isSummary);
+  const series: OpenSpan[][] = [];
+  for (const [index, span] of spans.entries()) {
+    const previous = spans[index - 1];
+    if (previous && isContinued(record, previous, span, own)) series.at(-1)!.push(span);
+    else series.push([span]);
+  }
+  return series;
+}
+
+function isContinued(record: JobRecord, span: OpenSpan, next: OpenSpan, own: JobSchedule): boolean {
+  if (span.result !== next.result || span.schedule !== next.schedule) return false;
+  // A closed span between them would cut the joined one again.
+  if (record.ledger!.closed.some(({ first }) => span.last < first && first < next.first)) return false;
+  return findTimeAfter(record, own, span.schedule)?.(span.last) === next.first;
+}
+
+function isWorthJoining(series: readonly OpenSpan[]): boolean {
+  return series.length > 1 && (series[0]!.result === 'missed' || join(series).count! > MOST_SEPARATE_RUNS);
+}
+
+function join(spans: readonly OpenSpan[]): OpenSpan {
+  return {
+    ...spans[0]!,
+    last: Math.max(...spans.map(({ last }) => last)),
+    count: spans.reduce((sum, { count = 0 }) => sum + count, 0),
+    hasMore: spans.some(({ hasMore, count }) => hasMore || count === undefined) || undefined,
+  };
+}

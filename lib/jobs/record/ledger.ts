@@ -1,0 +1,116 @@
+/*
+ * With `times: 'all'`, no run covers another one. So a scheduled time that `catchUp` gives up enters the ledger of its
+ * job, and stays open there until a run completes it or an operator resolves it.
+ *
+ * A time only moves forward: from unknown to open, and from open to closed. So copies can be merged in any order, and an
+ * old copy neither hides an open time nor opens a closed one again.
+ */
+
+/** All moments from `first` to `last`, including both. */
+export interface Span {
+  readonly first: number;
+  readonly last: number;
+}
+
+export const OPEN_RESULTS = ['missed', 'lost', 'failed'] as const;
+
+/** Successive scheduled times that were given up with the same result. */
+export interface OpenSpan extends Span {
+  /** The id of the schedule that has these times. */
+  readonly schedule: string;
+  readonly result: (typeof OPEN_RESULTS)[number];
+  /** How often the job has started for one of these times. */
+  readonly executions: number;
+  /** Undefined after the span was cut. An instance that knows the schedule then moves both ends to scheduled times. */
+  readonly count?: number | undefined;
+  /** There were too many times to count them all. */
+  readonly hasMore?: boolean | undefined;
+  /** It stands for spans that had no room, and so includes completed times. It can be closed only as a whole. */
+  readonly isSummary?: boolean | undefined;
+}
+
+/** Both lists are sorted by time. */
+export interface Ledger {
+  readonly open: readonly OpenSpan[];
+  readonly closed: readonly Span[];
+}
+
+export function spanAt(time: number): Span {
+  return { first: time, last: time };
+}
+
+export function contains(outer: Span, inner: Span): boolean {
+  return outer.first <= inner.first && inner.last <= outer.last;
+}
+
+export function overlaps(one: Span, other: Span): boolean {
+  return one.first <= other.last && other.first <= one.last;
+}
+
+/** Returns the parts of a span that lie outside of all others. */
+export function subtract(span: OpenSpan, others: readonly Span[]): OpenSpan[] {
+  const cut = others.find((other) => overlaps(other, span));
+  if (!cut) return [span];
+  const uncounted = { ...span, count: undefined, hasMore: undefined };
+  const parts = [
+    { ...uncounted, last: cut.first - 1 },
+    { ...uncounted, first: cut.last + 1 },
+  ];
+  return parts.filter(({ first, last }) => first <= last).flatMap((part) => subtract(part, others));
+}
+
+/**
+ * Returns undefined if nothing was ever given up.
+ * @param settledBefore no earlier time enters the ledger any more
+ */
+export function mergeLedgers(copies: readonly Ledger[], settledBefore: number): Ledger | undefined {
+  const allClosed = copies.flatMap(({ closed }) => closed);
+  const remaining = copies
+    .flatMap(({ open }) => open)
+    .flatMap((span) => {
+      if (!span.isSummary) return subtract(span, allClosed);
+      return allClosed.some((closed) => contains(closed, span)) ? [] : span;
+    });
+  const open = withoutOverlaps(remaining);
+  const outside = allClosed.filter((closed) => !open.some((span) => contains(span, closed)));
+  const closed = joinClosed(outside, open, settledBefore);
+  return open.length + closed.length > 0 ? { open, closed } : undefined;
+}
+
+function withoutOverlaps(spans: readonly OpenSpan[]): OpenSpan[] {
+  const kept: OpenSpan[] = [];
+  for (const span of spans.toSorted(compareSpans)) {
+    const covering = kept.filter(({ schedule, isSummary }) => isSummary || schedule === span.schedule);
+    if (covering.some((other) => contains(other, span))) continue;
+    kept.push(...(span.isSummary ? [span] : subtract(span, covering)));
+  }
+  return kept.sort(compareSpans);
+}
+
+/** Of two spans with the same beginning, the one that says more comes first. */
+function compareSpans(one: OpenSpan, other: OpenSpan): number {
+  return (
+    one.first - other.first ||
+    other.last - one.last ||
+    Number(other.isSummary ?? 0) - Number(one.isSummary ?? 0) ||
+    (other.count ?? 0) - (one.count ?? 0) ||
+    Number(other.hasMore ?? 0) - Number(one.hasMore ?? 0) ||
+    other.executions - one.executions ||
+    OPEN_RESULTS.indexOf(other.result) - OPEN_RESULTS.indexOf(one.result) ||
+    Number(one.schedule > other.schedule) - Number(one.schedule < other.schedule)
+  );
+}
+
+/** Joins closed spans between which nothing is open or can become open, so that their number stays small. */
+function joinClosed(spans: readonly Span[], open: readonly Span[], settledBefore: number): Span[] {
+  const joined: Span[] = [];
+  for (const { first, last } of spans.toSorted((one, other) => one.first - other.first)) {
+    const previous = joined.at(-1);
+    const gap = { first: (previous?.last ?? 0) + 1, last: first - 1 };
+    const isFinal = gap.last < settledBefore && !open.some((span) => overlaps(span, gap));
+    if (previous && (gap.first > gap.last || isFinal))
+      joined[joined.length - 1] = { first: previous.first, last: Math.max(previous.last, last) };
+    else joined.push({ first, last });
+  }
+  return joined;
+}

@@ -1,0 +1,204 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { LockManager, MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
+import { toJobRow } from '../../../lib/dashboard/job-row.js';
+import { ArchivingStore } from '../../support/archiving-store.js';
+import { DUE, jobClass, pass, setUpApplications, UTC } from './job-application.js';
+
+const world = setUpApplications();
+const NAME = 'Billing.bill';
+const MINUTE_MS = 60_000;
+const all = (within: `${number}s` | '1d' = '1d') => ({ catchUp: { within, times: 'all' } }) as const;
+let store: MemoryStore;
+let billed: number[];
+let failing: number[];
+
+beforeEach(() => void ([store, billed, failing] = [new ArchivingStore(), [], []]));
+
+const at = (minute: number) => new Date(Number(DUE) + minute * MINUTE_MS);
+const minuteOf = (time: Date) => (Number(time) - Number(DUE)) / MINUTE_MS;
+const passUntil = (minute: number) => pass(Number(at(minute)) - Date.now());
+const operator = () => new LockManager(store);
+const status = async () => (await operator().jobs())[0]!;
+
+function start(options: WithLockDecoratorOptions = all(), schedule = '* * * * *') {
+  const bill = (time: Date) => {
+    if (failing.includes(minuteOf(time))) throw new RangeError();
+    billed.push(minuteOf(time));
+  };
+  const Billing = jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]);
+  return world.start(Billing, { store });
+}
+
+/** Runs the job for minute 0, and then has no instance until this minute. */
+async function stayAway(minute: number, ...job: Parameters<typeof start>) {
+  const first = await start(...job);
+  await passUntil(0.5);
+  await first.stop();
+  await passUntil(minute);
+}
+
+async function givenUp() {
+  return ((await status()).givenUp ?? []).map(({ scheduledAt, range }) =>
+    range ? `${minuteOf(scheduledAt)} to ${minuteOf(range.last)}: ${range.count}` : minuteOf(scheduledAt),
+  );
+}
+
+async function command(...words: string[]) {
+  let text = '';
+  const code = await jobs(operator(), parseArguments(['jobs', NAME, ...words])!, (part) => void (text += part));
+  return { code, text };
+}
+
+describe("With `times: 'all'`", () => {
+  it('each failed run fails the check until it is retried or resolved, also if the job is frequent', async () => {
+    failing = [0, 1];
+    const { health } = await start();
+    await passUntil(0.5);
+    expect([(await command('--check')).code, (await health()).incompleteJobs]).toEqual([1, [NAME]]);
+    await passUntil(2.5);
+    failing = [];
+    expect((await command()).text).toMatch(/is completed for 2030-01-01 03:00:00.*given up too.*03:01:00/s);
+    await command('--retry');
+    await passUntil(3.9);
+    expect([billed.toSorted(), await givenUp(), (await command('--check')).code]).toEqual([[0, 2, 3], [1], 1]);
+    expect((await command('--resolve')).text).toBe('Resolved: 2030-01-01 03:01:00 UTC.\n');
+    await pass(MINUTE_MS);
+    expect([(await command('--check')).code, (await health()).incompleteJobs]).toEqual([0, undefined]);
+  });
+
+  it('the times beyond `within` are one range, from which a retry takes only its own time', async () => {
+    await stayAway(10.5, all('120s'));
+    await start(all('120s'));
+    await pass(10_000);
+    expect([billed, await givenUp()]).toEqual([[0, 9, 10], ['1 to 8: 8']]);
+    expect(world.linesWith('starts them again')).toEqual([]);
+    expect(toJobRow(await status(), '')).toMatchObject({ incomplete: { last: Number(at(8)) }, advisedAction: 'retry' });
+    await operator().retryJob(NAME, { at: at(4) });
+    await pass(70_000);
+    expect(await givenUp()).toEqual(['1 to 3: 3', '5 to 8: 4']);
+    expect((await command('--resolve')).text).toMatch(/^Resolved: 3 runs from .* given up too.*: 4 runs from/);
+    await pass(70_000);
+    expect(await givenUp()).toEqual(['5 to 8: 4']);
+  });
+
+  it.each([
+    [150, { count: 50 }],
+    [5000, { hasMore: true }],
+  ])('the times before the last 100 of %d stay open', async (minutes, range) => {
+    const options = { catchUp: { within: '7d', times: 'all' } } as const;
+    await stayAway(minutes + 0.5, options);
+    const { health } = await start(options);
+    await pass(1500);
+    expect((await status()).incomplete).toMatchObject({
+      scheduledAt: at(1),
+      range: { last: at(minutes - 100), ...range },
+    });
+    expect((await health()).incompleteJobs).toEqual([NAME]);
+  });
+
+  it('resolving the latest missed time leaves the other ones to `catchUp`', async () => {
+    await stayAway(1.5);
+    await command('--resolve');
+    await passUntil(5.5);
+    await start();
+    await pass(10_000);
+    expect([billed, await givenUp()]).toEqual([[0, 2, 3, 4, 5], []]);
+  });
+
+  it('no time starts before an older one after a pause, however soon it follows', async () => {
+    const job = [all(), '*/2 * * * * *'] as const;
+    await stayAway(0.81, ...job);
+    await command('--pause');
+    await start(...job);
+    await pass(10_900);
+    await command('--resume');
+    await pass(30_000);
+    expect(billed).toEqual(billed.toSorted((one, other) => one - other));
+    expect([billed.length, await givenUp()]).toEqual([44, []]);
+  });
+
+  it('a shorter `within` gives up only the times beyond it', async () => {
+    await stayAway(6.5);
+    await start(all('180s'));
+    await pass(10_000);
+    expect([billed, await givenUp()]).toEqual([[0, 4, 5, 6], ['1 to 3: 3']]);
+  });
+
+  it('the missed times of a previous schedule are open, and can be retried', async () => {
+    await stayAway(3.5);
+    await start(all(), '30 * * * *');
+    await pass(5000);
+    expect((await command()).text).toContain('the work is done twice');
+    await command('--retry');
+    await pass(70_000);
+    expect([billed, await givenUp()]).toEqual([[0, 1], ['2 to 3: 2']]);
+  });
+
+  it('a long series of failures is one range, which outlasts a pause and a restart, but not `--forget`', async () => {
+    failing = [0, 1, 2, 3, 4, 5, 6];
+    const first = await start();
+    await passUntil(7.5);
+    await command('--pause');
+    await first.stop();
+    const second = await start();
+    await passUntil(9.5);
+    expect(await command('--check')).toEqual({ code: 1, text: expect.stringContaining('has given up 7 runs') });
+    await second.stop();
+    await command('--forget');
+    await start();
+    await passUntil(10.5);
+    expect(await givenUp()).toEqual([]);
+  });
+
+  it('a store without an archive keeps the runs too', async () => {
+    [store, failing] = [new MemoryStore(), [0, 2]];
+    await start();
+    await passUntil(3.5);
+    expect(await operator().resolveJob(NAME, at(2))).toBe(true);
+    expect(await givenUp()).toEqual([0]);
+  });
+});
+
+describe("Without `times: 'all'`", () => {
+  it('the next run ends the report, and the store has no ledger', async () => {
+    failing = [0];
+    await start({ catchUp: '1d' });
+    await passUntil(1.5);
+    expect([(await command('--check')).code, (await store.readLogs()).size]).toEqual([0, 1]);
+  });
+
+  it('no warning promises a run for each missed time', async () => {
+    await stayAway(3.5, { catchUp: '1h' });
+    await start({ catchUp: '1h' });
+    await pass(10_000);
+    expect([billed, world.lines]).toEqual([[0, 3], [expect.stringMatching(/03:01:00 .* not every missed time/)]]);
+  });
+
+  it('a warning names all times that `catchUp` leaves out', async () => {
+    await stayAway(310, { catchUp: '1h' }, '0 * * * *');
+    await start({ catchUp: '1h' }, '0 * * * *');
+    await pass(10_000);
+    expect(billed).toEqual([0, 300]);
+    expect(world.linesWith('from 2030-01-01 04:00:00 UTC to 2030-01-01 07:00:00 UTC')).toHaveLength(1);
+  });
+
+  it.each([
+    [0, ['1 until 6']],
+    [1, ['2 until 6']],
+    [3, ['4 until 6', '1 until 3']],
+    [5, ['1 until 5']],
+  ])('the retry of minute %d hides no other missed time', async (minute, expected) => {
+    await stayAway(5.5, {});
+    await start({});
+    await passUntil(6.5);
+    await operator().retryJob(NAME, { at: at(minute) });
+    await pass(70_000);
+    const { missed } = await status();
+    expect(missed.map(({ scheduledAt, until }) => `${minuteOf(scheduledAt)} until ${minuteOf(until!)}`)).toEqual(
+      expected,
+    );
+  });
+});
