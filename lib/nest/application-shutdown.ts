@@ -6,9 +6,10 @@ import { systemRuntime } from '../common/runtime.js';
 import { currentTick } from '../jobs/job.js';
 import type { Shutdown } from '../locks/shutdown/shutdown.js';
 import { OpenRequests } from './calls/open-requests.js';
+import { findQueueJob, runQueueJob } from './calls/queue-jobs.js';
 import { instancesOf } from './internals/container.js';
 import { onMicroservice } from './internals/microservices.js';
-import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
+import { closeQueueWorker, isQueueProcessor, wrapProcessors } from './internals/queue-workers.js';
 import { isStartedInWatchMode } from './internals/watch-mode.js';
 import { hasRouteWithOnce, lockedMethodsOf } from './lock-explorer.js';
 import { currentDelivery } from './messages/delivery.js';
@@ -56,6 +57,7 @@ export class ApplicationShutdown {
     };
     shutdown.isCallerTooLate = () => currentDelivery()?.isTooLate ?? false;
     shutdown.isScheduled = () => currentTick.getStore() !== undefined;
+    shutdown.findRequest = () => currentTick.getStore()?.tick.awaited ?? findQueueJob() ?? this.requests.find();
     if (timeoutMs === undefined) return;
     this.longestDelayMs = undefined;
     // The option promises that the signal of each call aborts.
@@ -70,7 +72,11 @@ export class ApplicationShutdown {
     this.requests.watch(server);
     // Such a route must tell its own status from that of an interceptor, also in its first request.
     if (hasRouteWithOnce(this.modules.values())) this.requests.useContext();
-    for (const shutdown of this.timeouts.keys()) shutdown.findRequest = () => this.requests.find();
+  }
+
+  /** Call this before the workers are created. */
+  watchQueueJobs(): void {
+    wrapProcessors(instancesOf(this.modules.values()), runQueueJob);
   }
 
   setStartingUp(isStartingUp: boolean): void {

@@ -45,6 +45,7 @@ class LockFirstHooksModule extends ShutdownHooks {
     if (hasListenerWhoseErrorsEscape(this.modules.values())) observeEmitters(this.modules);
     this.shutdown.setStartingUp(true);
     this.shutdown.watchRequests();
+    this.shutdown.watchQueueJobs();
   }
 }
 

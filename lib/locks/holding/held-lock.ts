@@ -236,6 +236,16 @@ export class HeldLock extends Lock implements LivingLock {
     this.#life.interrupt();
   }
 
+  /** Sets the one listener for the loss. Unlike with `signal`, a shutdown does not assume that the work learns of it. */
+  watchLoss(listener: () => void): void {
+    this.#life.watchLoss(listener);
+  }
+
+  /** After a shutdown has ended the lock, its key is still renewed until the release, or until this call. */
+  stopRetainingKey(): void {
+    this.#life.stopRetainingKey();
+  }
+
   /** Ends the lock now, whatever the store says. */
   abort(reason: LossReason): void {
     this.#life.abort(reason);

@@ -2,6 +2,7 @@ import { now, type Timestamp } from '../../common/deadline.js';
 import type { LockLostError, LossReason } from '../../common/errors.js';
 import { runInBackground } from '../../common/runtime.js';
 import type { HoldingContext } from './holding-context.js';
+import { KeyRetention } from './key-retention.js';
 import type { Lease } from './lease.js';
 import { Renewal, type LockEnder, type RenewableLock } from './renewal.js';
 import { Timeout } from './watchdog.js';
@@ -17,7 +18,12 @@ import { Timeout } from './watchdog.js';
  */
 type LockState =
   | { readonly name: 'held' | 'interrupted'; readonly loss?: undefined; readonly endedAt?: undefined }
-  | { readonly name: 'lost'; readonly loss: LockLostError; readonly endedAt: number }
+  | {
+      readonly name: 'lost';
+      readonly loss: LockLostError;
+      readonly endedAt: number;
+      readonly retention: KeyRetention | undefined;
+    }
   | Released;
 
 interface Released {
@@ -56,6 +62,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   #state = HELD;
   #abortController: AbortController | undefined = undefined;
   #receiver: LockReceiver | undefined = undefined;
+  #onLost: (() => void) | undefined = undefined;
   #stopWatchingLoss: (() => void) | undefined = undefined;
 
   constructor(
@@ -110,11 +117,22 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   lose(reason: LossReason): void {
     const { clock, listener } = this.context;
     const loss = this.lock.toLostError(reason);
-    this.#state = { name: 'lost', loss, endedAt: clock.monotonic() };
+    const keepsKey = reason === 'shutdown' && this.lock.autoRenew;
+    const retention = keepsKey ? new KeyRetention(this.lock, this.lease, this.context) : undefined;
+    this.#state = { name: 'lost', loss, endedAt: clock.monotonic(), retention };
     this.stopWatching();
     listener.onEnded(this.lock, loss);
+    this.#onLost?.();
     this.#abortController?.abort(loss);
     if (reason !== 'shutdown') this.settle();
+  }
+
+  watchLoss(listener: () => void): void {
+    this.#onLost = listener;
+  }
+
+  stopRetainingKey(): void {
+    if (this.#state.name === 'lost') this.#state.retention?.stop();
   }
 
   /** No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release. */
@@ -124,6 +142,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     const wasHeld = !this.endIfExpired(at);
     // This comes second, because a listener of that loss may release the lock.
     if ('result' in this.#state) return this.#state.result;
+    this.stopRetainingKey();
     // A lost lock is released as well, because a minority of nodes may still have it.
     const keepForMs = wasHeld && lock.isReported ? lease.keepForMs(at) : 0;
     const request = send ? send(keepForMs) : context.client.release(lock, keepForMs);

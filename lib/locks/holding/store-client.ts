@@ -54,6 +54,12 @@ export class StoreClient {
     else this.#batch.set(ttlMs, [lock]);
   }
 
+  /** Renews outside of any batch. Returns whether all keys were still held by this lock. */
+  renewAlone(lock: StoredLock): Promise<boolean> {
+    const methods = methodsFor(this.store, lock);
+    return forEachKey(lock, (key, owner) => methods.renew(key, owner, lock.ttlMs));
+  }
+
   /** @returns whether all keys were still held by this lock */
   release(lock: StoredLock, keepForMs: number): Promise<boolean> {
     const keepFor = keepForMs > 0 ? Math.ceil(keepForMs) : undefined;
@@ -76,11 +82,7 @@ export class StoreClient {
   }
 
   #renewSingle(lock: RenewedLock): void {
-    const methods = methodsFor(this.store, lock);
-    answerRenewal(
-      lock,
-      forEachKey(lock, (key, owner) => methods.renew(key, owner, lock.ttlMs)),
-    );
+    answerRenewal(lock, this.renewAlone(lock));
   }
 
   readonly #watchLoss = (lock: StoredLock, onLost: (reason?: LossReason) => void): (() => void) => {

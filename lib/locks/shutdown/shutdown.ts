@@ -22,7 +22,8 @@ const AFTER_REQUEST_MS = 1000;
  * 3. `close` grants locks only to running tasks, waits for them, and closes the store.
  *
  * Between the first two steps, the application waits for its open requests anyway. So their work keeps its locks beyond
- * the timeout, and their clients get the answer that they would get without a lock.
+ * the timeout, and their clients get the answer that they would get without a lock. Jobs that the application waits for
+ * keep their locks until the third step, unless they learn that the timeout asks them to stop.
  */
 export class Shutdown {
   readonly heldLocks = new IndexedSet<HeldLock>();
@@ -35,7 +36,7 @@ export class Shutdown {
   isStartingUp = false;
   /** Whether the scheduler has started the running code. No hook ends such work, even if it begins during the startup. */
   isScheduled: (() => boolean) | undefined = undefined;
-  /** Returns the open request of the running code. Undefined without an HTTP server. */
+  /** Returns the open request or the awaited job of the running code. */
   findRequest: (() => AwaitedRequest | undefined) | undefined = undefined;
   /** Called in the async context of each call for a lock, before anything else. */
   onCall: (() => void) | undefined = undefined;
@@ -43,6 +44,7 @@ export class Shutdown {
   isCallerTooLate: (() => boolean) | undefined = undefined;
   /** What the timeout does to the work of open requests, until the second step. */
   effectOnRequests: TimeoutEffect = 'spares';
+  #effectOnJobs: TimeoutEffect = 'interrupts';
   readonly #running = new TaskGroup();
   readonly #sinceStartup = new TaskGroup();
   readonly #groups = new Set([this.#running, this.#sinceStartup]);
@@ -71,7 +73,7 @@ export class Shutdown {
   /** Whether a call can still get a lock. `outer` is the group of the task that makes the call. */
   admits(outer: TaskGroup | undefined): boolean {
     if (!outer) return this.#closed === undefined && !this.isCallerTooLate?.();
-    return !outer.isAborted || (this.effectOnRequests !== 'ends' && this.findRequest?.() !== undefined);
+    return !outer.isAborted || this.#effectOn({ request: this.findRequest?.() }) !== 'ends';
   }
 
   /** Returns the group that the task must be removed from when it ends. */
@@ -131,13 +133,22 @@ export class Shutdown {
     void group.emptied.then(() => this.#groups.delete(group));
   }
 
-  readonly #effectOn = ({ request }: Task): TimeoutEffect => (request?.isOpen() ? this.effectOnRequests : 'ends');
+  readonly #effectOn = ({ request }: Pick<Task, 'request'>): TimeoutEffect => {
+    if (!request?.isOpen()) return 'ends';
+    return request.isJob ? this.#effectOnJobs : this.effectOnRequests;
+  };
 
   #stopSparingRequests(): void {
     if (this.effectOnRequests === 'ends') return;
     this.effectOnRequests = 'ends';
+    this.#limitSparedTasks(() => true);
+  }
+
+  #limitSparedTasks(isConcerned: (request: AwaitedRequest) => boolean): void {
     for (const group of this.#groups) {
-      const hasSparedTasks = group.isAborted && [...group.members].some(({ request, lock }) => request && !lock?.loss);
+      const hasSparedTasks =
+        group.isAborted &&
+        [...group.members].some(({ request, lock }) => request && isConcerned(request) && !lock?.loss);
       if (hasSparedTasks) group.limit(this.runtime, Math.min(AFTER_REQUEST_MS, this.#timeoutMs!), this.#effectOn);
     }
   }
@@ -147,6 +158,8 @@ export class Shutdown {
     const endsAt = runtime.clock.monotonic() + timeoutMs;
     void this.begin(timeoutMs);
     this.#groups.forEach(refuseOutermostCalls);
+    this.#effectOnJobs = 'ends';
+    this.#limitSparedTasks(({ isJob }) => isJob === true);
     await this.drain();
     const leftMs = Math.max(0, endsAt - runtime.clock.monotonic());
     const closingMs = Math.min(LONGEST_CLOSING_MS, leftMs);
@@ -160,6 +173,7 @@ export class Shutdown {
   async #closeStore(): Promise<void> {
     const groups = [...this.#groups].filter(({ locks }) => locks.length > 0);
     const locks = groups.flatMap((group) => group.locks);
+    for (const lock of locks) lock.stopRetainingKey();
     if (locks.length > 0) {
       const ttlMs = locks.reduce((longest, lock) => Math.max(longest, lock.ttlMs), 0);
       this.log.warn(

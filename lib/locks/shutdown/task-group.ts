@@ -2,8 +2,10 @@ import { startPause, type Runtime } from '../../common/runtime.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { IndexedSet, type Indexed } from './indexed-set.js';
 
-/** A request that the application waits for before it exits. */
+/** A request, a queue job or a scheduled run that the application waits for before it exits. */
 export interface AwaitedRequest {
+  /** No client waits for a job, and another instance can repeat it. So the timeout always asks it to stop. */
+  readonly isJob?: true;
   isOpen(): boolean;
 }
 

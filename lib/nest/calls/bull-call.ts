@@ -1,6 +1,7 @@
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
 import type { Caller, MethodCall } from './method-call.js';
+import { runQueueJob } from './queue-jobs.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 
@@ -9,8 +10,10 @@ type Done = (error?: unknown, result?: unknown) => void;
  * to a processor with two or more parameters, and then ignores its promise.
  */
 export const bullCaller: Caller = {
-  call: (call) =>
-    typeof call.args[1] === 'function' && !call.method.returnsObservable ? callWithCallback(call) : callDirectly(call),
+  call(call) {
+    if (call.method.returnsObservable) return callDirectly(call);
+    return runQueueJob(() => (typeof call.args[1] === 'function' ? callWithCallback(call) : callDirectly(call)));
+  },
 };
 
 /** Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run. */

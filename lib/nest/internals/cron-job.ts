@@ -19,6 +19,8 @@ export interface CronJob {
   /** The name of `isActive` in version 3. */
   readonly running?: boolean;
   readonly onComplete?: unknown;
+  readonly waitForCompletion?: boolean;
+  readonly isCallbackRunning?: boolean;
   readonly _callbacks?: ((...args: unknown[]) => unknown)[];
   start(): void;
   stop(): unknown;
@@ -63,12 +65,14 @@ export interface CronListener {
  * Runs each tick of the job in its context. Returns undefined if its scheduled times can't be known.
  * @param name is the same on all instances
  * @param warn gets what doesn't work, because the job lacks a member
+ * @param isAwaited whether the scheduler waits in a shutdown for a run of this job that has `waitForCompletion`
  */
 export function observeCronJob(
   job: CronJob,
   name: string,
   listener: CronListener,
   warn: (effect: string) => void,
+  isAwaited = false,
 ): JobTrigger | undefined {
   if (typeof job.nextDate !== 'function' || typeof job.fireOnTick !== 'function') return undefined;
   const fireOnTick = job.fireOnTick.bind(job);
@@ -116,9 +120,11 @@ export function observeCronJob(
     noteSwitch();
     if (isBeforeRun && job.lastDate() !== startedAt) overtaken = startedAt;
   };
+  const isOpen = (): boolean => job.isCallbackRunning === true;
+  const awaited: Tick['awaited'] = isAwaited && job.waitForCompletion ? { isJob: true, isOpen } : undefined;
   // Jobs with a date often have a name that is used only once.
   const fire = (tick: Tick | undefined, args: unknown[]): { result: unknown; ended: SchedulerScope['ended'] } =>
-    runWithTick(tick && { ...tick, caller: job.cronTime.realDate ? undefined : name }, () => {
+    runWithTick(tick && { ...tick, awaited, caller: job.cronTime.realDate ? undefined : name }, () => {
       const result = fireOnTick(...args);
       const scope = findSchedulerScope();
       if (scope) listener.onTick(scope);

@@ -18,3 +18,22 @@ export async function closeQueueWorker(processor: object): Promise<void> {
   await worker.pause(true);
   await worker.close();
 }
+
+type Processor = (...args: unknown[]) => unknown;
+
+/** `@nestjs/bullmq` passes each processor through this service before it creates the worker. */
+interface ProcessorDecorator {
+  decorate(processor: Processor): Processor;
+}
+
+/** Makes each worker run its jobs through `run`. Must be called before `onModuleInit` of `@nestjs/bullmq`. */
+export function wrapProcessors(instances: readonly object[], run: (process: () => unknown) => unknown): void {
+  for (const explorer of instances.filter((each) => 'handleProcessor' in each)) {
+    const service = Reflect.get(explorer, 'processorDecoratorService') as ProcessorDecorator | undefined;
+    if (typeof service?.decorate !== 'function') continue;
+    const decorate = service.decorate.bind(service);
+    // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
+    service.decorate = (processor) =>
+      new Proxy(decorate(processor), { apply: (...call) => run(() => Reflect.apply(...call)) });
+  }
+}

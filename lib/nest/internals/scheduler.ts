@@ -1,5 +1,6 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { types } from 'node:util';
 import { toVariant } from '../../jobs/job-identity.js';
 import { intervalSchedule, runScheduledCode, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
 import { describeMethod } from '../locked-method.js';
@@ -76,9 +77,9 @@ export class SchedulerObserver {
       const registry = findRegistry(module);
       if (!registry) continue;
       this.methods ??= [];
-      this.observeRegistry(registry);
       const explorer = findInstance<Explorer>(module, 'lookupSchedulers');
       const orchestrator = findInstance<Orchestrator>(module, 'cronJobs', 'intervals', 'addInterval');
+      this.observeRegistry(registry, orchestrator !== undefined && waitsForRuns(orchestrator));
       if (explorer && orchestrator && [orchestrator.cronJobs, orchestrator.intervals].every(isRecord))
         this.observeDiscovery(explorer, orchestrator, registry);
       else if (isSchedulerModule(module)) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
@@ -100,7 +101,7 @@ export class SchedulerObserver {
     this.loggedEffects.add(effect);
   }
 
-  private observeRegistry(registry: Registry): void {
+  private observeRegistry(registry: Registry, isAwaited: boolean): void {
     const listener: CronListener = {
       onTick: (scope) => this.listeners.forEach((each) => each.onTick(scope)),
       onSwitch: () => this.listeners.forEach((each) => each.onSwitch()),
@@ -108,7 +109,7 @@ export class SchedulerObserver {
     const warn = (effect: string): void => this.warnOnce('`cron`', effect);
     const observe = (job: CronJob, name: string): void => {
       const caller = this.methodNames.get(name) ?? name;
-      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener, warn));
+      if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener, warn, isAwaited));
       const trigger = this.triggers.get(job);
       if (trigger && !job.cronTime.realDate) this.addCaller(toVariant(caller), trigger);
       if (trigger || this.hasWarned) return;
@@ -206,6 +207,11 @@ export class SchedulerObserver {
 /** An application can also list the registry in its own providers, as tests often do. */
 export function isSchedulerModule(module: NestModule): boolean {
   return 'forRoot' in module.metatype && findRegistry(module) !== undefined;
+}
+
+/** Since 12.0.4, the scheduler awaits the end of its jobs when it closes them. A tracing tool can wrap the instance's methods. */
+function waitsForRuns(orchestrator: Orchestrator): boolean {
+  return types.isAsyncFunction(Reflect.get(Object.getPrototypeOf(orchestrator) as object, 'closeCronJobs'));
 }
 
 function findRegistry(module: NestModule): Registry | undefined {

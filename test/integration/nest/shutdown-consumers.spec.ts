@@ -23,8 +23,8 @@ beforeAll(async () => {
 });
 afterAll(() => redis.stop());
 
-async function create({ imports = [], ...metadata }: ModuleMetadata) {
-  const locks = DistributedLockModule.forRoot({ store: new MemoryStore(), shutdownTimeout: '10m' });
+async function create({ imports = [], ...metadata }: ModuleMetadata, shutdownTimeout: '10m' | '50ms' = '10m') {
+  const locks = DistributedLockModule.forRoot({ store: new MemoryStore(), shutdownTimeout });
   const module = await Test.createTestingModule({ imports: [...imports, locks], ...metadata }).compile();
   return module.createNestApplication({ logger: false });
 }
@@ -59,6 +59,34 @@ describe('During a shutdown', () => {
     await queue.close();
     expect(counts.failed).toBe(0);
     expect(counts.completed).toBeGreaterThan(0);
+  });
+
+  it('a queue job that Nest waits for keeps its lock beyond the timeout, and is completed', async () => {
+    const [started, timeIsOver] = [deferred(), deferred()];
+    @Processor('exports')
+    class Exports extends WorkerHost {
+      async process(): Promise<void> {
+        await app.get(LockManager).withLock('export', async () => {
+          started.resolve();
+          await timeIsOver.promise;
+          await app.get(LockManager).withLock('upload', () => undefined);
+        });
+      }
+
+      beforeApplicationShutdown(): void {
+        setTimeout(() => timeIsOver.resolve(), 400);
+      }
+    }
+    const connection = { host: '127.0.0.1', port: Number(new URL(redis.url).port) };
+    const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: 'exports' })];
+    const app = await (await create({ imports, providers: [Exports] }, '50ms')).init();
+    const queue = new Queue('exports', { connection });
+    await Promise.all([queue.add('export', {}), started.promise]);
+    await app.close();
+    const counts = await queue.getJobCounts('failed', 'completed');
+    await queue.obliterate({ force: true });
+    await queue.close();
+    expect(counts).toEqual({ failed: 0, completed: 1 });
   });
 
   it('the database stays open for work that a last job starts without awaiting it', async () => {
