@@ -44,9 +44,10 @@ describe.each(documents)('%s', (document) => {
 describe('The README', () => {
   const text = read('README.md');
 
-  it('links only to files that are in the package', () => {
-    expect(relativeLinks(text)).not.toEqual([]);
-    expect(relativeLinks(text).filter((link) => !/^docs\/(design\/|reports\/)?[\w-]+\.md(#|$)/.test(link))).toEqual([]);
+  it('links only to files that are in the package, apart from its picture', () => {
+    const links = relativeLinks(text).filter((link) => link !== 'docs/sample.png');
+    expect(links).not.toEqual([]);
+    expect(links.filter((link) => !/^docs\/(design\/|reports\/)?[\w-]+\.md(#|$)/.test(link))).toEqual([]);
   });
 });
 
