@@ -1,6 +1,6 @@
 import { withClockDrift } from '../../../../lib/common/deadline.js';
 import type { Timeline } from '../timeline.js';
-import type { Instance } from './instance.js';
+import { LONGEST_WAIT_MS, type Instance } from './instance.js';
 import type { Settings } from './settings.js';
 
 const CHECK_EVERY_MS = 100;
@@ -45,8 +45,10 @@ export async function checkRecovery(phase: CalmPhase): Promise<string | undefine
     if (elapsedMs > returnWithinMs) return `locks have not returned to Redis: ${Math.round(elapsedMs)} ms later`;
     await sleep(CHECK_EVERY_MS);
   }
-  for (const instance of running) instance.expectAnswers();
   if (!(await all((instance) => instance.getsFreeKey()))) return 'a free key is refused although health is up';
+  // A call that waits behind one from the outage shares the last answer of that call.
+  await sleep(LONGEST_WAIT_MS);
+  for (const instance of running) instance.expectAnswers();
   await sleep(STEADY_MS);
   return undefined;
 }

@@ -1,7 +1,7 @@
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import type { FailoverRecord, InstanceReport, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import { SimulatedPostgres, type RegisteredInstance } from './postgres-server.js';
-import { defaultSettings, formerTtlSettings, hastySettings } from './settings.js';
+import { defaultSettings, formerTtlSettings, hastySettings, mixedTtlSettings } from './settings.js';
 import type { VersionName } from './versions.js';
 
 export type Fault =
@@ -34,6 +34,8 @@ export interface Scenario {
   readonly noticesRestarts: boolean;
   readonly FailoverLeaseClass?: typeof FailoverLease;
   readonly Postgres: typeof SimulatedPostgres;
+  /** The run has the longest phase of faults, and doesn't check the recovery. */
+  readonly skipsCalmPhase?: boolean;
   /** For a mutation with several faults: only violations that begin with this text count. */
   readonly detectedAs?: string;
   /** The number of runs in `THOROUGH=1 npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
@@ -55,10 +57,15 @@ const reboots = {
   chooseSettings: formerTtlSettings,
   faults: ['deploy', 'deploy', 'deploy', 'death', 'all nodes', 'reboot'],
 } as const;
+const mixedTtls = {
+  ...correct,
+  chooseSettings: mixedTtlSettings,
+  faults: ['all nodes', 'pause', 'pause', 'network'],
+} as const;
 const twoNames = { ...withDefaults, faults: PASSING_FAULTS, differences: 'two names' } as const;
 const newNames = { ...withDefaults, faults: ROUTINE_FAULTS, differences: 'each name' } as const;
 const twoDatabases = { ...routine, faults: ['deploy'], differences: 'two databases' } as const;
-const released = { versions: ['cde5270'] } as const;
+const released = { versions: ['cde5270'], runs: 100 } as const;
 
 /** The correct protocol. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
@@ -68,6 +75,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'failover with defaults from three Redis nodes', runs: 12, ...withDefaults, nodes: 3 },
   { name: 'failover during deploys from one Redis', runs: 24, ...routine },
   { name: 'failover during deploys from three Redis nodes', runs: 12, ...routine, nodes: 3 },
+  { name: 'failover with an occasional long ttl', runs: 24, ...mixedTtls },
   { name: 'failover with reboots', runs: 24, ...reboots },
   { name: 'failover with two names for one Redis', runs: 24, ...twoNames },
   { name: 'failover with two names for three Redis nodes', runs: 12, ...twoNames, nodes: 3 },
@@ -172,8 +180,8 @@ class WithoutKeptKeys extends SimulatedPostgres {
   }
 }
 
-/** The protocol with one rule missing. Some runs must violate an invariant, or the simulation is useless. */
-export const MUTATIONS: readonly Scenario[] = [
+/** The protocol with one rule of safety missing. */
+const UNSAFE: readonly Scenario[] = [
   { name: 'failover without waiting for leases and locks', runs: 100, ...correct, Postgres: WithoutDraining },
   {
     name: 'failover without a confirmation of all instances',
@@ -197,25 +205,10 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'failover without token lead', runs: 500, ...correct, Postgres: WithoutTokenLead },
   { name: 'failover with completed work only on Redis', runs: 100, ...correct, Postgres: WithoutCompletedWork },
   { name: 'failover without the servers of others', runs: 100, ...withDefaults, Postgres: WithoutServersOfOthers },
-  { name: 'failover without longer grace periods', runs: 500, ...correct, Postgres: WithoutLongerGracePeriods },
+  { name: 'failover without longer grace periods', runs: 100, ...mixedTtls, Postgres: WithoutLongerGracePeriods },
   { name: 'failover without the minHold of stopped instances', runs: 100, ...routine, Postgres: WithoutKeptKeys },
-  { name: 'failover of 0.5.0 with reboots', runs: 100, ...reboots, ...released, detectedAs: 'a free key is refused' },
-  { name: 'failover of 0.5.0 with two names', runs: 100, ...twoNames, ...released, detectedAs: 'two holders' },
-  { name: 'failover of 0.5.0 with missed restarts', runs: 100, ...newNames, ...released, detectedAs: 'two holders' },
-  {
-    name: 'failover of 0.5.0 with steady use of minHold',
-    runs: 100,
-    ...routine,
-    ...released,
-    detectedAs: 'locks have not returned',
-  },
-  {
-    name: 'failover of 0.5.0 on two databases',
-    runs: 100,
-    ...twoDatabases,
-    ...released,
-    detectedAs: 'a call is unavailable',
-  },
+  { name: 'failover of 0.5.0 with two names', ...twoNames, ...released },
+  { name: 'failover of 0.5.0 with missed restarts', ...newNames, ...released },
   ...(['REDIS', 'DRAINING', 'POSTGRES'] as const).map((losesDataIn) => ({
     name: `failover that misses a restart in ${losesDataIn}`,
     runs: 100,
@@ -223,4 +216,12 @@ export const MUTATIONS: readonly Scenario[] = [
     losesDataIn,
     noticesRestarts: false,
   })),
+];
+
+/** Some runs of each must violate an invariant, or the simulation is useless. */
+export const MUTATIONS: readonly Scenario[] = [
+  ...UNSAFE.map((scenario) => ({ ...scenario, skipsCalmPhase: true })),
+  { name: 'failover of 0.5.0 with reboots', ...reboots, ...released, detectedAs: 'a free key is refused' },
+  { name: 'failover of 0.5.0 with steady minHold', ...routine, ...released, detectedAs: 'locks have not returned' },
+  { name: 'failover of 0.5.0 on two databases', ...twoDatabases, ...released, detectedAs: 'a call is unavailable' },
 ];

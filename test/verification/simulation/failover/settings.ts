@@ -60,3 +60,8 @@ export function hastySettings(nodes: number, prng: Prng): Settings {
     },
   };
 }
+
+/** Short times, and now and then a ttl that outlasts most pauses. So grace periods often rise and fall. */
+export function mixedTtlSettings(nodes: number, prng: Prng): Settings {
+  return { ...hastySettings(nodes, prng), ttls: [300, 300, 300, 4000] };
+}

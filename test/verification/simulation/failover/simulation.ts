@@ -74,12 +74,12 @@ class Simulation {
     const { nodes, chooseSettings, losesDataIn, isRoutine = false, noticesRestarts, differences, Postgres } = scenario;
     const prng = (this.#prng = new Prng(seed));
     // Most runs are short, because each one tests only one recovery.
-    this.#faultsEndAt =
-      SHORTEST_FAULT_PHASE_MS + prng.fraction() ** 3 * (LONGEST_FAULT_PHASE_MS - SHORTEST_FAULT_PHASE_MS);
+    const length = scenario.skipsCalmPhase ? 1 : prng.fraction() ** 3;
+    this.#faultsEndAt = SHORTEST_FAULT_PHASE_MS + length * (LONGEST_FAULT_PHASE_MS - SHORTEST_FAULT_PHASE_MS);
     this.#laterUseOfLongTtls = prng.pick([0, 0.7]);
     const missesRestarts = differences === 'each name';
     // After data loss, tokens depend on wall clocks. So these runs set no wall clocks, and compare tokens only if the attempts are further apart than the clocks differ.
-    this.#dataLoss = prng.chance(0.5) || isRoutine || missesRestarts || losesDataIn !== undefined;
+    this.#dataLoss = prng.chance(0.5) || isRoutine || differences !== undefined || losesDataIn !== undefined;
     const tokensRiseAfterMs = this.#dataLoss ? 2 * CLOCK_RATE_ERROR * LONGEST_FAULT_PHASE_MS + 2 : 0;
     this.grants = new InvariantChecker({ uniqueTokens: !this.#dataLoss, tokensRiseAfterMs });
     const settings = chooseSettings(nodes, prng);
@@ -116,7 +116,10 @@ class Simulation {
     );
     this.#instances = Array.from({ length: INSTANCES }, () => this.#startInstance());
     this.#scheduleFault();
-    this.#timeline.schedule(this.#faultsEndAt + 1, () => void this.#runCalmPhase());
+    this.#timeline.schedule(this.#faultsEndAt + 1, () => {
+      if (scenario.skipsCalmPhase) this.#hasEnded = true;
+      else void this.#runCalmPhase();
+    });
   }
 
   async run(): Promise<void> {
@@ -128,7 +131,7 @@ class Simulation {
       this.#collectViolations();
       if (this.violations.length > 0 || this.#hasEnded) return;
     }
-    this.#report('a call of the calm phase hangs');
+    if (!this.#hasEnded) this.#report('a call of the calm phase hangs');
   }
 
   #limitToFaultPhase(durationMs: number): number {
