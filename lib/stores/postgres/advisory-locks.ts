@@ -67,6 +67,8 @@ export class AdvisoryLocks implements SessionListener {
   idleLimit: IdleLimit | undefined = undefined;
   /** Only set during `passOn`. The attempt at this lock also releases it, and leaves its answer here. */
   #passing: { readonly lock: AdvisoryId; answer?: Promise<readonly Row[]> } | undefined;
+  /** Releases without an answer. If one fails, its undo would free the lock of an attempt that was sent before that. */
+  readonly #releasing = new Map<AdvisoryId, Promise<unknown>>();
   #mayCountWaiters = true;
   #stateListener: (() => void) | undefined;
   readers: Readers | undefined = undefined;
@@ -99,6 +101,8 @@ export class AdvisoryLocks implements SessionListener {
 
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number, attempt: Attempt): Promise<AttemptOutcome> {
     const { statement, values = [], postgresOnly = false } = attempt;
+    const releasing = this.#releasing.get(id.lock);
+    if (releasing) await settled(releasing);
     const session = this.connection.sessionFor(key);
     try {
       const parameters = [id.lock, readableKey(key), owner, ...values];
@@ -150,11 +154,15 @@ export class AdvisoryLocks implements SessionListener {
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
     this.idleLimit?.lockEnded(held);
-    const [row] = await released.catch((error: Error) => {
+    const answered = released.catch((error: Error) => {
+      this.#releasing.delete(id.lock);
       const isKeptHere = keepForMs > 0 && this.held.find(id.lock) !== undefined;
       if (!isKeptHere) this.#undo(session, id.lock, held.postgresOnly, error);
       throw error;
     });
+    this.#releasing.set(id.lock, answered);
+    const [row] = await answered;
+    this.#releasing.delete(id.lock);
     this.#checkReleased(session, key, row);
     if (row?.['notified'] != null) turn?.othersWait?.(row['waiting'] ? Number(row['waiting']) : undefined);
     this.releases.wake(id.lock);
@@ -193,9 +201,8 @@ export class AdvisoryLocks implements SessionListener {
   async passOn(held: HeldAdvisoryLock, acquireNext: () => void): Promise<void> {
     const session = this.connection.sessionFor(held.key);
     if (session.isBusy) {
-      // The release and the attempt each share a query with those of other keys, which `PASS_ON` can't. The attempt
-      // waits for the answer, because undoing a failed release could otherwise free the key that it has got.
-      const released = this.attempts.block(held.id.lock, this.release(held, 0));
+      // The release and the attempt each share a query with those of other keys, which `PASS_ON` can't.
+      const released = this.release(held, 0);
       acquireNext();
       return released;
     }
