@@ -49,6 +49,8 @@ describe.each([
     const reported = await waitFor('passed', await open());
     await waitFor('passed', await open());
     await waitFor('passed', store);
+    // Lets earlier queries end, because a busy session passes a key on with an ordinary release.
+    await store.inspect!('passed');
     let next: Promise<AcquireResult> | undefined;
     const acquireNext = () => void (next = store.acquire('passed', 'second', TTL_MS));
     expect(await store.release('passed', 'first', 0, { acquireNext })).toBe(true);
@@ -126,10 +128,13 @@ describe('Turns at many keys on PostgreSQL', () => {
     await Promise.all(keys.map((key) => store.release(key, 'second')));
   });
 
-  it('end with one query, instead of counting the waiters of each key', async () => {
+  it('count the waiters of only one key, and release the others together', async () => {
     const store = await open();
     const endTurn = (key: string) => store.release(key, 'first', 0, { needsCount: true });
-    expect(await statementsOf(() => Promise.all(keys.map(endTurn)))).toEqual(['lock_release_many']);
+    expect(await statementsOf(() => Promise.all(keys.map(endTurn)))).toEqual([
+      'lock_release_counting',
+      'lock_release_many',
+    ]);
   });
 });
 

@@ -21,6 +21,9 @@ import {
   UNMARK_POSTGRES_ONLY,
 } from './sql/statements.js';
 
+/** How often a busy session counts waiters. Without any count, two near processes could keep a third one out. */
+const BUSY_COUNT_INTERVAL_MS = 1000;
+
 /** How to acquire a key. Calls with the same object share a refusal. */
 export interface Attempt {
   readonly statement: Statement;
@@ -70,6 +73,7 @@ export class AdvisoryLocks implements SessionListener {
   /** Releases without an answer. If one fails, its undo would free the lock of an attempt that was sent before that. */
   readonly #releasing = new Map<AdvisoryId, Promise<unknown>>();
   #mayCountWaiters = true;
+  #countedAt = Number.NEGATIVE_INFINITY;
   #stateListener: (() => void) | undefined;
   readers: Readers | undefined = undefined;
   readonly attempts = new KeyedMutex<AttemptOutcome>((outcome) => 'row' in outcome && !outcome.row['token']);
@@ -145,12 +149,10 @@ export class AdvisoryLocks implements SessionListener {
     const { key, id } = held;
     const session = this.connection.sessionFor(key);
     this.held.remove(held);
-    // A release that counts can't share its query with those of other keys.
-    const needsCount = turn?.needsCount === true && !session.isBusy;
     const released =
       keepForMs > 0
         ? this.attempts.block(id.lock, this.#sendReleaseKeeping(held, keepForMs))
-        : this.#sendRelease(held, needsCount);
+        : this.#sendRelease(held, turn?.needsCount === true && this.#isCountAffordable(session));
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
     if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
     this.idleLimit?.lockEnded(held);
@@ -182,9 +184,15 @@ export class AdvisoryLocks implements SessionListener {
     );
   }
 
+  /** A release that counts can't share its query with those of other keys. */
+  #isCountAffordable(session: Session): boolean {
+    return !session.isBusy || this.connection.runtime.clock.monotonic() - this.#countedAt >= BUSY_COUNT_INTERVAL_MS;
+  }
+
   #sendRelease({ key, id, postgresOnly }: HeldAdvisoryLock, needsCount: boolean): Promise<readonly Row[]> {
     const release = (): Promise<readonly Row[]> => this.query(key, RELEASE, [id.lock, id.waiters, postgresOnly]);
     if (!needsCount || !this.#mayCountWaiters || postgresOnly) return release();
+    this.#countedAt = this.connection.runtime.clock.monotonic();
     const released = this.#onSession(key, (session) =>
       session.query(RELEASE_COUNTING, [id.lock, id.waiters]).catch((error: Error & { readonly code?: string }) => {
         // The role may not read `pg_locks`, and the statement has not begun.
