@@ -32,16 +32,6 @@ export function splitStatements(sql: string): string[] {
   return sql.split(/;\s*$/m).flatMap((statement) => statement.trim() || []);
 }
 
-/**
- * Variables such as PGSSLMODE describe the user's own database. pg applies them to every connection, also in the
- * processes that this one starts.
- */
-export function removePostgresVariables(): void {
-  for (const name of Object.keys(process.env)) {
-    if (/^PG[A-Z]/i.test(name)) delete process.env[name];
-  }
-}
-
 export function connect(url: string): Pool {
   // The pool replaces idle connections that break. Without a listener, the event would end the process.
   return new Pool({ ...connectionTo(url), max: 8 }).on('error', () => undefined);

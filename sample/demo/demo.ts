@@ -1,7 +1,7 @@
 import { MemoryStore } from 'nestjs-fenced-lock';
 import { BankServer } from './bank.js';
 import { BrokenStore } from './broken-store.js';
-import { openDatabase, removePostgresVariables } from './database.js';
+import { openDatabase } from './database.js';
 import { startInstances, waitUntilReady, type Instance, type InstanceOptions } from './instances.js';
 import { startPostgres, startRedisServers, type LocalRedis } from './local-servers.js';
 import { PageServer } from './page-server.js';
@@ -85,7 +85,6 @@ export class Demo {
   private async setUp(pageUrl: string): Promise<ScenarioContext> {
     const { report, interrupted: signal } = this;
     const { startServers, breakLock } = this.settings;
-    if (!this.settings.databaseUrl) removePostgresVariables();
     const redisNodes = startServers ? await this.startRedis() : this.settings.redisNodes;
     // Only instances in this process can share its PGlite.
     const databaseUrl = this.settings.databaseUrl ?? (redisNodes.length > 0 ? await this.startPostgres() : undefined);

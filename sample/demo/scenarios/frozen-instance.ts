@@ -42,13 +42,13 @@ export const frozenInstance =
       respond();
     });
     const { status, message } = await firstReply;
-  
+
     const { rows } = await database.query<{ rate: number }>("SELECT rate FROM rates WHERE currency = 'USD'");
     const rate = rows[0]?.rate;
     const isReportedTooLate = status === 500 && rate === OLD_RATE;
-  const details = isReportedTooLate ? 'its lock is lost, but the old rate is already saved' : message;
-  report.event(first.name, `${status}: ${details || 'done'}`);
-  report.summary(
+    const details = isReportedTooLate ? 'its lock is lost, but the old rate is already saved' : message;
+    report.event(first.name, `${status}: ${details || 'done'}`);
+    report.summary(
       rate === NEW_RATE ? `Late write refused: the rate stays ${rate}` : `New rate overwritten: it is ${rate} again`,
     );
     return [
