@@ -29,7 +29,7 @@ export async function connectFailover(
       "session pool, without `mode: 'transaction'`.";
     throw new LockOptionsError('fallback', fallback, remedy);
   }
-  const context = { instance: `${hostname()}/${runtime.random.id()}`, ttlMs, settings, runtime, log };
+  const context = { instance: `${hostname()}/${process.pid}/${runtime.random.id()}`, ttlMs, settings, runtime, log };
   const { store, coordinator } = createFailover(redis, fallback, context);
   await coordinator.start();
   redis.observe?.({

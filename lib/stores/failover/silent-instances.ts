@@ -4,8 +4,6 @@ import type { Clock } from '../../common/runtime.js';
 import type { FailoverRecord, SilentInstance } from '../fallback-store.js';
 
 const MAX_NAMED = 5;
-/** After the locks have expired, the change of state needs a few more reports. */
-const LEASES_UNTIL_OVERDUE = 2;
 
 /** The wait for instances that may still have locks on Redis. */
 export interface SilentWait {
@@ -42,11 +40,12 @@ export class SilentInstances {
       const { instance, gracePeriodMs = leaseMs + ttlMs, silentForMs = 0 } = one;
       const limitMs = withClockDrift(gracePeriodMs);
       const observedMs = now - firstSeen.get(nameOf(one))!;
+      // After the locks have expired, the change of state needs a few more reports.
+      const expectedMs = limitMs + leaseMs;
       // A process that has watched for longer ends the wait for all. If that is overdue, there is none.
-      const elapsedMs =
-        silentForMs < limitMs + LEASES_UNTIL_OVERDUE * leaseMs ? Math.max(silentForMs, observedMs) : observedMs;
+      const elapsedMs = silentForMs < expectedMs ? Math.max(silentForMs, observedMs) : observedMs;
       if (observedMs >= limitMs) expired.push(one);
-      else awaited.push({ instance, remainingMs: Math.max(0, limitMs - elapsedMs) });
+      else awaited.push({ instance, remainingMs: expectedMs - elapsedMs });
     }
     const [last] = awaited.sort((one, other) => other.remainingMs - one.remainingMs);
     const instances = awaited.map(({ instance }) => instance);

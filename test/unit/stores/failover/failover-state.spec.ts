@@ -137,7 +137,7 @@ describe('FailoverCoordinator and its FailoverLease', () => {
     await coordinator.refresh();
     await coordinator.refresh();
     expect(log.filter((line) => line.includes('waits for'))).toEqual([
-      expect.stringMatching(/crashed-pod.* until about 2030-01-01 00:00:37 UTC/),
+      expect.stringMatching(/crashed-pod.* until about 2030-01-01 00:00:43 UTC/),
     ]);
   });
 

@@ -26,7 +26,7 @@ describe('SilentInstances', () => {
     const short = { instance: 'short', seenAt: '1', gracePeriodMs: 1000 };
     const long = { instance: 'long', seenAt: '1', gracePeriodMs: 100_000, silentForMs: 40_000 };
     update(short, long);
-    const untilMs = runtime.clock.wall() + withClockDrift(100_000) - 40_000;
+    const untilMs = runtime.clock.wall() + withClockDrift(100_000) + LEASE_MS - 40_000;
     expect(instances.wait).toEqual({ instances: ['long', 'short'], untilMs });
     runtime.pause(withClockDrift(1000));
     expect(update(short, long)).toEqual(['short']);
@@ -35,7 +35,7 @@ describe('SilentInstances', () => {
 
   it('expects the whole wait if no other process has ended it', () => {
     expect(update({ instance: 'old', seenAt: '1', silentForMs: 10 * LIMIT_MS })).toEqual([]);
-    expect(instances.wait?.untilMs).toBe(runtime.clock.wall() + LIMIT_MS);
+    expect(instances.wait?.untilMs).toBe(runtime.clock.wall() + LIMIT_MS + LEASE_MS);
   });
 
   it('begins again after another report', () => {
