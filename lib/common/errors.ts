@@ -418,7 +418,7 @@ export function toNodeFailures(error: unknown): readonly NodeFailure[] {
 }
 
 /** Reasons that have their own advice, or for which the nodes are not to blame. */
-const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$|\(nothing has to be repaired\)$/;
+const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$| to be repaired\)$/;
 
 export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';

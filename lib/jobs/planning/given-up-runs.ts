@@ -1,5 +1,5 @@
 import type { JobSchedule } from '../job.js';
-import { hasCommonTimes, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
@@ -36,7 +36,8 @@ export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[]
   const latest = findIncompleteRun(record, now);
   return record.ledger.open.flatMap((span) => {
     if (span.first < span.last) return toRun(record, span);
-    if (isUnderWay(record, span.first, now) || isRequested(record, span.first)) return [];
+    // In a pause, a retry still waits for a person.
+    if (!isPaused(record) && (isUnderWay(record, span.first, now) || isRequested(record, span.first))) return [];
     return span.first === Number(latest?.scheduledAt) ? latest! : toRun(record, span);
   });
 }

@@ -290,7 +290,9 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
   const { scheduledAt, retry, result, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
-  const advice = `${check}If later runs do not cover its work, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
+  const needsEachRun = job.record?.schedules[0]?.catchesUpAll === true;
+  const condition = needsEachRun ? 'To complete it' : 'If later runs do not cover its work';
+  const advice = `${check}${condition}, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
   if (retry === 'requested')
     return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
   const run = findRun(job, incomplete);
@@ -298,7 +300,8 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because a later scheduled time has come. ${advice}`;
+  const reason = needsEachRun ? '`catchUp` has given it up' : 'a later scheduled time has come';
+  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}. ${advice}`;
 }
 
 /** Follows `describeEarlierRun` if later times were missed too. */

@@ -120,6 +120,22 @@ describe("With `times: 'all'`", () => {
     expect([billed.length, await givenUp()]).toEqual([44, []]);
   });
 
+  it.each([0.5, 1.5])(
+    'a retry that waits for the end of a pause still fails the check, at minute %d',
+    async (minute) => {
+      failing = [0];
+      await start();
+      await passUntil(minute);
+      failing = [];
+      await command('--pause');
+      expect((await command('--retry')).text).toContain('This is the run for 2030-01-01 03:00:00 UTC.');
+      expect(await command('--check')).toEqual({ code: 1, text: expect.stringContaining('--resume') });
+      await command('--resume');
+      await pass(70_000);
+      expect([billed.includes(0), (await command('--check')).code]).toEqual([true, 0]);
+    },
+  );
+
   it('a shorter `within` gives up only the times beyond it', async () => {
     await stayAway(6.5);
     await start(all('180s'));
