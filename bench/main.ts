@@ -2,7 +2,7 @@
  * `npm run bench -- [--smoke | --write] [--json] [--only <name>] [--against <release>] [--rounds <factor>]`, or
  * `--render`.
  *
- * - `--write` updates results.json, docs/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
+ * - `--write` updates results.json, docs/reports/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
  * - `--smoke` only checks that the scenarios run, and `--json` prints the tables as JSON.
  * - `--rounds 3` triples the number of rounds.
  * - `--against` compares this build with a released commit, or with the folder of a built clone. The exit code is 1 if a

@@ -10,8 +10,8 @@ import { SCENARIOS } from './scenarios.js';
 import { tableText, type Table } from './table.js';
 
 const RESULTS = new URL('./results.json', import.meta.url);
-const PAGE = new URL('../docs/benchmarks.md', import.meta.url);
-const CHARTS = new URL('../docs/charts/', import.meta.url);
+const PAGE = new URL('../docs/reports/benchmarks.md', import.meta.url);
+const CHARTS = new URL('../docs/reports/charts/', import.meta.url);
 const START = '<!-- figures -->';
 const END = '<!-- /figures -->';
 const SIGNIFICANT_DIGITS = 5;
@@ -58,7 +58,7 @@ interface ShownResult extends Result {
   readonly scenario: Scenario;
 }
 
-/** Renders bench/results.json into the page, between its markers, and into docs/charts/. */
+/** Renders bench/results.json into the page, between its markers, and into docs/reports/charts/. */
 export function writePage(): void {
   const results = readResults();
   replaceFigures(PAGE, figuresOf(results), CHARTS, chartsOf(results));
@@ -79,7 +79,7 @@ export function withFigures(page: string, figures: string): string {
   return `${page.slice(0, start + START.length)}\n${figures}${page.slice(end)}`;
 }
 
-/** Returns the generated part of docs/benchmarks.md. */
+/** Returns the generated part of docs/reports/benchmarks.md. */
 export function figuresOf(results: Results): string {
   const shown = inOrder(results);
   const runs = [...new Set(shown.map(({ run }) => run))];

@@ -2,7 +2,7 @@ import type { Table } from './table.js';
 
 /** One table of the benchmark. Runs in its own Node process, so that earlier scenarios don't influence it. */
 export interface Scenario {
-  /** Used by `--only`, which also accepts the part before a dash, and for the chart, docs/charts/<name>.svg. */
+  /** Used by `--only`, which also accepts the part before a dash, and for the chart, docs/reports/charts/<name>.svg. */
   readonly name: string;
   /** The number of fresh Redis nodes to start on loopback. Default: 0. */
   readonly nodes?: number;

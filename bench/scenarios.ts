@@ -1,7 +1,7 @@
 import type { Scenario } from './scenario.js';
 
 /**
- * All scenarios, in the order of docs/benchmarks.md. To add one:
+ * All scenarios, in the order of docs/reports/benchmarks.md. To add one:
  * 1. In scenarios/, write a function from `ScenarioSettings` to a `Table`. Use `scaleOperations` and `scaleRounds`, so
  *    that `--smoke` stays fast.
  * 2. List it here. If it needs a new kind of server, start that in main.ts.

@@ -1,5 +1,5 @@
 /*
- * How locks move from Redis to PostgreSQL and back. docs/failover-protocol.md shows why two instances never hold the same key.
+ * How locks move from Redis to PostgreSQL and back. docs/design/failover-protocol.md shows why two instances never hold the same key.
  *
  * One row in PostgreSQL, the failover state, says which store decides who holds a key. Every instance reads it three
  * times per lease, and reports whether its own Redis works. The majority of the reports changes the state:

@@ -2,7 +2,7 @@ import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import type { FailoverStateChange } from '../lock-store.js';
 
-/** How and when locks move from Redis to PostgreSQL and back. docs/failover-protocol.md describes the protocol. */
+/** How and when locks move from Redis to PostgreSQL and back. docs/design/failover-protocol.md describes the protocol. */
 export interface FailoverOptions {
   /**
    * What happens to locks on Redis while PostgreSQL is unreachable. 'strict' (default): Redis grants and renews none

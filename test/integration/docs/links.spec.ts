@@ -52,6 +52,8 @@ describe('The README', () => {
 });
 
 it('The table of contents links to every page', () => {
-  const linked = ['README.md', ...relativeLinks(read('docs/README.md'))];
+  // Comments in earlier releases name these paths.
+  const forwarding = ['architecture.md', 'failover-protocol.md'];
+  const linked = ['README.md', ...forwarding, ...relativeLinks(read('docs/README.md'))];
   expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
 });

@@ -18,7 +18,7 @@ export type Backend = 'redis' | 'single redis' | 'postgres' | 'both' | 'none' | 
 
 export interface Adapter {
   readonly id: string;
-  /** The name in docs/reliability.md. */
+  /** The name in docs/reports/reliability.md. */
   readonly name: string;
   readonly role: 'ours' | 'peer' | 'control' | 'broken';
   readonly backend: Backend;

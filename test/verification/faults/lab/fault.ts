@@ -5,7 +5,7 @@ import type { Experiment } from './experiment.js';
 
 export interface Fault {
   readonly id: string;
-  /** The name in docs/reliability.md. */
+  /** The name in docs/reports/reliability.md. */
   readonly title: string;
   /** Details of the fault, for readers of this file. */
   readonly description: string;

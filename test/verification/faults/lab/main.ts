@@ -30,7 +30,7 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reliability.md, `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
+ * the results and renders docs/reports/reliability.md, `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
  *
  * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
@@ -59,7 +59,7 @@ const { values } = parseArgs({
 });
 
 if (values.write && values.only.length + values.with.length > 0) {
-  console.error('docs/reliability.md shows one complete run. Use --write without --only and --with.');
+  console.error('docs/reports/reliability.md shows one complete run. Use --write without --only and --with.');
   process.exit(2);
 }
 

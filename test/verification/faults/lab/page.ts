@@ -113,14 +113,14 @@ export function duration(ms: number): string {
   return ms < 100 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(ms < TTL_MS ? 2 : 1)} s`;
 }
 
-const PAGE = new URL('../../../../docs/reliability.md', import.meta.url);
-const CHARTS = new URL('../../../../docs/reliability/', import.meta.url);
+const PAGE = new URL('../../../../docs/reports/reliability.md', import.meta.url);
+const CHARTS = new URL('../../../../docs/reports/reliability/', import.meta.url);
 const PEERS = ['redlock', 'sesamecare', 'redis-semaphore', 'redlock-universal'];
 const COMPARED = ['ours-3', ...PEERS];
 const STORES = ['ours-3', 'ours-5', 'ours-1', 'ours-pg', 'ours-fallback'];
 const CLUSTERS = ['ours-etcd', 'ours-zookeeper', 'ours-kubernetes'];
 
-/** Renders results.json into docs/reliability.md, between its markers, and into the charts in docs/reliability/. */
+/** Renders results.json into docs/reports/reliability.md, between its markers, and into the charts in docs/reports/reliability/. */
 export function writePage(): void {
   const results = readResults();
   replaceFigures(PAGE, figuresOf(results), CHARTS, chartsOf(results));

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { describeMachine } from '../../../../bench/report.js';
 import { EXPERIMENTS, ReplicaLab, type Experiment, type SetupResult } from './experiment.js';
 
-const PAGE = new URL('../../../../docs/reliability.md', import.meta.url);
+const PAGE = new URL('../../../../docs/reports/reliability.md', import.meta.url);
 const SECTION = /(?<=<!-- pauses -->\n)[^]*(?=<!-- \/pauses -->)/;
 
 interface Row extends Experiment {
