@@ -223,8 +223,9 @@ export class FailoverCoordinator {
       if (this.#stopped) return record;
       if (isFirst || doubtedNodes !== this.guard.doubtedNodes) this.probe();
       const next = nextTransition(record, this.lease.haveRedisLocksExpired, this.health.downReason);
-      if (next) return await this.#changeState(record, next.to, next.reason);
-      return record.state === 'DRAINING' ? await this.#drain(record) : record;
+      const latest = next ? await this.#changeState(record, next.to, next.reason) : record;
+      // A lock that has moved already prevents the return to Redis. Then only the confirmations end DRAINING.
+      return latest.epoch === record.epoch && record.state === 'DRAINING' ? await this.#drain(record) : latest;
     } catch (error) {
       this.#recordFailure((error as Error).message);
       throw error;

@@ -141,6 +141,15 @@ describe('FailoverCoordinator and its FailoverLease', () => {
     ]);
   });
 
+  it('confirms a DRAINING that can not return to Redis, because a lock has moved already', async () => {
+    const { coordinator, postgres } = await FailoverSetup.start();
+    postgres.row = { ...postgres.row, instances: { all: 1, down: 0, up: 1 } };
+    postgres.changeTo('DRAINING');
+    postgres.postgresOnly.add('leader');
+    postgres.otherInstancesAreDrained = true;
+    expect((await coordinator.refresh()).state).toBe('POSTGRES');
+  });
+
   it('confirms a DRAINING at each read, because another instance may have signed off', async () => {
     const { lease, coordinator, postgres, runtime } = await FailoverSetup.start();
     postgres.changeTo('DRAINING');
