@@ -294,14 +294,14 @@ class Simulation {
   }
 
   #chooseRedisAccess(instance: string): RedisAccess {
-    switch (this.scenario.differences) {
+    switch (this.scenario.differences ?? 'none') {
       case 'two names':
         return { domain: this.#prng.pick(['internal', 'local']), database: 0 };
       case 'each name':
         return { domain: instance, database: 0 };
       case 'two databases':
         return { domain: 'internal', database: this.#prng.below(2) };
-      default:
+      case 'none':
         return { domain: 'internal', database: 0 };
     }
   }
