@@ -58,6 +58,24 @@ describe('PostgresServer', () => {
     expect(server!.running).toBe(false);
   });
 
+  it('causes no error in a pool that has ended, but whose session is still open', async () => {
+    const ownServer = await PostgresServer.start();
+    const pool = new pg.Pool({ connectionString: ownServer.url });
+    const errors: Error[] = [];
+    pool.on('error', (error) => errors.push(error));
+    const closed = new Promise((resolve) => pool.once('remove', resolve));
+    const client = await pool.connect();
+    // Holds back the message that ends the session, as a busy machine does.
+    (client as unknown as pg.Client).connection.stream.cork();
+    client.release();
+
+    await pool.end();
+    await ownServer.stop();
+    await closed;
+
+    expect(errors).toEqual([]);
+  });
+
   it('ends with all backends, also paused ones, when its parent is killed', async () => {
     const owner = await ChildProcess.start('test/support/fixtures/postgres-owner.ts');
     const { pids, folder } = await owner.next<{ pids: number[]; folder: string }>(undefined, 60_000);

@@ -98,7 +98,8 @@ export class PostgresServer {
   /** Shuts the server down, also if it is paused. Further calls have no effect. */
   async stop(): Promise<void> {
     this.thaw();
-    await this.process.stop('SIGINT');
+    // `pool.end()` resolves before its sessions have ended. SIGINT would send them an error, which the pool throws.
+    await this.process.stop('SIGQUIT');
     await removeFolder(this.folder);
   }
 
