@@ -3,7 +3,7 @@ import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { ManagedProcess, type ManagedProcessOptions, type Exit } from './managed-process.js';
-import { oncePerRun, RUN_FOLDER } from './once-per-run.js';
+import { oncePerRun, runFolder } from './once-per-run.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const loader = new URL('./ts-loader.mjs', import.meta.url).href;
@@ -16,11 +16,11 @@ export interface ProgramOptions {
 
 /**
  * Returns the arguments with which Node runs a TypeScript program. The path is relative to the repository. Tests start
- * the same programs hundreds of times, so each Jest run bundles them once.
+ * the same programs hundreds of times, so each run bundles them once.
  */
 export async function nodeArguments(program: string, { needsLoader = false }: ProgramOptions = {}): Promise<string[]> {
   const path = resolve(root, program);
-  if (needsLoader || RUN_FOLDER === undefined) return ['--import', loader, '--enable-source-maps', path];
+  if (needsLoader || runFolder() === undefined) return ['--import', loader, '--enable-source-maps', path];
   const folder = await oncePerRun(relative(root, path), (empty) =>
     promisify(execFile)(process.execPath, [bundler, path, empty]),
   );

@@ -2,17 +2,19 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Jest deletes this folder after the run. It is undefined outside of Jest. */
-export const RUN_FOLDER = process.env['TEST_RUN_FOLDER'];
-
 const POLL_INTERVAL_MS = 50;
 
+/** Returns the folder that is deleted after the run. Only Jest and the fault lab create one. */
+export function runFolder(): string | undefined {
+  return process.env['TEST_RUN_FOLDER'];
+}
+
 /**
- * Calls `create` with an empty folder, unless a worker of this Jest run has done so under the same name. All callers
+ * Calls `create` with an empty folder, unless a worker of this run has done so under the same name. All callers
  * wait for that one call, and get its folder or its error.
  */
 export async function oncePerRun(name: string, create: (folder: string) => Promise<unknown>): Promise<string> {
-  const folder = join(RUN_FOLDER!, encodeURIComponent(name).replaceAll('%', '_'));
+  const folder = join(runFolder()!, encodeURIComponent(name).replaceAll('%', '_'));
   const outcome = `${folder}.outcome`;
   // Only the call that creates the folder gets its path.
   if (mkdirSync(folder, { recursive: true }) !== undefined) {

@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { installPeers } from '../../../../bench/contenders/peers.js';
 import { describeMachine, PACKAGE_VERSION } from '../../../../bench/report.js';
+import createRunFolder from '../../../support/jest/run-folder.mjs';
 import { LabServers } from '../lab-servers.js';
 import { measurePauses } from '../replicas/pauses.js';
 import { ADAPTERS, adapterOf, type Adapter } from './adapters.js';
@@ -102,6 +103,8 @@ async function main(): Promise<void> {
   }
   const isDone = (fault: string, adapter: string): boolean =>
     kept.results.some((result) => result.fault === fault && result.adapter === adapter);
+  // With this folder, the workers start from a bundle, which halves the CPU time of each start.
+  createRunFolder({ rootDir: process.cwd() });
   const servers = await LabServers.start(5);
   try {
     // A single experiment may also combine a mutation with a fault that is not expected to detect it.
