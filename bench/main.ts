@@ -22,7 +22,7 @@ import { compareWithBuild } from './comparison/compare.js';
 import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';
 import { findOtherBuild } from './other-build.js';
-import { describeMachine, readResults, writePage, writeResults } from './report.js';
+import { describeMachine, PACKAGE_VERSION, readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
 import { tableText, type Table } from './table.js';
@@ -154,6 +154,7 @@ function matches(name: string, word: string): boolean {
 
 function save(name: string, table: Table): void {
   const command = ['npm run bench --', ...process.argv.slice(2)].join(' ');
-  writeResults({ ...readResults(), [name]: { run: `${today}, \`${command}\`, ${machine}`, table } });
+  const run = `${today}, \`${command}\`, ${machine}`;
+  writeResults({ ...readResults(), [name]: { run, version: PACKAGE_VERSION, table } });
   writePage();
 }

@@ -27,6 +27,8 @@ export type Results = Readonly<Record<string, Result>>;
 export interface Result {
   /** Date, command and machine. Scenarios of the same run have the same text. */
   readonly run: string;
+  /** The version of this package that the run has measured. */
+  readonly version: string;
   readonly table: Table;
 }
 
@@ -40,10 +42,10 @@ export function writeResults(results: Results): void {
 
 /** Returns the results as JSON with one line for each table row, so that diffs are readable. */
 export function resultsText(results: Results): string {
-  const scenarios = Object.entries(results).map(([name, { run, table }]) => {
+  const scenarios = Object.entries(results).map(([name, { run, version, table }]) => {
     const { rows, ...rest } = table;
     const lines = rows.map((row) => `   ${toJson(row)}`).join(',\n');
-    return ` ${toJson(name)}: {\n  "run": ${toJson(run)},\n  "table": ${toJson(rest).slice(0, -1)}, "rows": [\n${lines}\n  ]}\n }`;
+    return ` ${toJson(name)}: {\n  "run": ${toJson(run)},\n  "version": ${toJson(version)},\n  "table": ${toJson(rest).slice(0, -1)}, "rows": [\n${lines}\n  ]}\n }`;
   });
   return `{\n${scenarios.join(',\n')}\n}\n`;
 }
@@ -88,8 +90,9 @@ export function figuresOf(results: Results): string {
     ...runs.map((run) => runLine(run, shown, runs.length > 1)),
     '',
     ...shown.map((result) => {
-      const { scenario, table } = result;
-      return tableText(table) + (hasChart(result) ? `\n![${table.title}](charts/${scenario.name}.svg)\n` : '');
+      const { scenario, version, table } = result;
+      const chart = hasChart(result) ? `\n![${table.title}](charts/${scenario.name}.svg)\n` : '';
+      return tableText(table, `version ${version}`) + chart;
     }),
   ].join('\n');
 }

@@ -6,6 +6,7 @@
  * The scenarios detect each mutation except `no-confirmation`, which needs a pause of the right length.
  */
 import { parseArgs } from 'node:util';
+import { describeMachine } from '../../../../bench/report.js';
 import { LabServers } from '../lab-servers.js';
 import { runScenario, type ScenarioResult } from './run-scenario.js';
 import { DEFAULT_SETTINGS } from './experiment.js';
@@ -28,7 +29,7 @@ function show(result: ScenarioResult): void {
     result;
   const changes = states.length > 1 ? states.join(' → ') : 'none';
   row([
-    name,
+    `${result.violations.length === 0 ? '✓' : '✗'} ${name}`,
     seconds(gapMs),
     seconds(instanceGapMs),
     seconds(recoveryMs),
@@ -42,6 +43,7 @@ function show(result: ScenarioResult): void {
   for (const violation of result.violations.slice(0, 20)) console.log(`  ! ${violation}`);
 }
 
+console.log(describeMachine());
 console.log(`Default settings: ${JSON.stringify(DEFAULT_SETTINGS)}. Times are in s.\n`);
 const columns = ['no grants', 'no grants to one instance', 'recovery', 'states', 'locks', 'lost', 'overlaps'];
 row(['scenario', ...columns, 'lost updates', 'falling tokens']);
@@ -56,7 +58,7 @@ try {
       violations += result.violations.length;
     } catch (error) {
       violations++;
-      row([scenario.name, 'FAILED']);
+      row([`✗ ${scenario.name}`, 'FAILED']);
       console.log(`  ! ${(error as Error).stack}`);
     }
   }

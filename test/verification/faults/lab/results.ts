@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { adapterOf, type Adapter } from './adapters.js';
+import { isCluster } from './clusters.js';
 import type { Fault } from './fault.js';
 import { faultOf } from './faults.js';
 import type { Findings } from './findings.js';
@@ -43,9 +44,14 @@ export function violationsOf({ fault, adapter, findings }: Result): string[] {
 
 /** Returns the experiments of a full run: libraries with all faults that apply to them, mutations only with the fault that detects them. */
 export function plan(faults: readonly Fault[], adapters: readonly Adapter[]): [Fault, Adapter][] {
-  return faults.flatMap((fault) =>
+  const cells = faults.flatMap((fault) =>
     adapters
       .filter((adapter) => fault.appliesTo(adapter) && (adapter.detectedBy ?? fault.id) === fault.id)
       .map((adapter): [Fault, Adapter] => [fault, adapter]),
   );
+  // A cluster runs from its first experiment to the end, and would take CPU time from all later ones.
+  return [
+    ...cells.filter(([, { backend }]) => !isCluster(backend)),
+    ...cells.filter(([, { backend }]) => isCluster(backend)),
+  ];
 }
