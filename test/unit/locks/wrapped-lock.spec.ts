@@ -24,7 +24,8 @@ describe.each<[string, (lock: Lock) => Lock]>([
       const wrapped = wrap(lock);
       expect([wrapped.fencingToken, wrapped.mode, wrapped.slots]).toEqual([lock.fencingToken, 'exclusive', undefined]);
       expect(JSON.stringify(wrapped)).toBe(JSON.stringify(lock));
-      expect(inspect(wrapped)).toBe(inspect(lock));
+      // Node 26 marks each proxied value in its output.
+      expect(inspect(wrapped).replaceAll(/Proxy\((.*)\)/g, '$1')).toBe(inspect(lock));
     };
     await locks.withLock('a', check);
     await locks.withLock('a', () => locks.withLock('a', { reentrant: true }, check));
