@@ -21,6 +21,15 @@ describe('ChildProcess', () => {
     });
   });
 
+  it('adds no output of its own when the program runs through the loader', async () => {
+    pod = await ChildProcess.start(new URL('./fixtures/decorated-pod.ts', import.meta.url), { needsLoader: true });
+    // Node prints its warnings only after the program has started.
+    pod.send({ type: 'ping' });
+    await pod.next((reply) => reply.type === 'echo');
+    await pod.kill();
+    expect(pod.output).toBe('');
+  });
+
   it('exchanges messages, and passes the environment and arguments', async () => {
     const child = await start();
     child.send({ type: 'first' });
