@@ -1,0 +1,73 @@
+import { describe, expect, it } from '@jest/globals';
+import { manualLocks, watch } from '../../../support/manual-locks.js';
+
+const OPEN_JOB = { isJob: true, isOpen: () => true } as const;
+const OPEN_REQUEST = { isOpen: () => true };
+
+describe('A shutdown with work that the application waits for', () => {
+  it.each([
+    ['job', OPEN_JOB],
+    ['request', OPEN_REQUEST],
+  ])('ends the lock of an open %s when it closes, but does not free its key', async (_, request) => {
+    const { runtime, memory, locks } = manualLocks();
+    locks.context.shutdown.findRequest = () => request;
+    const lock = await locks.acquire('export', { ttl: 30 });
+    void locks.shutdown(1000);
+    await runtime.advance(3000);
+    expect(await memory.inspect('export')).toMatchObject({ locked: true });
+    expect(lock.loss?.reason).toBe('shutdown');
+  });
+
+  it('lets an open job keep its lock beyond the timeout, until the last step', async () => {
+    const { runtime, memory, locks } = manualLocks();
+    const { shutdown } = locks.context;
+    shutdown.findRequest = () => OPEN_JOB;
+    const lock = await locks.acquire('export', { ttl: 30 });
+    void shutdown.begin(10_000);
+    await runtime.advance(20_000);
+    void shutdown.drain();
+    await runtime.advance(20_000);
+    expect(lock.loss).toBeUndefined();
+    void shutdown.close(10_000);
+    await runtime.advance(3000);
+    expect(lock.loss?.reason).toBe('shutdown');
+    expect(await memory.inspect('export')).toMatchObject({ locked: true });
+  });
+
+  it('spares an open request in the first step, and gives it one more second in the second step', async () => {
+    const { runtime, locks } = manualLocks();
+    const { shutdown } = locks.context;
+    shutdown.findRequest = () => OPEN_REQUEST;
+    const lock = await locks.acquire('export');
+    void shutdown.begin(10_000);
+    await runtime.advance(60_000);
+    void shutdown.drain();
+    await runtime.advance(700);
+    expect(lock.signal.aborted).toBe(false);
+    await runtime.advance(300);
+    expect(lock.loss?.reason).toBe('shutdown');
+  });
+
+  it('does not spare the work of a request that has ended', async () => {
+    const { runtime, locks } = manualLocks();
+    locks.context.shutdown.findRequest = () => ({ isOpen: () => false });
+    const lock = await locks.acquire('export');
+    void locks.context.shutdown.begin(10_000);
+    await runtime.advance(10_000);
+    expect(lock.loss?.reason).toBe('shutdown');
+  });
+
+  it.each([
+    { isScheduled: false, outcome: { value: undefined } },
+    { isScheduled: true, outcome: 'pending' },
+  ])('waits in the first step for work from the startup only if it is scheduled: $isScheduled', async (each) => {
+    const { runtime, locks } = manualLocks();
+    const { shutdown } = locks.context;
+    shutdown.isStartingUp = true;
+    shutdown.isScheduled = () => each.isScheduled;
+    await locks.acquire('consumer');
+    const [begun, drained] = [watch(shutdown.begin(10_000)), watch(shutdown.drain())];
+    await runtime.advance(1000);
+    expect([begun.outcome, drained.outcome]).toEqual([each.outcome, 'pending']);
+  });
+});

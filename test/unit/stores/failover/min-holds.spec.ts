@@ -1,0 +1,113 @@
+import { describe, expect, it } from '@jest/globals';
+import { MinHolds } from '../../../../lib/stores/failover/min-holds.js';
+import { FailoverSetup } from './stand-ins.js';
+
+const HOUR_MS = 3_600_000;
+const NO_GENERATION = Number.POSITIVE_INFINITY;
+
+/** `kept` has the keys whose `minHold` is on PostgreSQL. */
+async function setUp(kept: readonly string[] = []) {
+  const failover = await FailoverSetup.start();
+  const { redis, postgres, lease, runtime } = failover;
+  for (const key of kept) {
+    await postgres.acquire(key, 'earlier', 1000);
+    await postgres.release(key, 'earlier', HOUR_MS);
+  }
+  const listing = Object.assign(postgres, { listKeptKeys: async () => kept });
+  return { failover, redis, postgres, runtime, holds: new MinHolds(redis, listing, lease, runtime) };
+}
+
+describe('A `minHold` that only Redis has', () => {
+  it('is copied to PostgreSQL with its remaining time, and then forgotten', async () => {
+    const { holds, postgres, runtime } = await setUp();
+    holds.keptOnRedis('a', HOUR_MS, 1);
+    await runtime.advance(1000);
+    await holds.copyToPostgres();
+    expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
+    expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
+  });
+
+  it('is remembered if it begins while an earlier one of its key is copied', async () => {
+    const { holds, postgres, runtime } = await setUp();
+    holds.keptOnRedis('a', 1000, 1);
+    const copied = holds.copyToPostgres();
+    holds.keptOnRedis('a', HOUR_MS, 2);
+    await copied;
+    expect(holds.findOldestGeneration()).toBe(2);
+    await runtime.advance(1000);
+    await holds.copyToPostgres();
+    expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
+  });
+
+  it('is remembered if its copy fails', async () => {
+    const { holds, postgres } = await setUp();
+    holds.keptOnRedis('a', HOUR_MS, 1);
+    postgres.release = () => Promise.reject(new Error('PostgreSQL is down'));
+    await expect(holds.copyToPostgres()).rejects.toThrow('PostgreSQL is down');
+    expect(holds.findOldestGeneration()).toBe(1);
+  });
+
+  it('is neither counted nor copied after its end', async () => {
+    const { holds, postgres, runtime } = await setUp();
+    holds.keptOnRedis('a', 1000, 1);
+    holds.keptOnRedis('b', HOUR_MS, 2);
+    await runtime.advance(1000);
+    await holds.copyToPostgres();
+    expect(await postgres.inspect('a')).toMatchObject({ locked: false });
+    holds.keptOnRedis('a', 1000, 1);
+    holds.keptOnRedis('c', HOUR_MS, 3);
+    holds.keptOnRedis('d', HOUR_MS, 2);
+    await runtime.advance(1000);
+    expect(holds.findOldestGeneration()).toBe(2);
+  });
+
+  it('is copied as outdated only if it is from an earlier generation, and at most 500 at a time', async () => {
+    const { holds } = await setUp();
+    holds.keptOnRedis('current', HOUR_MS, 2);
+    for (let index = 0; index <= 500; index++) holds.keptOnRedis(`outdated ${index}`, HOUR_MS, 1);
+    await holds.copyOutdatedToPostgres(2);
+    expect(holds.findOldestGeneration()).toBe(1);
+    await holds.copyOutdatedToPostgres(2);
+    expect(holds.findOldestGeneration()).toBe(2);
+  });
+});
+
+describe('A `minHold` that only PostgreSQL has', () => {
+  it('can be that of any key before the keys are loaded, and again after a change of the failover state', async () => {
+    const { holds, failover } = await setUp(['a']);
+    expect(holds.mayRedisLack('b')).toBe(true);
+    await holds.load([]);
+    expect([holds.mayRedisLack('a'), holds.mayRedisLack('b'), holds.mayRedisLack()]).toEqual([true, false, true]);
+    await failover.changeTo('DRAINING');
+    expect(holds.mayRedisLack('b')).toBe(true);
+  });
+
+  it('is copied to Redis, unless a forced release has ended it', async () => {
+    const { holds, redis, postgres } = await setUp(['forced', 'kept']);
+    await holds.load([]);
+    await postgres.forceRelease('forced');
+    await holds.copyToRedis();
+    expect(await redis.inspect('kept')).toMatchObject({ released: true, remainingMs: HOUR_MS });
+    expect(await redis.inspect('forced')).toMatchObject({ locked: false });
+    expect(holds.mayRedisLack('forced')).toBe(false);
+  });
+
+  it('is not copied to Redis after a change of the failover state', async () => {
+    const { holds, redis, failover } = await setUp(['a']);
+    await holds.load([]);
+    await failover.changeTo('DRAINING');
+    await holds.copyToRedis();
+    expect(await redis.inspect('a')).toMatchObject({ locked: false });
+  });
+
+  it('replaces a grant of Redis, and refuses that grant also if Redis fails', async () => {
+    const { holds, redis } = await setUp(['a', 'b']);
+    for (const key of ['a', 'b', 'free']) await redis.acquire(key, 'owner', 1000);
+    expect(await holds.restoreOnRedis('a', 'owner')).toBe(HOUR_MS);
+    expect(await redis.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS });
+    expect(await holds.restoreOnRedis('free', 'owner')).toBe(0);
+    expect(await redis.renew('free', 'owner', 1000)).toBe(true);
+    redis.down = true;
+    expect(await holds.restoreOnRedis('b', 'owner')).toBe(HOUR_MS);
+  });
+});
