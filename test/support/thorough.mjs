@@ -1,6 +1,6 @@
 /**
- * Each test file always runs. All repetitions together would take longer than `.ci/run` may, so slow ones run only with
- * `THOROUGH=1`: the same test with a further store, client, version or seed.
+ * Slow repetitions run only with `THOROUGH=1`, before a release: the same test with a further store, client, version,
+ * template or seed. So do the tests that install `@latest`, because their result can change without a commit.
  */
 export const IS_THOROUGH = process.env.THOROUGH === '1';
 
@@ -12,6 +12,16 @@ export const IS_THOROUGH = process.env.THOROUGH === '1';
  */
 export function allIfThorough(cases) {
   return IS_THOROUGH ? [...cases] : cases.slice(0, 1);
+}
+
+/**
+ * Returns these cases with `THOROUGH=1`, and otherwise none.
+ * @template T
+ * @param {readonly T[]} cases
+ * @returns {T[]}
+ */
+export function onlyIfThorough(cases) {
+  return IS_THOROUGH ? [...cases] : [];
 }
 
 /** The files of test/integration/nest that depend most on the version of Nest. */

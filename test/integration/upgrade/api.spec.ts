@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { loadRelease, RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
+import { COMPARED_RELEASES, loadRelease, releaseFolder } from '../../support/releases.js';
 import { formatReport, readApis, type Api } from './public-api.js';
 
 /** Steps of the failover protocol in cc0ad99. Only the package calls them, and it never exported their interface. */
@@ -19,7 +19,7 @@ describe('The public API', () => {
   });
 
   // The names come from the released commit, so an update of the reports can't hide a removal.
-  it.each(RELEASE_NAMES)('has every name of the release %s, at least as a deprecated alias', async (release) => {
+  it.each(COMPARED_RELEASES)('has every name of the release %s, at least as a deprecated alias', async (release) => {
     const released = readApis(releaseFolder(release));
     expect(released.get('index')!.has('LockManager.acquire')).toBe(true);
     const missing: string[] = [];

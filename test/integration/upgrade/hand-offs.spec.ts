@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import * as today from '../../../lib/index.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisReplicas } from '../../support/redis-replicas.js';
-import { loadRelease, RELEASE_NAMES } from '../../support/releases.js';
+import { COMPARED_RELEASES, loadRelease } from '../../support/releases.js';
 
-describe.each(RELEASE_NAMES)("An instance of %s beside today's code", (release) => {
+describe.each(COMPARED_RELEASES)("An instance of %s beside today's code", (release) => {
   it('shares a key with waiters whose messages come from a replica', async () => {
     const group = await RedisReplicas.start();
     onTestFinished(() => group.stop());

@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { LAST_RELEASE, loadRelease, type Release } from '../../support/releases.js';
-import { allIfThorough } from '../../support/thorough.mjs';
+import { onlyIfThorough } from '../../support/thorough.mjs';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
 type Name = Release | 'today';
@@ -12,7 +12,8 @@ const world = setUpApplications();
 const EACH_MINUTE = '* * * * *';
 const MINUTE_MS = 60_000;
 const JOB = 'Billing.bill';
-const RELEASES: Release[] = [LAST_RELEASE, '18894c3', ...allIfThorough<Release>(['31cea94', 'f16ca6f'])];
+/** 31cea94 is the last release without an archive. */
+const RELEASES: Release[] = [LAST_RELEASE, '31cea94', ...onlyIfThorough<Release>(['cde5270', '18894c3', 'f16ca6f'])];
 let store: ArchivingStore;
 let runs: number[];
 
@@ -58,7 +59,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
     await pass(18 * MINUTE_MS);
     await next.stop();
     expect(await sharedEntries()).toHaveLength(1);
-    for (const reader of ['today', LAST_RELEASE, '18894c3', '31cea94'] as const)
+    for (const reader of ['today', LAST_RELEASE, 'cde5270', '18894c3', '31cea94'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
   });
 
@@ -86,7 +87,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
   });
 });
 
-const DIRECTIONS = [LAST_RELEASE, ...allIfThorough<Release>(['18894c3', '31cea94'])].flatMap(
+const DIRECTIONS = [LAST_RELEASE, ...onlyIfThorough<Release>(['cde5270', '18894c3', '31cea94'])].flatMap(
   (release): [Name, Name][] => [
     [release, 'today'],
     ['today', release],
@@ -135,7 +136,7 @@ describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to
   });
 });
 
-it.each([LAST_RELEASE, '18894c3', '31cea94'] as const)(
+it.each([LAST_RELEASE, 'cde5270', '18894c3', '31cea94'] as const)(
   'shows %s the run of a loop that first runs during the deployment',
   async (release) => {
     const old = await start(release, '0 4 1 * *');

@@ -7,7 +7,7 @@ import pg from 'pg';
 import { nodeArguments } from '../../support/child-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { LAST_RELEASE, RELEASE_NAMES, releaseFolder } from '../../support/releases.js';
+import { COMPARED_RELEASES, LAST_RELEASE, releaseFolder } from '../../support/releases.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { loadVersion, today, type Version } from './deployments.js';
 import { eventually } from '../../support/eventually.js';
@@ -17,7 +17,7 @@ const STALE = { code: 'STALE_TOKEN' };
 /** Diagnostics channels, metrics and their attributes, and error codes. */
 const NAMES_IN_STRINGS = /(?<=channel\()'[^']+'|'lock\.[a-z_.]+'|(?<=readonly code\b.* = )'\w+'/g;
 
-describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
+describe.each(COMPARED_RELEASES)('After an upgrade from %s', (release) => {
   let redis: RedisServer;
   let old: Version;
 
@@ -66,7 +66,7 @@ describe.each(RELEASE_NAMES)('After an upgrade from %s', (release) => {
     expect((await first.health()).nodes).toHaveLength(1);
   });
 
-  if (IS_THOROUGH || release === RELEASE_NAMES[0] || release === LAST_RELEASE) {
+  if (IS_THOROUGH || release === LAST_RELEASE) {
     it('the command line has the same JSON fields and exit codes', async () => {
       const locks = new old.LockManager(await old.connectRedis({ nodes: [redis.url], ttlMs: 30_000 }));
       onTestFinished(() => locks.shutdown());

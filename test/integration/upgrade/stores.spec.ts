@@ -4,7 +4,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
-import { LAST_RELEASE, RELEASE_NAMES } from '../../support/releases.js';
+import { COMPARED_RELEASES, LAST_RELEASE } from '../../support/releases.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { loadVersion, storesOf, today, type Deployment, type Version } from './deployments.js';
 
@@ -23,7 +23,7 @@ interface JobRuns {
   readonly since: Date;
 }
 
-describe.each(RELEASE_NAMES)("The release %s beside today's code", (release) => {
+describe.each(COMPARED_RELEASES)("The release %s beside today's code", (release) => {
   const testsEverything = IS_THOROUGH || release === LAST_RELEASE;
   const stores = storesOf(release).filter((store) => testsEverything || MAIN_STORES.includes(store.name));
 

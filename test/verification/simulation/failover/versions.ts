@@ -19,7 +19,7 @@ export type VersionName = 'today' | 'cde5270';
 
 export async function loadVersion(name: VersionName): Promise<Version> {
   if (name === 'today') return TODAY;
-  // This loads the compiler, which most scenarios don't need.
+  // This loads swc, which most scenarios don't need.
   const { releaseFolder } = await import('../../../support/releases.js');
   const urls = FILES.map((file) => pathToFileURL(join(releaseFolder(name), 'dist/esm', file)).href);
   return Object.assign({}, ...(await Promise.all(urls.map((url) => import(url)))));
