@@ -74,6 +74,8 @@ const LEAST_USER = [
   'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
   'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
 ];
+/** They install `@latest`, so their result can change without a commit. */
+const LATEST = 'integration/packed-package/{generated-project,latest-versions}';
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
@@ -105,7 +107,10 @@ export default {
         ...withPostgres,
       }),
       project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
-      project('packed-package', [PACKED], { ...long, globalSetup: './test/integration/packed-package/pack.mjs' }),
+      project('packed-package', IS_THOROUGH ? [PACKED] : [PACKED, except(LATEST)], {
+        ...long,
+        globalSetup: './test/integration/packed-package/pack.mjs',
+      }),
       // @nestjs/observe can't patch ES modules in Jest, so the packed application with Vitest has that instrument.
       ...allIfThorough(['binding', 'transparent', 'marking']).map((INSTRUMENT) =>
         project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {

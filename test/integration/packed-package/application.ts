@@ -15,8 +15,9 @@ export function packedTarball(): string {
   return PACKED_TARBALL;
 }
 
+/** The lock file of the folder fixes all other versions, and saves npm the time to resolve them. */
 export async function npmInstall(folder: string, ...packages: string[]): Promise<void> {
-  const options = ['--prefer-offline', '--no-audit', '--no-fund', '--no-package-lock', '--ignore-scripts'];
+  const options = ['--prefer-offline', '--no-audit', '--no-fund', '--no-save', '--ignore-scripts'];
   await runCommand('npm', ['install', ...options, ...packages], folder);
 }
 

@@ -1,11 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
-import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { toJest, toVitest } from '../../support/test-dialects.js';
+import { toJest } from '../../support/test-dialects.js';
 import { installApplication } from './application.js';
-import { root } from './run-command.js';
-import { testNestApplication, testOtherNodeVersions, testRedisClientTypes } from './shared-tests.js';
-import { copyTests, NEST_TESTS, runJest, runVitest } from './test-runners.js';
+import { testNestApplication, testOtherNodeVersions, testRedisClientTypes, testUnderVitest } from './shared-tests.js';
+import { copyTests, runJest } from './test-runners.js';
 
 describe('an ES module application with Nest 12', () => {
   const app = installApplication('nest12-esm');
@@ -26,15 +24,7 @@ describe('an ES module application with Nest 12', () => {
     });
   });
 
-  it('passes its own tests and those of test/integration/nest under Vitest, with @nestjs/observe', async () => {
-    for (const file of ['instruments.ts', 'instrumented-nest.ts'])
-      await cp(join(root, 'test/support', file), join(app.folder, 'test', file));
-    const files = await copyTests(app, NEST_TESTS, 'test/nest', toVitest);
-    expect(await runVitest(app)).toEqual({
-      passedFiles: ['test/billing.spec.ts', ...files.sort()],
-      skippedTests: [],
-    });
-  });
+  testUnderVitest(app);
 
   testOtherNodeVersions(app, ['--test', 'contract.test.mjs']);
 });

@@ -1,7 +1,12 @@
 import { expect, it } from '@jest/globals';
+import { cp } from 'node:fs/promises';
+import { join } from 'node:path';
+import { toVitest } from '../../support/test-dialects.js';
 import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 import type { Application } from './application.js';
 import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
+import { root } from './run-command.js';
+import { copyTests, NEST_TESTS, runVitest } from './test-runners.js';
 
 /**
  * The tests that every application with a Redis client has in common. Later tests run what earlier ones compiled.
@@ -32,6 +37,18 @@ export function testNestApplication(app: Application, resolutions: Readonly<Reco
 
   it.each(Object.entries(resolutions))('finds the types with moduleResolution %s', async (moduleResolution, module) => {
     await app.tsc('-p', 'tsconfig.types.json', '--module', module, '--moduleResolution', moduleResolution);
+  });
+}
+
+export function testUnderVitest(app: Application): void {
+  it('passes its own tests and those of test/integration/nest under Vitest, with @nestjs/observe', async () => {
+    for (const file of ['instruments.ts', 'instrumented-nest.ts'])
+      await cp(join(root, 'test/support', file), join(app.folder, 'test', file));
+    const files = await copyTests(app, NEST_TESTS, 'test/nest', toVitest);
+    expect(await runVitest(app)).toEqual({
+      passedFiles: ['test/billing.spec.ts', ...files.sort()],
+      skippedTests: [],
+    });
   });
 }
 

@@ -9,9 +9,10 @@ const { postgres } = require('nestjs-fenced-lock/postgres');
 
 const [kind, url] = process.argv.slice(2);
 const valkey = kind === 'iovalkey' ? new (require('iovalkey').Redis)(url) : undefined;
+const nodeRedis = kind === 'redis' ? require('redis').createClient({ url }) : undefined;
 
 function storeOptions() {
-  if (valkey) return { nodes: [valkey] };
+  if (valkey || nodeRedis) return { nodes: [valkey ?? nodeRedis] };
   return {
     store: kind === 'etcd' ? etcd({ endpoints: [url], timeout: '10s' }) : postgres({ connection: url, mode: kind }),
   };
@@ -28,6 +29,7 @@ async function main() {
   meter.createCounter = (name) => ({ add: (value) => value > 0 && counted.add(name) });
   metrics.setGlobalMeterProvider({ getMeter: () => meter });
 
+  await nodeRedis?.connect();
   const pods = [await pod(), await pod()];
   const [first, second] = pods.map((app) => app.get(LockManager));
   const lock = await first.acquire('a', { wait: '20s' });
@@ -39,6 +41,7 @@ async function main() {
   assert.ok(counted.has('lock.attempts'));
   await Promise.all(pods.map((app) => app.close()));
   valkey?.disconnect();
+  nodeRedis?.destroy();
 }
 
 void main();
