@@ -12,6 +12,8 @@ export interface NodeFailure {
   readonly untilMs?: number;
   /** The failure lasts until someone fixes its cause, such as a wrong password or a full memory. */
   readonly permanent?: true;
+  /** @internal The node responds, but this process has not sent the request, because its connection is too busy. */
+  readonly isOverloaded?: boolean;
 }
 
 /** The base class of all errors of this module. Their `code` is stable. */
@@ -157,6 +159,11 @@ export function toUnavailableError(key: string, error: unknown): LockUnavailable
 /** Whether the failure lasts until someone fixes its cause, so that another attempt makes no sense. */
 export function isPermanent({ causes }: LockUnavailableError): boolean {
   return causes.length > 0 && causes.every(({ permanent }) => permanent);
+}
+
+/** Whether the store responds, and only this process has too many requests for it. */
+export function isOverload(error: unknown): boolean {
+  return error instanceof LockUnavailableError && error.causes.some(({ isOverloaded }) => isOverloaded);
 }
 
 /** Whether the store has failed in a way that can end by itself. */

@@ -116,7 +116,7 @@ describe('Turns at many keys on PostgreSQL', () => {
     return names.filter((name) => /acquire|release|pass_on/.test(name));
   }
 
-  it('pass all keys on with two queries', async () => {
+  it('pass all keys on with one query', async () => {
     const store = await open();
     const passOn = async (key: string): Promise<void> => {
       let next: Promise<AcquireResult> | undefined;
@@ -124,7 +124,7 @@ describe('Turns at many keys on PostgreSQL', () => {
       expect(await store.release(key, 'first', 0, { acquireNext })).toBe(true);
       expect(await next).toMatchObject({ acquired: true });
     };
-    expect(await statementsOf(() => Promise.all(keys.map(passOn)))).toEqual(['lock_release_many', 'lock_acquire_many']);
+    expect(await statementsOf(() => Promise.all(keys.map(passOn)))).toEqual(['lock_pass_on_many']);
     await Promise.all(keys.map((key) => store.release(key, 'second')));
   });
 

@@ -10,23 +10,20 @@ import { ReleaseNotifications } from './release-notifications.js';
 import { IdleLimit } from './session/idle-limit.js';
 import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './session/pg-client.js';
 import { ReconnectingSession, type SessionListener } from './session/reconnecting-session.js';
-import type { Session, Statement } from './session/session.js';
+import type { Session } from './session/session.js';
+import { hadNoEffect } from './session/statement-batch.js';
+import type { CallStatement } from './session/statement.js';
+import { UNMARK_POSTGRES_ONLY } from './sql/failover-statements.js';
+import { PASS_ON, RELEASE, RELEASE_COUNTING, RELEASE_KEEPING, UNDO_ACQUIRE } from './sql/lock-statements.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
-import {
-  PASS_ON,
-  RELEASE,
-  RELEASE_COUNTING,
-  RELEASE_KEEPING,
-  UNDO_ACQUIRE,
-  UNMARK_POSTGRES_ONLY,
-} from './sql/statements.js';
+import { UnusedHeadStarts } from './unused-head-starts.js';
 
 /** How often a busy session counts waiters. Without any count, two near processes could keep a third one out. */
 const BUSY_COUNT_INTERVAL_MS = 1000;
 
 /** How to acquire a key. Calls with the same object share a refusal. */
 export interface Attempt {
-  readonly statement: Statement;
+  readonly statement: CallStatement;
   /** The values that follow the id, the readable key and the owner. */
   readonly values?: readonly unknown[];
   /** Whether the statement marks a granted lock as held by Postgres only. Default false. */
@@ -72,6 +69,7 @@ export class AdvisoryLocks implements SessionListener {
   #passing: { readonly lock: AdvisoryId; answer?: Promise<readonly Row[]> } | undefined;
   /** Releases without an answer. If one fails, its undo would free the lock of an attempt that was sent before that. */
   readonly #releasing = new Map<AdvisoryId, Promise<unknown>>();
+  readonly #headStarts: UnusedHeadStarts;
   #mayCountWaiters = true;
   #countedAt = Number.NEGATIVE_INFINITY;
   #stateListener: (() => void) | undefined;
@@ -89,6 +87,7 @@ export class AdvisoryLocks implements SessionListener {
       this.release(held, 0).catch(() => undefined); // if it fails, the session is lost, and the lock with it
     });
     this.connection = new ReconnectingSession(create, settings, context, runtime, this);
+    this.#headStarts = new UnusedHeadStarts(runtime.clock);
   }
 
   /** Makes one attempt to acquire a key, unless this process holds it or shares the refusal of another call. */
@@ -154,7 +153,7 @@ export class AdvisoryLocks implements SessionListener {
         ? this.attempts.block(id.lock, this.#sendReleaseKeeping(held, keepForMs))
         : this.#sendRelease(held, turn?.needsCount === true && this.#isCountAffordable(session));
     // The mark is removed after the release is committed: a change to REDIS that finds no mark must find the kept key.
-    if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session);
+    if (keepForMs > 0 && held.postgresOnly) void this.#unmarkPostgresOnly(session, held);
     this.idleLimit?.lockEnded(held);
     const answered = released.catch((error: Error) => {
       this.#releasing.delete(id.lock);
@@ -166,7 +165,9 @@ export class AdvisoryLocks implements SessionListener {
     const [row] = await answered;
     this.#releasing.delete(id.lock);
     this.#checkReleased(session, key, row);
-    if (row?.['notified'] != null) turn?.othersWait?.(row['waiting'] ? Number(row['waiting']) : undefined);
+    if (row?.['notified'] != null && turn?.othersWait && this.#headStarts.offer(id.lock, turn.followsOther === true)) {
+      turn.othersWait(row['waiting'] ? Number(row['waiting']) : undefined);
+    }
     this.releases.wake(id.lock);
   }
 
@@ -184,7 +185,7 @@ export class AdvisoryLocks implements SessionListener {
     );
   }
 
-  /** A release that counts can't share its query with those of other keys. */
+  /** Releases that count need a query apart from the other releases. */
   #isCountAffordable(session: Session): boolean {
     return !session.isBusy || this.connection.runtime.clock.monotonic() - this.#countedAt >= BUSY_COUNT_INTERVAL_MS;
   }
@@ -208,12 +209,6 @@ export class AdvisoryLocks implements SessionListener {
   /** Releases a lock with the statement of the attempt that `acquireNext` makes, or alone if it makes none. */
   async passOn(held: HeldAdvisoryLock, acquireNext: () => void): Promise<void> {
     const session = this.connection.sessionFor(held.key);
-    if (session.isBusy) {
-      // The release and the attempt each share a query with those of other keys, which `PASS_ON` can't.
-      const released = this.release(held, 0);
-      acquireNext();
-      return released;
-    }
     this.held.remove(held);
     this.#passing = { lock: held.id.lock };
     const passing = this.#passing;
@@ -243,7 +238,7 @@ export class AdvisoryLocks implements SessionListener {
   #undo(session: Session, lock: AdvisoryId, postgresOnly: boolean, error: Error): void {
     // A mark that stays would keep Redis from taking over again, so the session is closed. No statement waits for a
     // table or a row after it has set or removed a mark.
-    if (postgresOnly && !isLockTimeout(error)) session.abort(error);
+    if (postgresOnly && !hadNoEffect(error)) session.abort(error);
     else session.query(UNDO_ACQUIRE, [lock]).catch((reason: Error) => session.abort(reason));
   }
 
@@ -294,12 +289,12 @@ export class AdvisoryLocks implements SessionListener {
     const renewed = this.renew(held, ttlMs, async (session) => {
       const wasMarked = held.postgresOnly;
       isMarked = await mark(session, wasMarked).catch((error: Error) => {
-        if (!isLockTimeout(error)) session.abort(error); // whether the lock is marked now is unknown
+        if (!hadNoEffect(error)) session.abort(error); // whether the lock is marked now is unknown
         throw error;
       });
       if (!isMarked || wasMarked) return;
       if (this.held.find(held.id.lock) === held) held.postgresOnly = true;
-      else void this.#unmarkPostgresOnly(session); // released in the meantime
+      else void this.#unmarkPostgresOnly(session, held); // released in the meantime
     });
     held.pendingMarkChange = settled(renewed).then(() => (held.pendingMarkChange = undefined));
     return (await renewed) ? isMarked || undefined : false;
@@ -312,14 +307,14 @@ export class AdvisoryLocks implements SessionListener {
     if (this.held.findOwned(held.id.lock, held.owner) !== held) return false;
     if (!held.postgresOnly) return this.renew(held, ttlMs, (session) => session.ping());
     held.postgresOnly = false;
-    return this.renew(held, ttlMs, (session) => this.#unmarkPostgresOnly(session));
+    return this.renew(held, ttlMs, (session) => this.#unmarkPostgresOnly(session, held));
   }
 
-  async #unmarkPostgresOnly(session: Session): Promise<void> {
-    await session.query(UNMARK_POSTGRES_ONLY).catch((error: Error) => session.abort(error));
+  async #unmarkPostgresOnly(session: Session, { id }: HeldAdvisoryLock): Promise<void> {
+    await session.query(UNMARK_POSTGRES_ONLY, [id.lock]).catch((error: Error) => session.abort(error));
   }
 
-  query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+  query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
     return this.#onSession(key, (session) => session.query(statement, values));
   }
 

@@ -4,8 +4,9 @@ import type { LogArchive, SharedLogs } from '../support/shared-logs.js';
 import { LogTable } from './log-table.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
-import type { Statement } from './session/session.js';
-import { IS_DONE, MARK_DONE, RAISE_FENCE } from './sql/statements.js';
+import type { CallStatement } from './session/statement.js';
+import { RAISE_FENCE } from './sql/lock-statements.js';
+import { IS_DONE, MARK_DONE } from './sql/mark-statements.js';
 
 /** The methods of a PostgreSQL store that don't depend on whether a session or a transaction holds its locks. */
 export abstract class BasePostgresStore {
@@ -30,7 +31,7 @@ export abstract class BasePostgresStore {
    * Sends a statement. Rejects with a `LockUnavailableError` for `key`.
    * @internal
    */
-  protected abstract query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]>;
+  protected abstract query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]>;
 
   /** The address of the database, for the log. */
   get description(): string {

@@ -3,10 +3,11 @@ import type { FailoverState } from '../lock-store.js';
 import { addGracePeriods, gracePeriodOf } from './instance-registrations.js';
 import type { Row } from './session/pg-client.js';
 import { limitLockWaits } from './session/session-setup.js';
-import type { Session, Statement } from './session/session.js';
+import type { Session } from './session/session.js';
+import type { SessionStatement } from './session/statement.js';
 import { COLUMNS, createRowSql, HEADROOM_US, highestKnownToken, isBehind, MAX_LEAD_US } from './sql/failover-row.js';
 import type { AdvisoryId, SqlNames } from './sql/schema.js';
-import { CLOCK_US } from './sql/statements.js';
+import { CLOCK_US } from './sql/expressions.js';
 
 const MAX_SILENT = 100;
 
@@ -21,7 +22,8 @@ select count(*) as instances,
  * $1: instance, $2: whether it can reach Redis, $3: how long the report counts, in ms, $4: lease in ms, $5: ttl in ms,
  * $6: highest known token, $7: expired instances and when they last reported, as a JSON object.
  */
-const SEND_REPORT: Statement = {
+const SEND_REPORT: SessionStatement = {
+  scope: 'session',
   name: 'lock_send_report',
   text: (names) => `
 with report as (
@@ -158,7 +160,8 @@ const confirmationId = (instance: string, epoch: number): string =>
   `hashtextextended(${instance} || ' has confirmed epoch ${epoch}', 0)`;
 
 /** It only tries, because another session holds the lock exclusively while it creates the first row. */
-const JOIN_STATE_READERS: Statement = {
+const JOIN_STATE_READERS: SessionStatement = {
+  scope: 'session',
   text: (names) => `select pg_try_advisory_lock_shared(${names.stateReaders}) as locked`,
 };
 const stateReaders = new WeakSet<Session>();
@@ -170,7 +173,7 @@ export async function sendReport(session: Session, given: InstanceReport): Promi
   const report = { ...given, leaseMs, ttlMs: Math.max(given.ttlMs, last?.ttlMs ?? 0) };
   let record = await writeReport(session, report);
   if (!record) {
-    await session.query({ text: (names) => createRowSql(names, report) });
+    await session.query({ scope: 'session', text: (names) => createRowSql(names, report) });
     record = await writeReport(session, report);
   }
   if (!record) throw new Error('the row with the failover state could neither be read nor created');
@@ -220,41 +223,34 @@ export async function confirmDrained(
   return record;
 }
 
-/**
- * Raises the token of a key that Redis has granted. It returns a row only if the state is REDIS, which can't change
- * before the statement ends. $1: id of the lock, $2: readable key, $3: token, $4: expected epoch.
- */
-export const RECORD_FUTURE_TOKEN: Statement = {
-  name: 'lock_record_future_token',
-  lowPriority: true,
-  text: (names) => `
-with failover as materialized (select state, epoch from ${names.failover} where id = 1 for share)
-insert into ${names.fences} as fence (id, key, token)
-select $1::bigint, $2::text, $3::bigint from failover where state = 'REDIS' and epoch = $4::bigint
-on conflict (id) do update set token = greatest(fence.token, excluded.token)
-returning token`,
-};
-
 /** Reads at most $1 keys. If the ceiling itself lies in the future, only tokens far above it count. */
-export const LIST_FUTURE_TOKENS: Statement = {
+export const LIST_FUTURE_TOKENS: SessionStatement = {
+  scope: 'session',
   text: (names) => `
 select key, token from ${names.fences}
 where token > (select greatest(token_ceiling + ${HEADROOM_US}, ${CLOCK_US} + ${MAX_LEAD_US}) from ${names.failover})
 order by token desc limit $1::int`,
 };
 
-export const LIST_KEPT_KEYS: Statement = {
+export const LIST_KEPT_KEYS: SessionStatement = {
+  scope: 'session',
   text: (names) => `
 select id, key from ${names.fences} where kept_until > clock_timestamp() and not starts_with(owner, $1::text)`,
 };
 
 /** Removes the row of an instance that has stopped. */
-export const SIGN_OFF: Statement = { text: (names) => `delete from ${names.instances} where instance = $1::text` };
+export const SIGN_OFF: SessionStatement = {
+  scope: 'session',
+  text: (names) => `delete from ${names.instances} where instance = $1::text`,
+};
 
-export const LISTEN_FOR_STATE_CHANGES: Statement = { text: (names) => `listen ${names.stateChanges}` };
+export const LISTEN_FOR_STATE_CHANGES: SessionStatement = {
+  scope: 'session',
+  text: (names) => `listen ${names.stateChanges}`,
+};
 
 async function runOnState(session: Session, text: (names: SqlNames) => string): Promise<FailoverRecord> {
-  const [row] = await session.query({ text });
+  const [row] = await session.query({ scope: 'session', text });
   if (!row) throw new Error('the row with the failover state is missing');
   return toFailoverRecord(row);
 }

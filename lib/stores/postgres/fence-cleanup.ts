@@ -1,16 +1,18 @@
 import type { Runtime } from '../../common/runtime.js';
 import type { Row } from './session/pg-client.js';
-import type { Session, Statement } from './session/session.js';
+import type { Session } from './session/session.js';
+import type { SessionStatement } from './session/statement.js';
 import { MIN_ADVISORY_ID } from './sql/schema.js';
-import { CLOCK_US } from './sql/statements.js';
+import { CLOCK_US } from './sql/expressions.js';
 
 const INTERVAL_MS = 3_600_000;
 /** Tokens follow the clock, so a key whose row was deleted gets a higher one unless the clock is set back by more. */
 const RETENTION_US = 86_400_000_000;
 const BATCH = 500;
 
-const BECOME_CLEANER: Statement = {
-  lowPriority: true,
+const BECOME_CLEANER: SessionStatement = {
+  scope: 'session',
+  priority: 'low',
   text: (names) => `select pg_try_advisory_lock(${names.cleanup}) as locked`,
 };
 
@@ -18,9 +20,10 @@ const BECOME_CLEANER: Statement = {
  * Deletes old rows of one batch after the id $1. `delete` checks its conditions again once it has locked a row. It waits
  * for none, because a statement that grants several keys may wait for this one.
  */
-const DELETE_OLD_ROWS: Statement = {
+const DELETE_OLD_ROWS: SessionStatement = {
+  scope: 'session',
   name: 'lock_delete_old_rows',
-  lowPriority: true,
+  priority: 'low',
   text: (names) => `
 with batch as materialized (select id from ${names.fences} where id > $1::bigint order by id limit ${BATCH}),
 unused as materialized (
@@ -40,24 +43,30 @@ deleted as (
 select max(id) as last from batch`,
 };
 
-/** Deletes the forgotten work of one batch, after the id $1 and the work $2 in hexadecimal. */
-const DELETE_FORGOTTEN_WORK: Statement = {
+/** Deletes the forgotten work of one batch, after the id $1 and the work $2 in hexadecimal. It waits for no row either. */
+const DELETE_FORGOTTEN_WORK: SessionStatement = {
+  scope: 'session',
   name: 'lock_delete_forgotten_work',
-  lowPriority: true,
+  priority: 'low',
   text: (names) => `
 with batch as materialized (
   select id, work from ${names.done} where (id, work) > ($1::bigint, decode($2::text, 'hex'))
   order by id, work limit ${BATCH}
 ),
-deleted as (
-  delete from ${names.done} where (id, work) in (select id, work from batch) and forgotten_at <= clock_timestamp()
-)
+forgotten as materialized (
+  select id, work from ${names.done} where (id, work) in (select id, work from batch) and forgotten_at <= clock_timestamp()
+  for update skip locked
+),
+deleted as (delete from ${names.done} where (id, work) in (select id, work from forgotten))
 select id, encode(work, 'hex') as work from batch order by batch.id desc, batch.work desc limit 1`,
 };
 
-const DELETE_EXPIRED_LOGS: Statement = {
-  lowPriority: true,
-  text: (names) => `delete from ${names.logs} where expires_at <= clock_timestamp()`,
+const DELETE_EXPIRED_LOGS: SessionStatement = {
+  scope: 'session',
+  priority: 'low',
+  text: (names) => `
+delete from ${names.logs}
+where name in (select name from ${names.logs} where expires_at <= clock_timestamp() for update skip locked)`,
 };
 
 /**

@@ -3,8 +3,10 @@ import { pause } from '../../common/promises.js';
 import type { HeldKey } from '../support/held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
-import type { Session, Statement } from './session/session.js';
-import { advisoryLocks } from './sql/statements.js';
+import type { Session } from './session/session.js';
+import { batched, ifSameValues, type SessionStatement } from './session/statement.js';
+import { advisoryLocks, lockFences, notifyWaiters } from './sql/expressions.js';
+import type { SqlNames } from './sql/schema.js';
 
 /*
  * Only the session that holds an advisory lock can release it. So a release by force first writes into the row of the
@@ -12,69 +14,85 @@ import { advisoryLocks } from './sql/statements.js';
  * send such a notification, but only one that may update the table can change the row.
  */
 
-/**
- * Ends the lock of a key, or its time after a release, by setting `kept_until`, which is null while a lock is held.
- * Returns a row if the key was locked.
- * $1: id of the lock, $2: id of its waiters, $3: expected owner, or null for any.
- */
-const END_LOCK: Statement = {
-  text: (names) => `
-with ended as (
-  update ${names.fences} set kept_until = clock_timestamp()
-  where id = $1::bigint and ($3::text is null or owner = $3::text)
-    and (kept_until > clock_timestamp()
-      or exists (select from (${advisoryLocks('ExclusiveLock')}) as held where held.id = $1::bigint))
-  returning id
-)
-select id,
-  case when not pg_try_advisory_xact_lock($2::bigint) then pg_notify('${names.releases}', id::text) end as notified
-from ended`,
-};
+/** Sets `kept_until`, which is null while a lock is held, in the rows that meet the condition. */
+const endLocks = (names: SqlNames, condition: string): string => `
+found as materialized (${lockFences(names, condition, 'no key update')}),
+ended as (
+  update ${names.fences} as fence set kept_until = clock_timestamp() from found where fence.id = found.id
+  returning found.*
+)`;
+
+const holders = (mode: 'ExclusiveLock' | 'ShareLock'): string => `
+holder as materialized (select * from (${advisoryLocks(mode)}) as held where id in (select id from requested))`;
+
+/** Ends the lock of a key, or its time after a release. Returns a row if the key was locked. */
+const END_LOCK = batched({
+  name: 'lock_end_lock',
+  parameters: { id: 'bigint', waiters: 'bigint', expected_owner: 'text' },
+  key: 'id',
+  text: (requested, names) => {
+    const isLocked = 'kept_until > clock_timestamp() or fence.id in (select id from holder)';
+    return `
+with ${requested}, ${holders('ExclusiveLock')},
+${endLocks(names, `(expected_owner is null or owner = expected_owner) and (${isLocked})`)}
+select place, ${notifyWaiters(names, 'true')} from ended`;
+  },
+});
 
 /**
  * Notifies the session that still holds a lock that has ended, and returns a row for it. There may be no row in the
  * table if the session took the lock without this module. If the lock is a transaction, the server ends its session.
- * $1: id of the lock, $2: process id of the session that was notified first, or null.
+ * `first_pid`: the process id of the session that was notified first, or null.
  */
-const NOTIFY_HOLDER: Statement = {
-  text: (names) => `
-select holder.pid, activity.usename as role, fence.owner,
+const NOTIFY_HOLDER = batched({
+  name: 'lock_notify_holder',
+  parameters: { id: 'bigint', first_pid: 'int' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${holders('ExclusiveLock')}
+select place, holder.pid, activity.usename as role, fence.owner,
   case when activity.state like 'idle in transaction%' then pg_terminate_backend(holder.pid)
     else pg_notify('${names.forced}', holder.id::text) is null end as notified
-from (${advisoryLocks('ExclusiveLock')}) as holder
+from requested join holder using (id)
   left join ${names.fences} as fence using (id) left join pg_stat_activity as activity using (pid)
-where holder.id = $1::bigint and ($2::int is null or holder.pid = $2::int)
-  and (fence.id is null or fence.kept_until is not null)`,
-};
+where (first_pid is null or holder.pid = first_pid) and (fence.id is null or fence.kept_until is not null)`,
+});
 
 /**
- * Ends the locks of the readers that hold the key $1 now: their sessions release those that are older than `kept_until`.
+ * Ends the locks of the readers that hold a key now: their sessions release those that are older than `kept_until`.
  * Returns a row if there are any. They may still hold the key for a moment.
  */
-const END_READERS: Statement = {
-  text: (names) => `
-with ended as (
-  update ${names.fences} set kept_until = clock_timestamp()
-  where id = $1::bigint and exists (select from (${advisoryLocks('ShareLock')}) as reader where reader.id = $1::bigint)
-  returning id
-)
-select id, pg_notify('${names.forced}', id::text) as notified from ended`,
-};
+const END_READERS = batched({
+  name: 'lock_end_readers',
+  parameters: { id: 'bigint' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${holders('ShareLock')}, ${endLocks(names, 'fence.id in (select id from holder)')}
+select place, pg_notify('${names.forced}', id::text) as notified from ended`,
+});
 
-/** Returns when the lock $1 was last released by force, in µs. */
-export const FIND_END: Statement = {
+/** Returns when a lock was last released by force, in µs. */
+export const FIND_END = batched({
   name: 'lock_find_end',
-  text: (names) => `
-select (extract(epoch from kept_until) * 1000000)::bigint as ended_at from ${names.fences} where id = $1::bigint`,
-};
+  parameters: { id: 'bigint' },
+  key: 'id',
+  merge: ifSameValues,
+  text: (requested, names) => `
+with ${requested}
+select place, (extract(epoch from kept_until) * 1000000)::bigint as ended_at from requested join ${names.fences} using (id)`,
+});
 
 /** Returns those of the locks $1 that have ended. */
-const FIND_ENDED: Statement = {
+const FIND_ENDED: SessionStatement = {
+  scope: 'session',
   name: 'lock_find_ended',
   text: (names) => `select id from ${names.fences} where id = any($1::bigint[]) and kept_until is not null`,
 };
 
-export const LISTEN_FOR_FORCE_RELEASES: Statement = { text: (names) => `listen ${names.forced}` };
+export const LISTEN_FOR_FORCE_RELEASES: SessionStatement = {
+  scope: 'session',
+  text: (names) => `listen ${names.forced}`,
+};
 
 /**
  * Releases a lock that another session may hold, by notifying the holder until it responds. Returns false if there was

@@ -4,9 +4,10 @@
  */
 import { withClockDrift } from '../../common/deadline.js';
 import type { RedisIdentity, SilentInstance } from '../fallback-store.js';
-import type { Session, Statement } from './session/session.js';
+import type { Session } from './session/session.js';
+import type { SessionStatement } from './session/statement.js';
 import type { SqlNames } from './sql/schema.js';
-import { CLOCK_US } from './sql/statements.js';
+import { CLOCK_US } from './sql/expressions.js';
 
 const serversId = (instance: string): string => `hashtextextended('the Redis servers of ' || ${instance}, 0)`;
 const gracePeriodId = (instance: string): string => `hashtextextended('the grace period of ' || ${instance}, 0)`;
@@ -25,13 +26,15 @@ on conflict (id) do update set key = excluded.key, token = excluded.token, owner
 where fence.key < excluded.key collate "C"`;
 
 /** $1: instance. */
-const REGISTER_GRACE_PERIOD: Statement = {
+const REGISTER_GRACE_PERIOD: SessionStatement = {
+  scope: 'session',
   name: 'lock_register_grace_period',
   text: (names) => register(names, gracePeriodId('$1::text')),
 };
 
 /** $1: instance. The value is a JSON array. */
-const REGISTER_SERVERS: Statement = {
+const REGISTER_SERVERS: SessionStatement = {
+  scope: 'session',
   name: 'lock_register_servers',
   text: (names) => `
 with registered as (${register(names, serversId('$1::text'))})
@@ -42,12 +45,14 @@ where other.instance <> $1::text and other.seen_at > clock_timestamp() - (
 ) * ${withClockDrift(1000) / 1000} * interval '1 ms'`,
 };
 
-const READ_GRACE_PERIODS: Statement = {
+const READ_GRACE_PERIODS: SessionStatement = {
+  scope: 'session',
   text: (names) => `
 select instance, ${gracePeriodOf(names, 'instance')} as ms from unnest($1::text[]) as silent (instance)`,
 };
 
-const FIND_UNGUARDED_INSTANCE: Statement = {
+const FIND_UNGUARDED_INSTANCE: SessionStatement = {
+  scope: 'session',
   text: (names) => `
 select from ${names.instances} where counts_until > clock_timestamp() and not exists (
   select from ${names.fences} where id in (${serversId('instance')}, ${gracePeriodId('instance')})

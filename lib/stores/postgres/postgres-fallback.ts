@@ -2,13 +2,20 @@ import type { FailoverRecord, FutureTokens, InstanceReport, RedisIdentity } from
 import type { AcquireResult, FailoverState } from '../lock-store.js';
 import type { AdvisoryLocks, Attempt } from './advisory-locks.js';
 import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
-import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS, RECORD_FUTURE_TOKEN } from './failover-table.js';
+import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS } from './failover-table.js';
 import { hasUnguardedInstances, InstanceRegistrations } from './instance-registrations.js';
 import { toExactKey, toResult } from './query-results.js';
 import type { Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
+import {
+  ACQUIRE_IN_STATE,
+  MARK_POSTGRES_ONLY,
+  MIGRATE,
+  MIGRATE_HELD,
+  RECORD_FUTURE_TOKEN,
+} from './sql/failover-statements.js';
+import { REMEMBER_DONE } from './sql/mark-statements.js';
 import { readableKey } from './sql/schema.js';
-import { ACQUIRE_IN_STATE, MARK_POSTGRES_ONLY, MIGRATE, MIGRATE_HELD, REMEMBER_DONE } from './sql/statements.js';
 
 const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
   POSTGRES: { statement: ACQUIRE_IN_STATE, values: ['POSTGRES'], postgresOnly: true },
@@ -20,8 +27,6 @@ interface Migration {
   /** The expected epoch of the state DRAINING. */
   readonly epoch: number;
   readonly fencingToken: number;
-  /** Whether this session already has the advisory lock. */
-  readonly isHeldHere: boolean;
   /** Whether the statement marks the lock as held by Postgres only. */
   readonly needsMark: boolean;
 }
@@ -64,14 +69,14 @@ export class PostgresFallback {
     ttlMs: number,
     fencingToken: number,
   ): Promise<boolean | undefined> {
-    const values = toMigrationValues({ epoch, fencingToken, isHeldHere: false, needsMark: true });
+    const values = toMigrationValues({ epoch, fencingToken, needsMark: true });
     const attempt: Attempt = { statement: MIGRATE, values, postgresOnly: true };
     const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
     if ('row' in outcome) return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
     const { heldHere } = outcome;
     if (heldHere.owner !== owner) return false;
     return this.locks.renewMarked(heldHere, ttlMs, async (session, isMarked) => {
-      const migration = toMigrationValues({ epoch, fencingToken, isHeldHere: true, needsMark: !isMarked });
+      const migration = toMigrationValues({ epoch, fencingToken, needsMark: !isMarked });
       const [row = {}] = await session.query(MIGRATE_HELD, [heldHere.id.lock, readableKey(key), owner, ...migration]);
       return row['token'] != null;
     });
@@ -84,7 +89,7 @@ export class PostgresFallback {
     ttlMs: number,
     fencingToken: number,
   ): Promise<boolean | undefined> {
-    const values = toMigrationValues({ epoch, fencingToken, isHeldHere: false, needsMark: false });
+    const values = toMigrationValues({ epoch, fencingToken, needsMark: false });
     const attempt: Attempt = { statement: MIGRATE, values };
     const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
     if ('heldHere' in outcome) return outcome.heldHere.owner === owner;
@@ -98,7 +103,7 @@ export class PostgresFallback {
     if (!held) return false;
     if (!postgresOnly) return this.locks.renewUnmarked(held, ttlMs);
     return this.locks.renewMarked(held, ttlMs, async (session, isMarked) => {
-      const [row] = await session.query(MARK_POSTGRES_ONLY, [isMarked]);
+      const [row] = await session.query(MARK_POSTGRES_ONLY, [held.id.lock, isMarked]);
       return row?.['marked'] === 't';
     });
   }
@@ -160,8 +165,8 @@ export class PostgresFallback {
 }
 
 /** Returns the parameters of `MIGRATE` that follow the owner. */
-function toMigrationValues({ epoch, fencingToken, isHeldHere, needsMark }: Migration): readonly unknown[] {
-  return [epoch, fencingToken, isHeldHere, !needsMark];
+function toMigrationValues({ epoch, fencingToken, needsMark }: Migration): readonly unknown[] {
+  return [epoch, fencingToken, needsMark];
 }
 
 /** Whether the failover state is not the expected one, or is just changing to REDIS. */

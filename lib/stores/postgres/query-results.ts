@@ -3,8 +3,8 @@ import type { HeldKey, HeldKeys } from '../support/held-keys.js';
 import type { AcquireResult, KeyPage, KeyQuery, KeyState, LockState } from '../lock-store.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
+import { INSPECT, INSPECT_LOCK, LIST } from './sql/inspect-statements.js';
 import { MIN_ADVISORY_ID, readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
-import { INSPECT, INSPECT_LOCK, LIST } from './sql/statements.js';
 
 /** Converts the outcome of an attempt. `heldHere` is the lock of this process that has refused it. */
 export function toResult(outcome: { readonly heldHere: HeldKey } | { readonly row: Row }): AcquireResult {

@@ -4,8 +4,9 @@ import { WAITING_WRITER_MS, type AcquireResult, type SharedLocks } from '../lock
 import type { AdvisoryLocks, AttemptOutcome, Readers } from './advisory-locks.js';
 import { FIND_END } from './force-release.js';
 import { toResult } from './query-results.js';
-import { isLockTimeout, NotSentError } from './session/pg-client.js';
+import { NotSentError } from './session/pg-client.js';
 import type { Session } from './session/session.js';
+import { hadNoEffect } from './session/statement-batch.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
 import {
   ACQUIRE_SHARED,
@@ -13,7 +14,7 @@ import {
   RELEASE_SHARED,
   STOP_ANNOUNCING,
   UNDO_ACQUIRE_SHARED,
-} from './sql/statements.js';
+} from './sql/reader-statements.js';
 
 interface Announcement {
   /** Whether the session keeps new readers away. Otherwise, no readers held the key when the attempt waited. */
@@ -28,10 +29,15 @@ interface HeldReader extends HeldKey {
   readonly grantedAt: number;
 }
 
-interface Turn {
-  readonly result: AcquireResult;
-  /** The number of the last call that came before the attempt began, and so may share its refusal. */
-  readonly lastCall: number;
+interface Reader {
+  readonly owner: string;
+  readonly ttlMs: number;
+}
+
+/** The readers of one key that share an attempt. */
+interface ReaderGroup {
+  readonly readers: Reader[];
+  readonly result: Promise<AcquireResult>;
 }
 
 /** A refusal, as a row of `ACQUIRE_SHARED`. */
@@ -49,8 +55,8 @@ export class ReaderLocks implements SharedLocks, Readers {
   readonly #byLock = new Map<AdvisoryId, Set<HeldReader>>();
   /** The keys for which exclusive attempts of this process have recently waited. */
   readonly #announcements = new Map<AdvisoryId, Announcement>();
-  readonly #lastTurns = new Map<string, Promise<Turn>>();
-  #calls = 0;
+  /** The readers of each key that wait for an earlier attempt. Further ones join them until their own attempt begins. */
+  readonly #openGroups = new Map<string, ReaderGroup>();
 
   constructor(
     private readonly locks: AdvisoryLocks,
@@ -67,24 +73,22 @@ export class ReaderLocks implements SharedLocks, Readers {
     return this.#byLock.has(lock) ? HELD_BY_READERS : undefined;
   }
 
-  /** Each call waits for the one before it. In the mutex, each grant would wake all others, which is quadratic. */
-  async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
-    const number = ++this.#calls;
-    const takeTurn = async (previous?: Turn): Promise<Turn> => {
-      if (previous && !previous.result.acquired && number <= previous.lastCall) return previous;
-      const lastCall = this.#calls;
-      return { lastCall, result: await this.#acquireNow(key, owner, ttlMs) };
-    };
-    const turn = this.#lastTurns.get(key)?.then(takeTurn) ?? takeTurn();
-    this.#lastTurns.set(key, turn);
-    try {
-      return (await turn).result;
-    } finally {
-      if (this.#lastTurns.get(key) === turn) this.#lastTurns.delete(key);
+  acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
+    const open = this.#openGroups.get(key);
+    if (open) {
+      open.readers.push({ owner, ttlMs });
+      return open.result;
     }
+    const readers = [{ owner, ttlMs }];
+    const close = (): void => void (this.#openGroups.get(key)?.readers === readers && this.#openGroups.delete(key));
+    // The attempt begins later, so that the group is open by then.
+    const result = Promise.resolve().then(() => this.#acquireTogether(key, readers, close));
+    this.#openGroups.set(key, { readers, result });
+    return result;
   }
 
-  async #acquireNow(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
+  /** @param close must be called before the server is asked, because its answer says nothing about later calls */
+  async #acquireTogether(key: string, readers: readonly Reader[], close: () => void): Promise<AcquireResult> {
     const { connection, held, attempts } = this.locks;
     const id = connection.idOf(key);
     const answerLocally = (): AttemptOutcome | undefined => {
@@ -93,24 +97,35 @@ export class ReaderLocks implements SharedLocks, Readers {
       if (heldHere && !held.removeIfExpired(heldHere)) return { heldHere };
       return this.#announcements.get(id.lock)?.isActive ? HELD_BY_READERS : undefined;
     };
-    const attempt = (): Promise<AttemptOutcome> => this.#attempt(key, id, owner, ttlMs);
-    return toResult(await attempts.run(id.lock, ACQUIRE_SHARED, answerLocally, attempt));
+    const attempt = (): Promise<AttemptOutcome> => {
+      close();
+      return this.#attempt(key, id, readers);
+    };
+    try {
+      return toResult(await attempts.run(id.lock, ACQUIRE_SHARED, answerLocally, attempt));
+    } finally {
+      close();
+    }
   }
 
-  async #attempt(key: string, id: LockId, owner: string, ttlMs: number): Promise<AttemptOutcome> {
-    const { connection } = this.locks;
+  async #attempt(key: string, id: LockId, readers: readonly Reader[]): Promise<AttemptOutcome> {
+    const { connection, idleLimit } = this.locks;
     const session = connection.sessionFor(key);
+    const neededMs = readers.reduce((longest, { ttlMs }) => Math.max(longest, ttlMs), 0);
     try {
-      const [row = {}] = await session.query(ACQUIRE_SHARED, [id.lock, readableKey(key)], { neededMs: ttlMs });
+      const [row = {}] = await session.query(ACQUIRE_SHARED, [id.lock, readableKey(key), readers.length], { neededMs });
       // The answer and the end of the connection can arrive in one packet.
       throwIfLost(session);
       if (!row['token']) return { row };
-      const held = this.#add(key, id, owner, ttlMs, Number(row['token']));
-      await this.locks.idleLimit?.cover(held, ttlMs);
+      const grantedAt = Number(row['token']);
+      const add = ({ owner, ttlMs }: Reader): unknown =>
+        idleLimit?.cover(this.#add(key, id, owner, ttlMs, grantedAt), ttlMs);
+      await Promise.all(readers.map(add));
       throwIfLost(session);
       return { row };
     } catch (error) {
-      if (!(error instanceof NotSentError) && !isLockTimeout(error)) this.#undo(session, id.lock, error as Error);
+      const mayHaveLocks = !(error instanceof NotSentError) && !hadNoEffect(error);
+      if (mayHaveLocks) readers.forEach(() => this.#undo(session, id.lock, error as Error));
       throw connection.toUnavailable(key, error);
     }
   }

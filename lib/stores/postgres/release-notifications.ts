@@ -1,6 +1,6 @@
 import type { Session } from './session/session.js';
 import type { AdvisoryId, LockId } from './sql/schema.js';
-import { LISTEN_FOR_RELEASES, START_WAITING, STOP_WAITING } from './sql/statements.js';
+import { LISTEN_FOR_RELEASES, START_WAITING, STOP_WAITING } from './sql/lock-statements.js';
 
 /** Gets whether the notification of a release is the reason. */
 type Wake = (isNotified: boolean) => void;

@@ -9,10 +9,11 @@ import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState } fr
 import type { ClientFactory, Row } from './session/pg-client.js';
 import { whenReadyForLocks } from './session/primary-checks.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
-import type { Statement } from './session/session.js';
+import { SharedQueries } from './session/shared-queries.js';
+import type { CallStatement } from './session/statement.js';
 import { TransactionPool, type LockTransaction } from './session/transaction-pool.js';
 import { readableKey, type LockId } from './sql/schema.js';
-import { KEEP, WRITE_TOKEN } from './sql/statements.js';
+import { KEEP, WRITE_TOKEN } from './sql/lock-statements.js';
 
 /**
  * Locks keys behind a transaction-pooling proxy. Each lock is an open transaction on a connection of its own. One more
@@ -24,6 +25,11 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   readonly #transactions = new Map<HeldKey, LockTransaction>();
   readonly #held: HeldKeys;
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
+  /** Prefers a backend that a lock occupies already, because the pool may have no other. */
+  readonly #withoutLock = new SharedQueries((statement, values) => {
+    const [transaction] = this.#transactions.values();
+    return transaction ? transaction.run(statement, values) : this.#connection.session.query(statement, values);
+  });
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {
     super();
@@ -142,15 +148,13 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     return this.#held.findOwned(this.#connection.idOf(key).lock, owner);
   }
 
-  /**
-   * Prefers a backend that a lock occupies already, if possible that of the key, because the pool may have no other.
-   * @internal
-   */
-  protected query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+  /** @internal */
+  protected query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
     const held = this.#held.find(this.#connection.idOf(key).lock);
-    const [transaction] = held ? [this.#transactions.get(held)] : this.#transactions.values();
-    if (!transaction) return this.#connection.query(key, statement, values);
-    return this.#connection.runFor(key, () => transaction.run(statement, values));
+    const transaction = held && this.#transactions.get(held);
+    return this.#connection.runFor(key, () =>
+      transaction ? transaction.run(statement, values) : this.#withoutLock.query(statement, values),
+    );
   }
 
   async inspect(key: string): Promise<LockState> {

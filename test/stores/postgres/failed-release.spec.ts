@@ -18,7 +18,8 @@ async function openWithFailingRelease(): Promise<TurnTakingStore> {
   const query = client.query.bind(client);
   jest.spyOn(client, 'query').mockImplementation(async (config) => {
     const result = await query(config);
-    if (config.name === 'lock_release') throw new Error('canceling statement due to user request');
+    if (config.name === 'lock_release' || config.name === 'lock_pass_on')
+      throw new Error('canceling statement due to user request');
     return result;
   });
   await store.acquire('k', 'first', TTL_MS);
@@ -26,17 +27,21 @@ async function openWithFailingRelease(): Promise<TurnTakingStore> {
 }
 
 describe('A release that fails after it has freed its key', () => {
-  it.each(['is passed the key', 'asks at the same time'])('leaves the lock of a call that %s', async (kind) => {
+  it('leaves the lock of a call that asks at the same time', async () => {
     const store = await openWithFailingRelease();
-    let next: Promise<AcquireResult> | undefined;
-    const acquireNext = () => void (next ??= store.acquire('k', 'second', TTL_MS));
-    // A busy session passes a key on with two statements.
-    const otherQuery = store.inspect!('other');
-    const released = store.release('k', 'first', 0, kind === 'is passed the key' ? { acquireNext } : undefined);
-    acquireNext();
+    const released = store.release('k', 'first');
+    const next = store.acquire('k', 'second', TTL_MS);
     await expect(released).rejects.toThrow('canceling statement');
-    await otherQuery;
     expect(await next).toMatchObject({ acquired: true });
     expect(await store.inspect!('k')).toMatchObject({ locked: true, owner: 'second' });
+  });
+
+  it('also fails the call that is passed the key, and frees the key', async () => {
+    const store = await openWithFailingRelease();
+    let next: Promise<AcquireResult | string> | undefined;
+    const acquireNext = () => void (next = store.acquire('k', 'second', TTL_MS).catch(String));
+    await expect(store.release('k', 'first', 0, { acquireNext })).rejects.toThrow('canceling statement');
+    expect(await next).toMatch('canceling statement');
+    expect(await store.inspect!('k')).toMatchObject({ locked: false });
   });
 });

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { LockUnavailableError } from '../../../lib/common/errors.js';
+import { isOverload, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
@@ -78,26 +78,30 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     proxy.delay(2);
     const order: string[] = [];
     const attempt = (key: string) => store.acquire(key, 'o', TTL_MS).then(() => order.push(key));
-    // Another statement keeps the first attempt apart from the others.
-    const attempts = [attempt('a'), store.isDone('a', 'work'), ...['b', 'c', 'd'].map(attempt)];
+    const first = attempt('a');
+    await new Promise(setImmediate);
+    const attempts = [first, ...['b', 'c', 'd'].map(attempt)];
     await Promise.all([...attempts, store.release('held', 'o').then(() => order.push('released'))]);
     expect(order).toEqual(['a', 'released', 'b', 'c', 'd']);
   });
 
-  it('rejects attempts that would wait longer than `timeout`, and keeps its locks', async () => {
+  it('rejects attempts that would wait longer than `timeout`, and keeps its locks and its writes to logs', async () => {
     const { proxy, store } = await openThroughProxy({ timeout: '2s' });
     await store.acquire('held', 'o', TTL_MS);
     const log = await lab.logFromNow();
     proxy.delay(250);
-    const waiting = Array.from({ length: 20 }, (_, index) => store.shared.acquire(`burst:${index}`, 'o', TTL_MS));
-    await waiting[4];
+    const inspect = (_: unknown, index: number) => store.inspect(`burst:${index}`);
+    const waiting = Array.from({ length: 20 * CALLS_PER_STATEMENT }, inspect);
+    await waiting[4 * CALLS_PER_STATEMENT];
     const refused = await store.acquire('late', 'o', TTL_MS).catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);
     expect((refused as Error).message).toMatch(
       /^Lock "late" is unavailable: postgres 127\.0\.0\.1:\d+: this process sends more requests than its connection can carry, so this one would wait for \d+ ms\. Try again later\./,
     );
+    expect(isOverload(refused)).toBe(true);
+    const recorded = store.appendToLog('history', 'done', TTL_MS);
     await proxy.pass();
-    expect((await Promise.all(waiting)).every(({ acquired }) => acquired)).toBe(true);
+    await Promise.all([...waiting, recorded]);
     expect(await store.acquire('late', 'o', TTL_MS)).toMatchObject({ acquired: true });
     expect(await store.renew('held', 'o', TTL_MS)).toBe(true);
     expect(log()).not.toContain('lock_undo'); // nothing was sent, so there is nothing to undo
@@ -116,7 +120,7 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     expect(log().match(/execute lock_acquire:/g)).toHaveLength(2);
   });
 
-  it('sends two statements for any number of readers of a key that another process holds', async () => {
+  it('sends one statement for any number of readers of a key that another process holds', async () => {
     const [holder, store] = [await lab.open(), await lab.open()];
     await holder.acquire('written', 'o', TTL_MS);
     const log = await lab.logFromNow();
@@ -124,7 +128,7 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     expect((await Promise.all(readers)).filter(({ acquired }) => acquired)).toEqual([]);
     await lab.rows(`select 'end of the readers'`);
     await eventually(() => expect(log()).toContain('end of the readers'));
-    expect(log().match(/execute lock_acquire_shared:/g)).toHaveLength(2);
+    expect(log().match(/execute lock_acquire_shared:/g)).toHaveLength(1);
   });
 
   it('does not refuse a call because of an attempt that began before the call', async () => {

@@ -1,12 +1,14 @@
 import { API_ROLES, tablesOf } from '../sql/schema.js';
-import type { Session, Statement } from './session.js';
+import type { Session } from './session.js';
+import { sharedRead, type SessionStatement } from './statement.js';
 
 /** An expression for the rights on a table that the role lacks. Null if it has them all, or if there is no such table. */
 const missingRights = (table: string): string => `(
   select string_agg(privilege, ', ') || ' on ${table}' from unnest(array['select', 'insert', 'update']) as privilege
   where not has_table_privilege(to_regclass('${table}'), privilege))`;
 
-const FIND_OBSTACLE: Statement = {
+const FIND_OBSTACLE = sharedRead({
+  name: 'lock_find_obstacle',
   // It takes no lock, but must fail like an attempt while the lock table is full.
   lockTable: 'takes',
   text: ({ fences }) => `
@@ -21,13 +23,14 @@ select case
     then 'row level security on ${fences} has no policy for its role'
   else 'its role needs the rights ' || ${missingRights(fences)}
 end as obstacle`,
-};
+});
 
 const SHARED_FUNCTIONS = ['pg_try_advisory_lock_shared', 'pg_try_advisory_xact_lock_shared', 'pg_advisory_lock_shared']
   .map((name) => `'${name}(bigint)'`)
   .join(', ');
 
-const FIND_RISKS: Statement = {
+const FIND_RISKS: SessionStatement = {
+  scope: 'session',
   text: (names) => `
 with exposed as (
   select class.oid::regclass::text as name, coalesce(rolname, 'public') as role

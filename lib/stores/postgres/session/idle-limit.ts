@@ -2,6 +2,16 @@ import type { Timers } from '../../../common/runtime.js';
 import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
 import { setIdleLimit } from './session-setup.js';
 import type { Session } from './session.js';
+import type { CallStatement } from './statement.js';
+
+/** The last of the waiting changes replaces the others. */
+const SET_IDLE_LIMIT: CallStatement = {
+  scope: 'call',
+  priority: 'urgent',
+  text: setIdleLimit('$1'),
+  keyOf: () => 'idle limit',
+  merge: (_, latest) => latest,
+};
 
 /**
  * For how long the server keeps one session while its process is frozen or disconnected. That must outlast the lease of
@@ -58,6 +68,6 @@ export class IdleLimit {
   #change(limitMs: number): void {
     const { session } = this;
     this.#limitMs = limitMs;
-    this.#lastChange = session.query(setIdleLimit(limitMs)).catch((error: Error) => session.abort(error));
+    this.#lastChange = session.query(SET_IDLE_LIMIT, [limitMs]).catch((error: Error) => session.abort(error));
   }
 }

@@ -2,7 +2,8 @@ import { pause } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import type { PostgresSettings } from '../postgres.options.js';
 import { isLockTimeout, type Row } from './pg-client.js';
-import { IS_READ_ONLY, type Session, type Statement } from './session.js';
+import { IS_READ_ONLY, type Session } from './session.js';
+import type { SessionStatement } from './statement.js';
 
 /*
  * Advisory locks are not replicated, and a primary that was replaced keeps answering its sessions. So the holders on the
@@ -20,23 +21,26 @@ const PROMOTION_MARGIN_MS = 1000;
  * row, and this kind doesn't block a grant. The table has a row for each held lock, so it is never empty when it matters.
  * The statement doesn't wait for a locked table, because the next primary expects a commit with each heartbeat.
  */
-const COMMIT_A_WRITE: Statement = {
-  urgent: true,
+const COMMIT_A_WRITE: SessionStatement = {
+  scope: 'session',
+  priority: 'urgent',
   text: (names) => `
 select set_config('lock_timeout', '1', true);
 select from ${names.fences} order by id limit 1 for key share skip locked`,
 };
 
 /** A write that needs no table. It is only the second choice, because tools for change data capture receive it. */
-const COMMIT_A_MESSAGE: Statement = {
-  urgent: true,
+const COMMIT_A_MESSAGE: SessionStatement = {
+  scope: 'session',
+  priority: 'urgent',
   text: `select pg_logical_emit_message(true, 'nestjs-fenced-lock', 'heartbeat')`,
 };
 
-const FIND_READ_ONLY: Statement = { text: `select ${IS_READ_ONLY} as read_only` };
+const FIND_READ_ONLY: SessionStatement = { scope: 'session', text: `select ${IS_READ_ONLY} as read_only` };
 
 /** Finds commits of this application that have waited for the standby for $1 ms, also those of closed connections. */
-const FIND_BLOCKED_COMMITS: Statement = {
+const FIND_BLOCKED_COMMITS: SessionStatement = {
+  scope: 'session',
   text: `
 select from pg_stat_activity
 where wait_event = 'SyncRep' and usename = session_user and application_name = current_setting('application_name')
@@ -47,11 +51,12 @@ where wait_event = 'SyncRep' and usename = session_user and application_name = c
 export const LAST_REPLICATED_COMMIT = `coalesce(case when pg_last_wal_receive_lsn() is not null
   then extract(epoch from pg_last_xact_replay_timestamp())::text end, '')`;
 
-const FIND_PROMOTION: Statement = {
+const FIND_PROMOTION: SessionStatement = {
+  scope: 'session',
   text: `select ${LAST_REPLICATED_COMMIT} as last_commit, extract(epoch from clock_timestamp()) as now`,
 };
 
-type Commit = (statement: Statement) => Promise<unknown>;
+type Commit = (statement: SessionStatement) => Promise<unknown>;
 
 /**
  * Lets each ping of the session, and so each renewal, fail unless the server is still the primary. It must accept
@@ -154,7 +159,7 @@ async function outwaitOldPrimary(
 /** Returns no rows if the server refuses the statement. Some services withhold the state of their replication. */
 export function queryIfOffered(
   session: Session,
-  statement: Statement,
+  statement: SessionStatement,
   values?: readonly unknown[],
 ): Promise<readonly Row[]> {
   return session.query(statement, values).catch((error: unknown) => {

@@ -16,8 +16,9 @@ import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './pg-
 import { TransactionPoolError } from './pooler-check.js';
 import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
 import { newerTableRemedy, setUpSession } from './session-setup.js';
-import { Session, type SessionSettings, type Statement } from './session.js';
+import { OverloadError, Session, type SessionSettings } from './session.js';
 import { findStandbyRisk } from './standby-settings.js';
+import type { CallStatement } from './statement.js';
 import { TableRestorer } from './table-restorer.js';
 
 export interface SessionListener {
@@ -137,7 +138,7 @@ export class ReconnectingSession {
   }
 
   /** Sends a statement about this key. Rejects with a `LockUnavailableError` if it fails. */
-  query(key: string, statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+  query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
     return this.runFor(key, async () => this.session.query(statement, values));
   }
 
@@ -148,7 +149,7 @@ export class ReconnectingSession {
     if (tableRemedy !== undefined) {
       return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
     }
-    const causes = [{ node: this.name, reason }];
+    const causes = [{ node: this.name, reason, ...(error instanceof OverloadError && { isOverloaded: true }) }];
     if (isLockTimeout(error)) {
       const message =
         `Lock ${quote(key)} is unavailable: ${this.name}: ${reason}. Another session has locked a table of this ` +

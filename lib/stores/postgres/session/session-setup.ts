@@ -7,7 +7,8 @@ import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } 
 import type { Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
 import { whenReadyForLocks } from './primary-checks.js';
-import type { Session, Statement } from './session.js';
+import type { Session } from './session.js';
+import type { SessionStatement } from './statement.js';
 
 /** The first version with `idle_session_timeout`. */
 const MIN_VERSION = 140_000;
@@ -16,7 +17,8 @@ const CREATE_TABLES_LIMIT_MS = 10_000;
 /** Error codes that another attempt doesn't change, such as a wrong password, unlike "too many clients". */
 const PERMANENT_ERROR = /^(28|3D|3F|42)/;
 
-const SERVER_INFO: Statement = {
+const SERVER_INFO: SessionStatement = {
+  scope: 'session',
   text: (names) => {
     const { fences, failover, instances, done, logs } = names;
     const exist = (...tables: string[]): string =>
@@ -60,8 +62,8 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
     if (holdsLocks) {
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;
-      const limits = `${setIdleLimit(holdsLocks.idleLimitMs).text}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
-      await session.query({ text: `${isolation}; ${limits}` });
+      const limits = `${setIdleLimit(holdsLocks.idleLimitMs)}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
+      await session.query({ scope: 'session', text: `${isolation}; ${limits}` });
     }
     if (info['tables'] !== 't') {
       if (!createTables) throw missingTables(name, namespace, 'they are missing, and `createTables` is false');
@@ -81,8 +83,9 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
  * Sets how long the process may be frozen or disconnected before the server ends its session. A session is not idle
  * while the server sends it more notifications than a frozen process can buffer, and then `tcp_user_timeout` ends it.
  */
-export function setIdleLimit(ms: number): Statement & { readonly text: string } {
-  return { text: `set idle_session_timeout = ${ms}; set tcp_user_timeout = ${ms}`, urgent: true };
+export function setIdleLimit(ms: number | '$1'): string {
+  const settings = ['idle_session_timeout', 'tcp_user_timeout'];
+  return `select ${settings.map((name) => `set_config('${name}', ${ms}::text, false)`).join(', ')}`;
 }
 
 /**
@@ -108,7 +111,7 @@ export function checkServer(name: string, { version, release, standby }: Row): v
 
 /** This comes first, because later queries would fail there with errors that don't name the cause. */
 async function refuseCockroach(name: string, session: Session): Promise<void> {
-  const [row] = await session.query({ text: 'select version() as product' });
+  const [row] = await session.query({ scope: 'session', text: 'select version() as product' });
   if (!row?.['product']?.includes('CockroachDB')) return;
   const remedy =
     'it is CockroachDB, which grants the advisory lock of a session to every caller. Keep the locks in PostgreSQL or Redis.';
@@ -129,7 +132,7 @@ select pg_advisory_xact_lock(${CREATE_TABLES_LOCK});
 select set_config('search_path', relnamespace::regnamespace::text, true) from pg_class where oid = to_regclass('${names.fences}');
 ${schemaSql({ namespace })}
 ${protectHeldLocksSql(names)}`;
-    await session.query({ text }, [], { limitMs: CREATE_TABLES_LIMIT_MS });
+    await session.query({ scope: 'session', text }, [], { limitMs: CREATE_TABLES_LIMIT_MS });
   } catch (error) {
     if (!['42501', '3F000'].includes(codeOf(error))) throw error;
     throw missingTables(name, namespace, (error as Error).message);

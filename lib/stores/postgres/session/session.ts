@@ -1,25 +1,12 @@
-import { nextTick, systemRuntime, runInBackground, type Runtime } from '../../../common/runtime.js';
+import { systemRuntime, runInBackground, type Runtime } from '../../../common/runtime.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
+import { CallQueue, endOfTick } from './call-queue.js';
 import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
 import { QueuePace } from './queue-pace.js';
-import { StatementBatch } from './statement-batch.js';
-
-/** A SQL statement. One with a name is prepared once per connection. */
-export interface Statement {
-  readonly name?: string;
-  /** A function if the text contains names that depend on the namespace. */
-  readonly text: string | ((names: SqlNames) => string);
-  /** For statements that no held lock depends on. They are sent last, or rejected if that takes over `timeoutMs`. */
-  readonly lowPriority?: true;
-  /** For statements that renewals depend on. They are sent first, because each other one may wait for a locked table. */
-  readonly urgent?: true;
-  /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */
-  readonly lockTable?: 'takes' | 'frees';
-  /** The same for several calls: each parameter is an array, and the result has one row for each call, in order. */
-  readonly many?: Pick<Statement, 'name' | 'text'>;
-}
+import type { StatementBatch } from './statement-batch.js';
+import type { SessionStatement, Sql, Statement, Values } from './statement.js';
 
 export interface QueryOptions {
   /** How long the answer may take once the statement is sent. Default: `timeoutMs` of the session. */
@@ -43,24 +30,31 @@ export interface SessionSettings {
   readonly onError?: (error: Error) => void;
 }
 
-interface PendingQuery {
-  readonly batch?: StatementBatch;
-  readonly send: () => Promise<readonly Row[]>;
+/** What the server is to answer. */
+interface CurrentQuery {
   readonly limitMs: number;
-  /** The next two are only used for low priority. Times are on the monotonic clock. */
-  readonly queuedAt: number;
-  readonly neededUntil: number;
-  readonly resolve: (rows: readonly Row[]) => void;
-  readonly reject: (reason: Error) => void;
+  readonly answered: (rows: readonly Row[]) => void;
+  readonly failed: (error: Error) => void;
+  readonly sessionLost: (reason: Error) => void;
+}
+
+/** The statement was not sent, because other requests of this process occupy the connection. */
+export class OverloadError extends NotSentError {
+  constructor(event: 'would wait' | 'waited', ms: number) {
+    super(
+      `this process sends more requests than its connection can carry, so this one ${event} for ${Math.ceil(ms)} ms`,
+    );
+  }
 }
 
 /** The default also counts, because an open transaction keeps the mode that it began with. */
 export const IS_READ_ONLY =
   "(current_setting('transaction_read_only')::boolean or current_setting('default_transaction_read_only')::boolean)";
 
-const PING: Statement = {
+const PING: SessionStatement = {
+  scope: 'session',
   name: 'lock_ping',
-  urgent: true,
+  priority: 'urgent',
   text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
   ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
 };
@@ -68,28 +62,27 @@ const PING: Statement = {
 const CONNECT_LIMIT_MS = 5000;
 /** After the event loop was blocked, an answer may have arrived that was not read yet. */
 const RECHECK_DELAY_MS = 1;
-/** The error for a parameter with a character that the encoding of the database lacks. */
-const UNTRANSLATABLE_CHARACTER = '22P05';
 /** The error for a query that has waited behind a statement that failed within a transaction. */
 const IN_FAILED_TRANSACTION = '25P02';
 
 /**
- * One connection to the server. It sends one query at a time, in order, except that urgent queries go first, and those
- * of low priority last. If the server does not answer in time, the session is lost for good: a slow server can't be
- * told from a broken network, and the locks on the session can't be relied on.
- *
- * Successive calls of a statement with `many` are one query, which is sent at the end of the tick.
+ * One connection to the server. It sends one query at a time, by priority, and all waiting calls of a statement share a
+ * query. If the server does not answer in time, the session is lost for good: a slow server can't be told from a broken
+ * network, and the locks on the session can't be relied on.
  */
 export class Session {
-  readonly #urgentQueue: PendingQuery[] = [];
-  readonly #queue: PendingQuery[] = [];
-  readonly #lowPriorityQueue: PendingQuery[] = [];
+  readonly #urgentQueue = new CallQueue();
+  readonly #queue = new CallQueue();
+  readonly #lowPriorityQueue = new CallQueue();
+  readonly #queues = [this.#urgentQueue, this.#queue, this.#lowPriorityQueue];
   readonly #lowPriorityPace = new QueuePace();
   readonly #names: SqlNames;
   readonly #budget: LockBudget;
   /** Caches the text of each statement: `pg` compares it with the prepared one, which is faster for the same string. */
-  readonly #texts = new WeakMap<Statement, string>();
-  #current: PendingQuery | undefined;
+  readonly #texts = new WeakMap<Sql, string>();
+  #current: CurrentQuery | undefined;
+  /** Whether the next query waits for further calls of this tick. */
+  #isCollecting = false;
   #callsOfLastQuery = 0;
   #lastSentAt = 0;
   #lastPingAt = 0;
@@ -118,17 +111,23 @@ export class Session {
   }
 
   /**
-   * Whether a statement without `many` would probably delay other keys: a query is under way, or the last one served
+   * Whether a further kind of statement would probably delay other keys: a query is under way, or the last one served
    * several calls, whose next statements follow soon.
    */
   get isBusy(): boolean {
-    return this.#current !== undefined || this.#callsOfLastQuery > 1;
+    return this.#current !== undefined || this.#isCollecting || this.#callsOfLastQuery > 1;
   }
 
-  /** @throws Error of the server or of the network. */
-  async connect(): Promise<void> {
-    const connect = (): Promise<unknown> => runInBackground(() => this.client.connect());
-    await this.#enqueue(this.#queue, () => connect().then(() => []), CONNECT_LIMIT_MS);
+  /**
+   * Call it before the first query.
+   * @throws Error of the server or of the network.
+   */
+  connect(): Promise<void> {
+    if (this.lostReason) return Promise.reject(this.lostReason);
+    return new Promise((resolve, reject) => {
+      const query = { limitMs: CONNECT_LIMIT_MS, answered: () => resolve(), failed: reject, sessionLost: reject };
+      this.#send(query, () => runInBackground(() => this.client.connect()).then(() => []));
+    });
   }
 
   /** Ends the session when another backend process answers a ping: a proxy may have several. Undefined accepts any. */
@@ -147,34 +146,24 @@ export class Session {
 
   /** Returns the process id of the backend. Prepares no statement, because the backend may belong to a proxy. */
   async readBackendPid(): Promise<string | undefined> {
-    return (await this.#queryPing({ text: PING.text }))['pid'] ?? undefined;
+    return (await this.#queryPing({ scope: 'session', text: PING.text }))['pid'] ?? undefined;
   }
 
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
-  query(statement: Statement, values: readonly unknown[] = [], options: QueryOptions = {}): Promise<readonly Row[]> {
-    const { limitMs = this.settings.timeoutMs, neededMs = Number.POSITIVE_INFINITY } = options;
+  query(statement: Statement, values: Values = [], options: QueryOptions = {}): Promise<readonly Row[]> {
+    const { limitMs, neededMs = Number.POSITIVE_INFINITY } = options;
     if (this.lostReason) return Promise.reject(this.lostReason);
     if (statement.lockTable === 'frees') this.#budget.released();
     const queue = this.#queueOf(statement);
-    const now = statement.lowPriority ? this.runtime.clock.monotonic() : 0;
-    const neededUntil = statement.lowPriority ? now + neededMs : Number.POSITIVE_INFINITY;
+    const mayRefuse = statement.priority === 'low';
     // Any number of queries can be queued at the same moment, because the pace is only known after some answers.
-    const waitMs = statement.lowPriority ? queue.length * this.#lowPriorityPace.msPerQuery : 0;
-    if (waitMs > this.settings.timeoutMs) return Promise.reject(overloaded('would wait', waitMs));
-    if (!statement.many) {
-      const run = (): Promise<readonly Row[]> => this.#run(statement, values);
-      const send = statement.lockTable === 'takes' ? () => this.#budget.take(1, run) : run;
-      return this.#enqueue(queue, send, limitMs, now, neededUntil);
-    }
-    // A call never overtakes a query that has priority, such as the release of its key.
-    const last = (queue.at(-1) ?? this.#queue.at(-1) ?? this.#current)?.batch;
-    if (last?.accepts(statement)) return last.add(values, neededUntil);
-    const batch = new StatementBatch(statement);
-    const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, batch);
-    const timing = { limitMs, queuedAt: now, neededUntil: Number.POSITIVE_INFINITY };
-    queue.push({ batch, send, resolve: batch.resolve, reject: batch.reject, ...timing });
-    this.#sendNext();
-    return batch.add(values, neededUntil);
+    const waitMs = mayRefuse ? queue.length * this.#lowPriorityPace.msPerQuery : 0;
+    if (waitMs > this.settings.timeoutMs) return Promise.reject(new OverloadError('would wait', waitMs));
+    const queuedAt = queue === this.#lowPriorityQueue ? this.runtime.clock.monotonic() : 0;
+    const neededUntil = mayRefuse ? queuedAt + neededMs : Number.POSITIVE_INFINITY;
+    const rows = queue.add(statement, values, { queuedAt, neededUntil, limitMs });
+    this.#planNext();
+    return rows;
   }
 
   /** Resolves when the server has answered a query that was sent after this call. Calls of one tick share a query. */
@@ -195,53 +184,9 @@ export class Session {
     else destroyClient(this.client);
   }
 
-  #queueOf({ lowPriority, urgent }: Statement): PendingQuery[] {
-    if (urgent) return this.#urgentQueue;
-    return lowPriority ? this.#lowPriorityQueue : this.#queue;
-  }
-
-  #run(statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
-    const name = this.settings.prepare === false ? undefined : statement.name;
-    // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
-    const query = { text: this.#textOf(statement), values, types: TEXT_ONLY, name };
-    return this.client.query(query).then(rowsOf);
-  }
-
-  async #sendBatch(statement: Statement, batch: StatementBatch): Promise<readonly Row[]> {
-    await Promise.resolve();
-    await new Promise<void>((resolve) => nextTick(resolve));
-    if (this.lostReason) throw this.lostReason;
-    // The rest of the tick may have taken long, which says nothing about the server.
-    const now = (this.#lastSentAt = this.runtime.clock.monotonic());
-    for (const { reject } of batch.close(now)) reject(overloaded('waited', now - this.#current!.queuedAt));
-    const run = (count: number): Promise<readonly Row[]> => this.#runFirst(count, statement, batch);
-    const { length } = batch.calls;
-    if (length === 0) return [];
-    return statement.lockTable === 'takes' ? this.#budget.take(length, run) : run(length);
-  }
-
-  /** Sends the first calls of the current batch. The others become the next query of their queue. */
-  #runFirst(count: number, statement: Statement, batch: StatementBatch): Promise<readonly Row[]> {
-    if (this.lostReason) return Promise.reject(this.lostReason);
-    if (count < batch.calls.length) {
-      const rest = batch.splitAt(count);
-      const send = (): Promise<readonly Row[]> => this.#sendBatch(statement, rest);
-      const query = { ...this.#current!, batch: rest, send, resolve: rest.resolve, reject: rest.reject };
-      this.#queueOf(statement).unshift(query);
-    }
-    if (count === 1) return this.#run(statement, batch.calls[0]!.values);
-    return this.#run(statement.many!, batch.columns).catch((error: Error & { readonly code?: string }) => {
-      if (error.code !== UNTRANSLATABLE_CHARACTER) throw error;
-      // The statement has not begun, and one key must not fail the others.
-      return this.#runFirst(Math.ceil(count / 2), statement, batch);
-    });
-  }
-
-  #textOf(statement: Statement): string {
-    if (typeof statement.text === 'string') return statement.text;
-    let text = this.#texts.get(statement);
-    if (text === undefined) this.#texts.set(statement, (text = statement.text(this.#names)));
-    return text;
+  #queueOf({ priority }: Statement): CallQueue {
+    if (priority === undefined) return this.#queue;
+    return priority === 'urgent' ? this.#urgentQueue : this.#lowPriorityQueue;
   }
 
   #end(reason: Error): boolean {
@@ -252,65 +197,94 @@ export class Session {
     this.client.off('end', this.#onEnd);
     this.client.off('notification', this.#onNotification);
     this.onLost?.(reason);
-    const queued = [this.#urgentQueue, this.#queue, this.#lowPriorityQueue].flatMap((queue) => queue.splice(0));
-    const pending = this.#current ? [this.#current, ...queued] : queued;
+    this.#current?.sessionLost(reason);
     this.#current = undefined;
-    for (const { reject } of pending) reject(reason);
+    for (const queue of this.#queues) queue.rejectAll(reason);
     return true;
   }
 
-  #enqueue(
-    queue: PendingQuery[],
-    send: () => Promise<readonly Row[]>,
-    limitMs: number,
-    queuedAt = 0,
-    neededUntil = Number.POSITIVE_INFINITY,
-  ): Promise<readonly Row[]> {
-    if (this.lostReason) return Promise.reject(this.lostReason);
-    return new Promise((resolve, reject) => {
-      queue.push({ send, limitMs, queuedAt, neededUntil, resolve, reject });
+  #planNext(): void {
+    if (this.#current || this.#isCollecting) return;
+    if (!this.#queues.find(({ length }) => length > 0)?.isNextShared) return this.#sendNext();
+    this.#isCollecting = true;
+    void endOfTick().then(() => {
+      this.#isCollecting = false;
       this.#sendNext();
     });
   }
 
   #sendNext(): void {
-    if (this.#current || this.#urgentQueue.length + this.#queue.length + this.#lowPriorityQueue.length === 0) return;
-    const now = this.runtime.clock.monotonic();
-    const query = this.#urgentQueue.shift() ?? this.#queue.shift() ?? this.#nextOfLowPriority(now);
-    if (!query) return;
+    const batch = this.#urgentQueue.take() ?? this.#queue.take() ?? this.#takeOfLowPriority();
+    if (!batch) return;
+    const { statement, limitMs = this.settings.timeoutMs } = batch;
+    const queue = this.#queueOf(statement);
+    const query: CurrentQuery = {
+      limitMs,
+      answered: (rows) => {
+        this.#callsOfLastQuery = batch.size;
+        batch.answered(rows);
+        queue.queryEnded(batch);
+      },
+      failed: (error) => {
+        batch.failed(error);
+        queue.queryEnded(batch);
+      },
+      sessionLost: (reason) => batch.reject(reason),
+    };
+    const run = (count: number): Promise<readonly Row[]> => this.#run(batch, count);
+    this.#send(query, () => (statement.lockTable === 'takes' ? this.#budget.take(batch.size, run) : run(batch.size)));
+  }
+
+  #takeOfLowPriority(): StatementBatch | undefined {
+    const queue = this.#lowPriorityQueue;
+    for (let batch = queue.take(); batch; batch = queue.take()) {
+      const now = this.runtime.clock.monotonic();
+      for (const { queuedAt, reject } of batch.removeExpired(now)) reject(new OverloadError('waited', now - queuedAt));
+      const isLast = queue.length === 0;
+      if (batch.size > 0 || isLast) this.#lowPriorityPace.advanced(batch.queuedAt, now, isLast);
+      if (batch.size > 0) return batch;
+    }
+    return undefined;
+  }
+
+  #send(query: CurrentQuery, send: () => Promise<readonly Row[]>): void {
     this.#current = query;
-    this.#lastSentAt = now;
-    const checkAt = now + Math.min(query.limitMs, this.settings.heartbeatMs);
+    this.#lastSentAt = this.runtime.clock.monotonic();
+    const checkAt = this.#lastSentAt + Math.min(query.limitMs, this.settings.heartbeatMs);
     if (this.#checkAt > checkAt) this.#scheduleCheck(checkAt);
-    query.send().then(
-      (rows) => this.#answered(query, () => query.resolve(rows)),
+    send().then(
+      (rows) => this.#answered(query, () => query.answered(rows)),
       (error: Error) => {
         if (endsSession(error)) this.abort(error);
         this.settings.onError?.(error);
-        this.#answered(query, () => query.reject(error));
+        this.#answered(query, () => query.failed(error));
       },
     );
   }
 
-  #nextOfLowPriority(now: number): PendingQuery | undefined {
-    for (;;) {
-      const query = this.#lowPriorityQueue.shift();
-      if (!query) return undefined;
-      const isNeeded = now < query.neededUntil;
-      const isLast = this.#lowPriorityQueue.length === 0;
-      if (isNeeded || isLast) this.#lowPriorityPace.advanced(query.queuedAt, now, isLast);
-      if (isNeeded) return query;
-      query.reject(overloaded('waited', now - query.queuedAt));
-    }
+  /** Sends the first calls of the batch. */
+  #run(batch: StatementBatch, count: number): Promise<readonly Row[]> {
+    if (this.lostReason) return Promise.reject(this.lostReason);
+    batch.limitTo(count);
+    const { sql, values } = batch.nextQuery;
+    const name = this.settings.prepare === false ? undefined : sql.name;
+    // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
+    return this.client.query({ text: this.#textOf(sql), values, types: TEXT_ONLY, name }).then(rowsOf);
   }
 
-  #answered(query: PendingQuery, settle: () => void): void {
+  #textOf(sql: Sql): string {
+    if (typeof sql.text === 'string') return sql.text;
+    let text = this.#texts.get(sql);
+    if (text === undefined) this.#texts.set(sql, (text = sql.text(this.#names)));
+    return text;
+  }
+
+  #answered(query: CurrentQuery, settle: () => void): void {
     if (this.#current !== query) return;
     this.#current = undefined;
     this.#isOverdue = false;
-    this.#callsOfLastQuery = query.batch?.calls.length ?? 1;
     settle();
-    this.#sendNext();
+    this.#planNext();
   }
 
   async #sendPing(): Promise<void> {
@@ -375,12 +349,6 @@ export class Session {
   readonly #onEnd = (): void => this.abort(new Error('the server closed the connection'));
   readonly #onNotification = (message: { readonly channel: string; readonly payload?: string }): void =>
     this.onNotification?.(message.channel, message.payload ?? '');
-}
-
-function overloaded(event: 'would wait' | 'waited', ms: number): NotSentError {
-  return new NotSentError(
-    `this process sends more requests than its connection can carry, so this one ${event} for ${Math.ceil(ms)} ms`,
-  );
 }
 
 /** Whether the server ends the session with this error, for example at a shutdown or because the session was idle. */

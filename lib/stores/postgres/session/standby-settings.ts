@@ -1,8 +1,10 @@
 import { queryIfOffered } from './primary-checks.js';
-import type { Session, Statement } from './session.js';
+import type { Session } from './session.js';
+import type { SessionStatement } from './statement.js';
 
 /** Every role sees the names of the connected standbys. */
-const READ_SETTINGS: Statement = {
+const READ_SETTINGS: SessionStatement = {
+  scope: 'session',
   text: `
 select current_setting('synchronous_standby_names') as names, current_setting('synchronous_commit') as level,
   (select coalesce(json_agg(application_name), '[]') from pg_stat_replication) as connected`,

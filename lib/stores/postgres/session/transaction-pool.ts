@@ -2,7 +2,8 @@ import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
 import { limitLockWaits } from './session-setup.js';
-import type { Session, Statement } from './session.js';
+import type { Session } from './session.js';
+import type { SessionStatement, Statement } from './statement.js';
 
 /** The settings of a transaction that holds a lock. */
 interface Limits {
@@ -13,9 +14,10 @@ interface Limits {
 }
 
 /** Begins a transaction that holds a lock, in one query: before that, a proxy may send each to another backend. */
-function beginWithLock(lock: AdvisoryId, limits: Limits, readsPromotion: boolean): Statement {
+function beginWithLock(lock: AdvisoryId, limits: Limits, readsPromotion: boolean): SessionStatement {
   const lastCommit = readsPromotion ? `, ${LAST_REPLICATED_COMMIT} as last_commit` : '';
   return {
+    scope: 'session',
     text: `begin isolation level read committed; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${lastCommit}`,
   };
@@ -25,8 +27,9 @@ select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${la
  * Commits, and continues with a new transaction that holds the same lock. A lock of the session covers the moment in
  * between. It is one query that ends inside a transaction, so a proxy can't give the backend to another client.
  */
-function commitWithLock(lock: AdvisoryId, limits: Limits): Statement {
+function commitWithLock(lock: AdvisoryId, limits: Limits): SessionStatement {
   return {
+    scope: 'session',
     text: `select pg_try_advisory_lock(${lock}); commit and chain; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}); select pg_advisory_unlock(${lock}); savepoint held;
 select pg_backend_pid() as pid`,
@@ -37,7 +40,7 @@ function setLimits({ idleMs, timeoutMs }: Limits): string {
   return `set local idle_in_transaction_session_timeout = ${idleMs}; ${limitLockWaits(timeoutMs, 'transaction')}`;
 }
 
-const COMMIT: Statement = { text: 'commit' };
+const COMMIT: SessionStatement = { scope: 'session', text: 'commit' };
 
 /** Connections that hold one lock each, in an open transaction. Those without a lock are kept for the next one. */
 export class TransactionPool {
@@ -157,7 +160,9 @@ export class LockTransaction {
     const limits = { ...this.limits, idleMs };
     await this.#inOrder(async () => {
       if (idleMs <= this.limits.idleMs) return;
-      await this.session.query({ text: setLimits(limits) }).catch((error: Error) => this.session.abort(error));
+      await this.session
+        .query({ scope: 'session', text: setLimits(limits) })
+        .catch((error: Error) => this.session.abort(error));
       this.limits = limits;
     });
   }
@@ -172,7 +177,7 @@ export class LockTransaction {
       const rows = await session.query(statement, values).catch(async (error: Error) => {
         // The first statement has no savepoint, so its error ends the attempt.
         const text = `rollback to savepoint held; ${setLimits(this.limits)}`;
-        await session.query({ text }).catch(() => session.abort(error));
+        await session.query({ scope: 'session', text }).catch(() => session.abort(error));
         throw error;
       });
       await this.#commitWithLock();
@@ -200,7 +205,9 @@ export class LockTransaction {
       // The lock has ended, so the holder must know at once. That of the session must not stay on a pooled backend.
       this.onLost?.();
       this.onLost = undefined;
-      await session.query({ text: `rollback; select pg_advisory_unlock(${lock})` }).catch(() => undefined);
+      await session
+        .query({ scope: 'session', text: `rollback; select pg_advisory_unlock(${lock})` })
+        .catch(() => undefined);
       session.abort(error as Error);
       throw error;
     }

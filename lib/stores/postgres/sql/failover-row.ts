@@ -5,8 +5,8 @@
  */
 import { MAX_TOKEN_LEAD_MS, TOKENS_PER_MS } from '../../../common/token-time.js';
 import type { FailoverRecord, InstanceReport } from '../../fallback-store.js';
+import { CLOCK_US } from './expressions.js';
 import { CREATE_TABLES_LOCK, type SqlNames } from './schema.js';
-import { CLOCK_US } from './statements.js';
 
 /** How far the ceiling of Redis is set above all known tokens, in µs. It is raised when half of that is used up. */
 export const HEADROOM_US = 60_000_000;

@@ -42,13 +42,13 @@ describe('Session', () => {
   });
 
   async function answered(text: string): Promise<void> {
-    const answer = session.query({ text });
+    const answer = session.query({ scope: 'session', text });
     client.answer();
     await answer;
   }
 
   it('sends one query at a time, in order', async () => {
-    const answers = [session.query({ text: 'a' }), session.query({ text: 'b' })];
+    const answers = [session.query({ scope: 'session', text: 'a' }), session.query({ scope: 'session', text: 'b' })];
     expect(client.sent).toEqual(['a']);
     client.answer();
     await answers[0];
@@ -59,9 +59,9 @@ describe('Session', () => {
 
   it('sends a ping first, and statements of low priority when no other statement waits', async () => {
     const answers = [
-      session.query({ text: 'a', lowPriority: true }),
-      session.query({ text: 'b', lowPriority: true }),
-      session.query({ text: 'c' }),
+      session.query({ scope: 'session', text: 'a', priority: 'low' }),
+      session.query({ scope: 'session', text: 'b', priority: 'low' }),
+      session.query({ scope: 'session', text: 'c' }),
       session.ping(),
     ];
     for (const one of [answers[0], answers[3], answers[2], answers[1]]) {
@@ -72,7 +72,7 @@ describe('Session', () => {
   });
 
   it('accepts any number of low-priority statements at once, and later only those that would not wait longer than the timeout', async () => {
-    const low = { text: 'low', lowPriority: true } as const;
+    const low = { scope: 'session', text: 'low', priority: 'low' } as const;
     const burst = Array.from({ length: 1000 }, () => session.query(low));
     const answerNext = async (): Promise<void> => {
       await runtime.advance(20);
@@ -83,7 +83,7 @@ describe('Session', () => {
     await expect(session.query(low)).rejects.toThrow(NotSentError);
     while (burst.length > TIMEOUT_MS / 20) await answerNext();
     const accepted = session.query(low);
-    const important = session.query({ text: 'important' });
+    const important = session.query({ scope: 'session', text: 'important' });
     await answerNext();
     expect(client.sent.at(-1)).toBe('important');
     client.answer();
@@ -94,7 +94,7 @@ describe('Session', () => {
   });
 
   it.each([2, 3, 10])('takes no pause of the process for overload, with %i statements in the queue', async (count) => {
-    const low = { text: 'low', lowPriority: true } as const;
+    const low = { scope: 'session', text: 'low', priority: 'low' } as const;
     const answers = Array.from({ length: count }, () => session.query(low));
     runtime.pause(TIMEOUT_MS / 10);
     client.answer();
@@ -112,7 +112,7 @@ describe('Session', () => {
   });
 
   it('forgets a slow pace when its queue is empty', async () => {
-    const low = { text: 'low', lowPriority: true } as const;
+    const low = { scope: 'session', text: 'low', priority: 'low' } as const;
     for (const answer of Array.from({ length: 10 }, () => session.query(low))) {
       runtime.pause(TIMEOUT_MS / 10);
       client.answer();
@@ -138,9 +138,9 @@ describe('Session', () => {
   });
 
   it('does not send a low-priority statement after its answer is no longer needed', async () => {
-    const first = session.query({ text: 'first' });
-    const late = session.query({ text: 'late', lowPriority: true }, [], { neededMs: 50 });
-    const next = session.query({ text: 'next', lowPriority: true }, [], { neededMs: 51 });
+    const first = session.query({ scope: 'session', text: 'first' });
+    const late = session.query({ scope: 'session', text: 'late', priority: 'low' }, [], { neededMs: 50 });
+    const next = session.query({ scope: 'session', text: 'next', priority: 'low' }, [], { neededMs: 51 });
     await runtime.advance(50);
     client.answer();
     await first;
@@ -166,7 +166,7 @@ describe('Session', () => {
   });
 
   it('sends the next ping in time after a late answer', async () => {
-    const slow = session.query({ text: 'slow' });
+    const slow = session.query({ scope: 'session', text: 'slow' });
     await runtime.advance(HEARTBEAT_MS * 5.5);
     client.answer();
     await slow;
@@ -177,19 +177,20 @@ describe('Session', () => {
   it('is lost if an answer does not arrive in time, and calls onLost before it rejects pending queries', async () => {
     const order: string[] = [];
     session.onLost = () => order.push('lost');
-    const answers = [session.query({ text: 'a' }), session.query({ text: 'b' })].map((one) =>
-      one.catch((reason: Error) => order.push(reason.message)),
-    );
+    const answers = [
+      session.query({ scope: 'session', text: 'a' }),
+      session.query({ scope: 'session', text: 'b' }),
+    ].map((one) => one.catch((reason: Error) => order.push(reason.message)));
     await runtime.advance(TIMEOUT_MS + 1);
     await Promise.all(answers);
     expect(order).toEqual(['lost', `no answer within ${TIMEOUT_MS} ms`, `no answer within ${TIMEOUT_MS} ms`]);
     expect(client.ended).toBe(true);
     expect(runtime.pendingTimers).toBe(0);
-    await expect(session.query({ text: 'c' })).rejects.toThrow('no answer');
+    await expect(session.query({ scope: 'session', text: 'c' })).rejects.toThrow('no answer');
   });
 
   it('checks for an answer once more after the event loop was blocked', async () => {
-    const answers = session.query({ text: 'a' });
+    const answers = session.query({ scope: 'session', text: 'a' });
     runtime.pause(TIMEOUT_MS * 2);
     await runtime.advance(0);
     expect(lost).toBeUndefined();

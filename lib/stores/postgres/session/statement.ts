@@ -1,0 +1,131 @@
+import type { SqlNames } from '../sql/schema.js';
+
+export type Values = readonly unknown[];
+
+/** The text of a query. One with a name is prepared once per connection. */
+export interface Sql {
+  readonly name?: string | undefined;
+  /** A function if the text contains names that depend on the namespace. */
+  readonly text: string | ((names: SqlNames) => string);
+}
+
+interface Traits {
+  /**
+   * - `urgent`: renewals depend on it. It is sent first, because each other statement may wait for a locked table.
+   * - `low`: no held lock depends on it. It is sent last, or refused if it would wait for longer than `timeoutMs`.
+   * - `background`: it records what has happened, so it is sent last too, but is never refused.
+   */
+  readonly priority?: 'urgent' | 'low' | 'background';
+  /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */
+  readonly lockTable?: 'takes' | 'frees';
+}
+
+/**
+ * A statement whose number doesn't grow with the calls of the application: a session sends it once, or one at a time,
+ * as for its setup, its heartbeat and its reports. Each one needs a round trip.
+ */
+export interface SessionStatement extends Sql, Traits {
+  readonly scope: 'session';
+}
+
+interface Sharing {
+  /** Whether one query may have several calls for the same key. Otherwise they take one query each. */
+  readonly repeatsKey?: true;
+  /** Returns the values of one call that replaces two successive calls for a key, or undefined if there is none. */
+  readonly merge?: (first: Values, second: Values) => Values | undefined;
+}
+
+interface SharedStatement extends Sql, Traits, Sharing {
+  readonly scope: 'call';
+  /** Calls of the same priority that have the same key keep their order, also those of different statements. */
+  readonly keyOf: (values: Values) => string;
+}
+
+export interface BatchedStatement extends SharedStatement {
+  /** The form for many calls. Each parameter is an array, and the column `place` assigns each row to its call. */
+  readonly many: Sql;
+}
+
+/**
+ * A statement that a call, a job or a shutdown can cause. Its waiting calls share a query: through its form for many
+ * calls, or because `merge` makes one call of them.
+ */
+export type CallStatement = BatchedStatement | (SharedStatement & Required<Pick<Sharing, 'merge'>>);
+
+export type Statement = SessionStatement | CallStatement;
+
+type ParameterType = 'bigint' | 'int' | 'float8' | 'boolean' | 'text' | 'bytea' | 'text[]';
+
+interface BatchDefinition<Parameter extends string> extends Traits, Sharing {
+  readonly name: string;
+  /** The values of one call, in their order. */
+  readonly parameters: Readonly<Record<Parameter, ParameterType>>;
+  /** The parameter that identifies the lock or the log. */
+  readonly key: NoInfer<Parameter>;
+  /**
+   * `requested` defines a table with that name for a `with` clause. It has a row for each call, with the parameters
+   * and `place`, ordered by the key. Each statement locks rows in this order, so that two sessions never deadlock.
+   *
+   * A batch that has failed because of one call is sent again in parts. A rollback doesn't undo changes of the advisory
+   * locks of the session, so the text must make those only `after` its last access to a table.
+   */
+  readonly text: (requested: string, names: SqlNames) => string;
+  /** A faster text for a single call, with the parameters $1, $2 and so on. */
+  readonly textForOne?: (names: SqlNames) => string;
+}
+
+/** Returns a statement whose forms for one call and for many calls come from the same text. */
+export function batched<Parameter extends string>(definition: BatchDefinition<Parameter>): CallStatement {
+  const { name, parameters, key, text, textForOne, ...traits } = definition;
+  const columns = Object.entries<ParameterType>(parameters);
+  const keyIndex = Object.keys(parameters).indexOf(key);
+  return {
+    ...traits,
+    scope: 'call',
+    name,
+    text: textForOne ?? ((names): string => text(oneRequest(columns), names)),
+    many: { name: `${name}_many`, text: (names) => text(manyRequests(columns, key), names) },
+    keyOf: (values) => values[keyIndex] as string,
+  };
+}
+
+/**
+ * Returns a statement that reads about the whole server, or a page of a whole table. Several such pages in one query
+ * would delay the renewals, so only calls with the same values share it.
+ */
+export function sharedRead(definition: Sql & Traits & { readonly name: string }): CallStatement {
+  return {
+    ...definition,
+    scope: 'call',
+    keyOf: (values) => definition.name + JSON.stringify(values),
+    merge: (first) => first,
+  };
+}
+
+/** The `merge` of a read. */
+export function ifSameValues(first: Values, second: Values): Values | undefined {
+  return first.every((value, index) => value === second[index]) ? first : undefined;
+}
+
+/** A condition that is always true. The server completes these parts of a `with` clause before it evaluates a row. */
+export function after(...parts: readonly string[]): string {
+  return parts.map((part) => `(select count(*) from ${part}) >= 0`).join(' and ');
+}
+
+type Column = readonly [name: string, type: ParameterType];
+
+function oneRequest(columns: readonly Column[]): string {
+  const values = columns.map(([name, type], index) => `$${index + 1}::${type} as ${name}`);
+  return `requested as not materialized (select ${values.join(', ')}, 1 as place)`;
+}
+
+function manyRequests(columns: readonly Column[], key: string): string {
+  // The arrays in an array must have the same length, so each one is sent as its text.
+  const arrays = columns.map(([, type], index) => `$${index + 1}::${type === 'text[]' ? 'text' : type}[]`);
+  const values = columns.map(([name, type]) => `${name}::${type}`);
+  return `requested as materialized (
+  select ${values.join(', ')}, place
+  from unnest(${arrays.join(', ')}) with ordinality as given (${columns.map(([name]) => name).join(', ')}, place)
+  order by ${key}, place
+)`;
+}

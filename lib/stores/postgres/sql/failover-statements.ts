@@ -1,0 +1,114 @@
+import { after, batched, type CallStatement } from '../session/statement.js';
+import { CLOCK_US, grant, keptMsOf } from './expressions.js';
+import { ATTEMPT_PARAMETERS } from './lock-statements.js';
+import type { SqlNames } from './schema.js';
+
+/**
+ * Reads the failover state and locks its row, so the state can't change before the statement ends. `permission` has the
+ * rows of `requested`, and whether the state meets their condition.
+ */
+const checkState = (names: SqlNames, condition: string): string => `
+failover as materialized (select state, epoch, token_ceiling from ${names.failover} where id = 1 for share),
+permission as materialized (select *, coalesce((select ${condition} from failover), false) as permitted from requested)`;
+
+/** The transaction has the locks while it waits for rows, so an error leaves neither a lock nor a mark behind. */
+const ATTEMPT = `
+attempt as materialized (
+  select *, case when permitted then pg_try_advisory_xact_lock(id) else false end as locked from permission
+)`;
+
+/**
+ * Ends an attempt that depends on the failover state, after all waits for rows. The session takes the lock unless the
+ * key is kept after its release, or the lock could not be marked as held by Postgres only.
+ */
+const markAndLock = (names: SqlNames, needsMark: string, lock = 'pg_try_advisory_lock(id)'): string => `
+mark as materialized (
+  select place, id, permitted, granted.token,
+    case when granted.token is not null and ${needsMark} then pg_try_advisory_lock_shared(${names.postgresOnly})
+      else true end as marked
+  from attempt left join granted using (id) where ${after('granted')}
+)
+select place, permitted, marked, case when token is null or not marked then null when ${lock} then token end as token,
+  case when token is null then ${keptMsOf(names, 'mark.id')} end as kept_ms
+from mark`;
+
+const TOKEN_ABOVE_CEILING = `greatest(${CLOCK_US}, (select token_ceiling + 1 from failover))`;
+
+/** Like `ACQUIRE`, in the expected failover state. In POSTGRES, also marks the lock as held by Postgres only. */
+export const ACQUIRE_IN_STATE = batched({
+  name: 'lock_acquire_in_state',
+  lockTable: 'takes',
+  priority: 'low',
+  parameters: { ...ATTEMPT_PARAMETERS, expected_state: 'text' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${checkState(names, 'state = expected_state')}, ${ATTEMPT},
+${grant(names, `select id, key, owner, ${TOKEN_ABOVE_CEILING} from attempt where locked`)},
+${markAndLock(names, "expected_state = 'POSTGRES'")}`,
+});
+
+/**
+ * Returns a statement that takes over a lock that its owner holds on Redis, with its token, in the expected epoch of
+ * DRAINING. With `needs_mark`, it marks the lock as held by Postgres only. If this session holds the lock already and it
+ * was released by force, its row has a `kept_until`, and it stays released.
+ */
+function migrate(name: string, isHeld: boolean): CallStatement {
+  return batched({
+    name,
+    ...(isHeld ? {} : { lockTable: 'takes' }),
+    parameters: { ...ATTEMPT_PARAMETERS, expected_epoch: 'bigint', redis_token: 'bigint', needs_mark: 'boolean' },
+    key: 'id',
+    text: (requested, names) => `
+with ${requested}, ${checkState(names, "state = 'DRAINING' and epoch = expected_epoch")}, ${ATTEMPT},
+granted as (
+  insert into ${names.fences} as fence (id, key, owner, token)
+  select id, key, owner, redis_token from attempt where locked
+  on conflict (id) do update
+    set token = greatest(fence.token, excluded.token), key = excluded.key, owner = excluded.owner, kept_until = null
+    where fence.kept_until is null ${isHeld ? '' : 'or fence.kept_until <= clock_timestamp()'}
+  returning id, token
+),
+${markAndLock(names, 'needs_mark', isHeld ? 'true' : undefined)}`,
+  });
+}
+
+export const MIGRATE = migrate('lock_migrate', false);
+export const MIGRATE_HELD = migrate('lock_migrate_held', true);
+
+/**
+ * Marks a held lock as held by Postgres only, unless it already is. It returns no row in any state but POSTGRES, and
+ * `marked` is false only while a change to REDIS checks whether such locks exist.
+ */
+export const MARK_POSTGRES_ONLY = batched({
+  name: 'lock_mark_postgres_only',
+  parameters: { id: 'bigint', is_marked: 'boolean' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${checkState(names, "state = 'POSTGRES'")}
+select place, case when is_marked then true else pg_try_advisory_lock_shared(${names.postgresOnly}) end as marked
+from permission where permitted`,
+});
+
+/** Removes the mark of one lock. The id only keeps the call behind the release of that lock. */
+export const UNMARK_POSTGRES_ONLY = batched({
+  name: 'lock_unmark_postgres_only',
+  parameters: { id: 'bigint' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested} select place, pg_advisory_unlock_shared(${names.postgresOnly}) from requested`,
+});
+
+/** Raises the token of a key that Redis has granted. It returns a row only in the expected epoch of the state REDIS. */
+export const RECORD_FUTURE_TOKEN = batched({
+  name: 'lock_record_future_token',
+  priority: 'low',
+  parameters: { id: 'bigint', key: 'text', token: 'bigint', expected_epoch: 'bigint' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${checkState(names, "state = 'REDIS' and epoch = expected_epoch")},
+recorded as (
+  insert into ${names.fences} as fence (id, key, token) select id, key, token from permission where permitted
+  on conflict (id) do update set token = greatest(fence.token, excluded.token)
+)
+select place from permission where permitted`,
+});

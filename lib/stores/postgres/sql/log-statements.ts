@@ -1,0 +1,162 @@
+import { MAX_LOG_ENTRIES, PAGE_BYTES } from '../../support/shared-logs.js';
+import { batched, ifSameValues, sharedRead, type Values } from '../session/statement.js';
+import { inMs } from './expressions.js';
+import type { SqlNames } from './schema.js';
+
+/**
+ * The logs of the archive are rows of the same table, so that it needs no migration and no further rights.
+ * Their names have no space, because an earlier release parses each row with one as the events of a job.
+ */
+export const ARCHIVE_PREFIX = '%archive:';
+export const ROWS_PER_PAGE = 100;
+/** Writes to one log are merged up to this many removed entries, so that each merge takes a limited time. */
+const MAX_MERGED_REMOVALS = 200;
+
+const UNEXPIRED_ENTRIES = "case when log.expires_at > clock_timestamp() then log.entries else '{}' end";
+
+type Entries = readonly string[];
+type Addition = readonly [name: string, added: Entries, ms: number];
+type Replacement = readonly [...Addition, removed: Entries];
+
+const upsert = (names: SqlNames): string => `
+insert into ${names.logs} as log (name, entries, expires_at) select name, added, ${inMs('ms')} from requested
+on conflict (name) do update`;
+
+/** Appends entries to a log, removes others, and keeps the log for `ms`. */
+export const REPLACE = batched({
+  name: 'lock_replace_in_log',
+  priority: 'background',
+  parameters: { name: 'text', added: 'text[]', ms: 'float8', removed: 'text[]' },
+  key: 'name',
+  merge: mergeReplacements,
+  text: (requested, names) => `
+with ${requested} ${upsert(names)} set expires_at = excluded.expires_at, entries = array(
+  select entry from (
+    select entry, position
+    from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) with ordinality as each (entry, position)
+    where position > cardinality(${UNEXPIRED_ENTRIES})
+      or entry not in (select unnest(removed) from requested where requested.name = log.name)
+    order by position desc limit ${MAX_LOG_ENTRIES}
+  ) as latest order by position
+)`,
+});
+
+function mergeReplacements(first: Values, second: Values): Replacement | undefined {
+  const [, firstAdded, , firstRemoved] = first as Replacement;
+  const [name, added, ms, removed] = second as Replacement;
+  if (firstRemoved.length > MAX_MERGED_REMOVALS) return undefined;
+  const allAdded = [...firstAdded.filter((entry) => !removed.includes(entry)), ...added];
+  return [name, allAdded.slice(-MAX_LOG_ENTRIES), ms, [...firstRemoved, ...removed]];
+}
+
+/** Removes entries from a log. A log without entries expires. */
+export const REMOVE = batched({
+  name: 'lock_remove_from_log',
+  priority: 'background',
+  parameters: { name: 'text', removed: 'text[]' },
+  key: 'name',
+  merge: mergeRemovals,
+  text: (requested, names) => `
+with ${requested},
+found as materialized (
+  select requested.* from requested cross join lateral (
+    select from ${names.logs} as log where log.name = requested.name and entries && removed for no key update
+  ) as locked_row
+)
+update ${names.logs} as log set
+  entries = array(
+    select entry from unnest(entries) with ordinality as each (entry, position)
+    where entry <> all(removed) order by position
+  ),
+  expires_at = case when entries <@ removed then clock_timestamp() else expires_at end
+from found where log.name = found.name`,
+});
+
+function mergeRemovals([name, first]: Values, [, second]: Values): Values | undefined {
+  const removed = [...(first as Entries), ...(second as Entries)];
+  return removed.length > MAX_MERGED_REMOVALS ? undefined : [name, removed];
+}
+
+/** Adds entries to a log, and keeps it for at least `ms`. Entries begin with their time, which orders them. */
+export const ADD_TO_ARCHIVE = batched({
+  name: 'lock_add_to_archive',
+  priority: 'background',
+  parameters: { name: 'text', added: 'text[]', ms: 'float8' },
+  key: 'name',
+  merge: mergeAdditions,
+  text: (requested, names) => `
+with ${requested} ${upsert(names)} set expires_at = greatest(log.expires_at, excluded.expires_at), entries = array(
+  select distinct entry collate "C" from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) as entry
+  order by 1 desc limit ${MAX_LOG_ENTRIES}
+)`,
+});
+
+function mergeAdditions(first: Values, second: Values): Addition {
+  const [, firstAdded, firstMs] = first as Addition;
+  const [name, added, ms] = second as Addition;
+  return [name, latestOf([...firstAdded, ...added]), Math.max(firstMs, ms)];
+}
+
+/** Returns those of the entries that the archive keeps. */
+export function latestOf(entries: Entries): string[] {
+  return [...new Set(entries)].sort().slice(-MAX_LOG_ENTRIES);
+}
+
+/** Returns the first rows of `candidates` that fill a page, and with each how many candidates there are. */
+const pageOf = (candidates: string, order: 'name' | 'place'): string => `
+select ${order}, entries, candidates from (
+  select *, count(*) over () as candidates,
+    sum(octet_length(entries)) over (order by ${order}) - octet_length(entries) as bytes_before
+  from (${candidates}) as candidate
+) as measured where bytes_before < ${PAGE_BYTES} order by ${order}`;
+
+/** Reads a page of the shared logs after the name $1, or the first page for null. */
+export const READ_ALL_SHARED = sharedRead({
+  name: 'lock_read_page_of_logs',
+  priority: 'low',
+  text: (names) =>
+    pageOf(
+      `select name, to_json(entries)::text as entries from ${names.logs}
+      where expires_at > clock_timestamp() and ($1::text is null or name > $1::text)
+        and left(name, ${ARCHIVE_PREFIX.length}) <> '${ARCHIVE_PREFIX}'
+      order by name limit ${ROWS_PER_PAGE}`,
+      'name',
+    ),
+});
+
+/** Reads a shared log. A missing log has a row too, but one that doesn't fit on the page has none. */
+export const READ_SHARED = batched({
+  name: 'lock_read_log',
+  priority: 'low',
+  parameters: { name: 'text' },
+  key: 'name',
+  merge: ifSameValues,
+  text: (requested, names) => `
+with ${requested} ${pageOf(
+    `select place, coalesce((
+      select to_json(entries)::text from ${names.logs} as log
+      where log.name = requested.name and expires_at > clock_timestamp()
+    ), '[]') as entries from requested`,
+    'place',
+  )}`,
+});
+
+/** Like `READ_SHARED`, for the latest entries of a log of the archive: at most `most`, from the time `since` on. */
+export const READ_ARCHIVE = batched({
+  name: 'lock_read_archive',
+  priority: 'low',
+  parameters: { name: 'text', since: 'bigint', most: 'int' },
+  key: 'name',
+  repeatsKey: true,
+  merge: ifSameValues,
+  text: (requested, names) => `
+with ${requested} ${pageOf(
+    `select place, to_json(array(
+      select entry from ${names.logs} as log, unnest(log.entries) as entry
+      where log.name = requested.name and log.expires_at > clock_timestamp()
+        and entry collate "C" >= lpad(since::text, 15, '0')
+      order by entry collate "C" desc limit most
+    ))::text as entries from requested`,
+    'place',
+  )}`,
+});
