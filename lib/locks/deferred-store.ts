@@ -36,6 +36,7 @@ const MEMBERS = Object.keys({
   checkHealth: true,
   clockCorrection: true,
   close: true,
+  limitClosing: true,
 } satisfies Record<Exclude<Member, DeprecatedMember>, true>) as Member[];
 
 type DeprecatedMember = 'renewAll' | 'raise' | 'together' | 'onFree' | 'take' | 'leave' | 'check';

@@ -205,6 +205,8 @@ export interface LockStore {
    * while locks are still held. A shutdown waits at most a second for it.
    */
   close?(): Promise<void>;
+  /** @internal Announces that the caller of `close` waits only this long. */
+  limitClosing?(ms: number): void;
 }
 
 /**

@@ -1,8 +1,9 @@
-import type { LockUnavailableError, NodeFailure } from '../../common/errors.js';
+import { isOverload, type LockUnavailableError, type NodeFailure } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import type { JobContext } from '../job.js';
 
 const NO_RESPONSE = 'no response';
+const OVERLOAD = 'overload';
 
 interface Outage {
   readonly startedAt: number;
@@ -30,7 +31,8 @@ export class JobOutages {
     this.#report(`Delayed ${method}.`, error);
   }
 
-  #report(event: string, { causes, message }: LockUnavailableError): Outage {
+  #report(event: string, error: LockUnavailableError): Outage {
+    const { causes, message } = error;
     const startedAt = this.context.runtime.clock.monotonic();
     const outage = this.#outage ?? { startedAt, loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
     this.#outage = outage;
@@ -44,8 +46,9 @@ export class JobOutages {
       return outage;
     }
     for (const reason of reasons) outage.loggedReasons.add(reason);
+    const end = isOverload(error) ? 'the requests before them are sent' : 'the store responds again';
     this.context.log.error(
-      `${event} ${message} Scheduled jobs can't run until the store responds again. Further delayed and skipped runs are logged at debug level.`,
+      `${event} ${message} Scheduled jobs can't run until ${end}. Further delayed and skipped runs are logged at debug level.`,
     );
     return outage;
   }
@@ -63,6 +66,7 @@ export class JobOutages {
 }
 
 /** Returns the error code of the server, such as `LOADING`. All connection errors count as one reason. */
-function reasonOf({ reason }: NodeFailure): string {
+function reasonOf({ reason, isOverloaded }: NodeFailure): string {
+  if (isOverloaded) return OVERLOAD;
   return /^(?:not connected \()?([A-Z]+) /.exec(reason)?.[1] ?? NO_RESPONSE;
 }

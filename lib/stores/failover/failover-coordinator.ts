@@ -1,6 +1,8 @@
 import { now, withClockDrift } from '../../common/deadline.js';
 import type { LockUnavailableError } from '../../common/errors.js';
-import { messageOf } from '../../common/redact.js';
+import { formatDuration } from '../../common/format-duration.js';
+import { waitAtMost } from '../../common/promises.js';
+import { messageOf, quote } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import { TOKENS_PER_MS } from '../../common/token-time.js';
 import type { FailoverRecord, FallbackStore, InstanceReport, SilentInstance } from '../fallback-store.js';
@@ -17,6 +19,8 @@ import { describeWait, SilentInstances } from './silent-instances.js';
 const REFRESHES_PER_LEASE = 3;
 /** Several instances may notice a failure at the same moment, and none sees the reports of the others at first. */
 const RECOUNT_MS = 250;
+/** The part of the time for closing in which keys are handed over. The rest is for signing off. */
+const HAND_OVER_SHARE = 0.7;
 
 /** What one instance needs to take part in a failover. */
 export interface FailoverContext {
@@ -130,13 +134,32 @@ export class FailoverCoordinator {
     if (this.lease.record && !this.#stopped) void this.health.probe();
   }
 
+  /** Copies the keys with a `minHold` to PostgreSQL, and stops. Both together take about `limitMs` at most. */
+  async handOverAndStop(limitMs: number | undefined): Promise<void> {
+    const { runtime, ttlMs, log } = this.context;
+    // The log reports the keys that are left.
+    const copied = this.minHolds.copyToPostgres(this.guard.registeredServers).catch(() => undefined);
+    await (limitMs === undefined ? copied : waitAtMost(runtime, limitMs * HAND_OVER_SHARE, copied));
+    const left = this.minHolds.findUncopied();
+    if (left.size === 0) return this.stop();
+    const longestMs = [...left.values()].reduce((longest, ms) => Math.max(longest, ms));
+    // A failover waits for a ttl after the lease of a silent instance, which covers only such short times.
+    const staysRegistered = longestMs <= ttlMs;
+    log(describeUncopied([...left.keys()], longestMs, staysRegistered));
+    return staysRegistered ? this.#stopReporting() : this.stop();
+  }
+
   /** Stops the use of Redis. Then the other instances don't wait for this one any more. */
   async stop(): Promise<void> {
+    await this.#stopReporting();
+    await this.fallback.signOff(this.context.instance).catch(() => undefined); // others wait until its locks have expired
+  }
+
+  async #stopReporting(): Promise<void> {
     this.#stopped = true;
     this.#cancelTimer?.();
     this.lease.end();
     await this.#refreshing?.catch(() => undefined);
-    await this.fallback.signOff(this.context.instance).catch(() => undefined); // others wait until its locks have expired
   }
 
   addToNextReport(ttlMs: number, fencingToken = 0): void {
@@ -331,4 +354,15 @@ export class FailoverCoordinator {
     }
     this.lease.readFailed();
   }
+}
+
+function describeUncopied(keys: readonly string[], longestMs: number, staysRegistered: boolean): string {
+  const which = keys.length === 1 ? `the key ${quote(keys[0]!)}` : `${keys.length} keys, such as ${quote(keys[0]!)},`;
+  const effect = staysRegistered
+    ? 'This instance stays registered, so a change to PostgreSQL waits until that time is over.'
+    : 'If Redis fails in that time, such a key can be granted too early.';
+  return (
+    `This instance is stopping, and could not copy the \`minHold\` of ${which} to PostgreSQL. ` +
+    `Only Redis has it, for up to ${formatDuration(longestMs)}. ${effect}`
+  );
 }

@@ -52,11 +52,23 @@ export class MinHolds {
     return holds.reduce((oldest, { generation }) => Math.min(oldest, generation), Number.POSITIVE_INFINITY);
   }
 
-  /** Copies all keys that only Redis has. Name its servers only if they work: otherwise they may have missed a release. */
+  /** The keys that only Redis has, and how long each of them stays taken, in ms. */
+  findUncopied(): Map<string, number> {
+    this.#sweep();
+    const now = this.runtime.clock.monotonic();
+    return new Map([...this.#onlyOnRedis].map(([key, { until }]) => [key, until - now]));
+  }
+
+  /**
+   * Copies all keys that only Redis has, also if some fail. Name its servers only if they work: otherwise they may have
+   * missed a release.
+   */
   async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<void> {
     this.#sweep();
     const ownerPrefix = servers ? toOwnerPrefix(servers) : '';
-    await Promise.all([...this.#onlyOnRedis].map(([key, hold]) => this.#keepOnPostgres(key, hold, ownerPrefix)));
+    const copies = [...this.#onlyOnRedis].map(([key, hold]) => this.#keepOnPostgres(key, hold, ownerPrefix));
+    await Promise.allSettled(copies);
+    await Promise.all(copies);
   }
 
   /** Copies some of the keys from before this generation, so that a restarted server need not wait for their end. */

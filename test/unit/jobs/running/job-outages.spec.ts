@@ -30,6 +30,13 @@ beforeEach(() => {
 afterEach(() => void jest.restoreAllMocks());
 
 describe('JobOutages', () => {
+  it('does not call an overloaded connection a store without a response, and logs an outage after it', () => {
+    leaveOut({ reason: 'this process sends more requests than its connection can carry', isOverloaded: true });
+    leaveOut('no answer within 50 ms');
+    expect(levels).toEqual(['error', 'error']);
+    expect(lines.map((line) => line.includes('until the store responds again'))).toEqual([false, true]);
+  });
+
   it('logs one error and one recovery for each outage', () => {
     for (const _ of [1, 2]) {
       for (const _ of [1, 2, 3]) leaveOut('no answer within 50 ms');
