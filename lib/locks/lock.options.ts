@@ -205,7 +205,7 @@ export interface LockSettings extends OptionSettings {
   /** The lock makes its holder the leader of an election. */
   readonly isElection?: true;
   /** The lock belongs to a run of a scheduled job. */
-  readonly isJob?: true;
+  readonly isScheduledRun?: true;
   /** Further names of the work. Each gets a mark, and any of them counts after the grant. */
   readonly aliases?: readonly string[];
   /** The mark of `once` need not tell sets of keys apart, which saves requests. */

@@ -29,8 +29,9 @@ abstract class ShutdownHooks {
     return this.shutdown.begin();
   }
 
+  /** One of the two modules has this hook before all other modules, and the other one after them. */
   onApplicationShutdown(): Promise<void> {
-    return this.shutdown.continue();
+    return this.shutdown.hasDrained ? this.shutdown.close() : this.shutdown.drain();
   }
 }
 

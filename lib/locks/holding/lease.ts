@@ -74,8 +74,9 @@ export class Lease {
   becomesLongWith(sentAt: Timestamp): boolean {
     const longAt = this.heldSince.monotonic + LONG_HOLD_MS;
     if (sentAt.monotonic < longAt || this.#startsAt.monotonic >= longAt) return false;
-    const { autoRenew, ttlMs, maxHoldMs, isElection, isJob } = this.settings;
-    return autoRenew && ttlMs < LONG_HOLD_MS && maxHoldMs === Number.POSITIVE_INFINITY && !isElection && !isJob;
+    const { autoRenew, ttlMs, maxHoldMs, isElection, isScheduledRun } = this.settings;
+    if (isElection || isScheduledRun) return false;
+    return autoRenew && ttlMs < LONG_HOLD_MS && maxHoldMs === Number.POSITIVE_INFINITY;
   }
 
   scheduleRenewal(from: Timestamp): void {

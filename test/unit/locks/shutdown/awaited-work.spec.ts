@@ -1,27 +1,25 @@
 import { describe, expect, it } from '@jest/globals';
 import { manualLocks, watch } from '../../../support/manual-locks.js';
-
-const OPEN_JOB = { isJob: true, isOpen: () => true } as const;
-const OPEN_REQUEST = { isOpen: () => true };
+import { awaiting, hostWith } from './hosts.js';
 
 describe('A shutdown with work that the application waits for', () => {
-  it.each([
-    ['job', OPEN_JOB],
-    ['request', OPEN_REQUEST],
-  ])('ends the lock of an open %s when it closes, but does not free its key', async (_, request) => {
-    const { runtime, memory, locks } = manualLocks();
-    locks.context.shutdown.findRequest = () => request;
-    const lock = await locks.acquire('export', { ttl: 30 });
-    void locks.shutdown(1000);
-    await runtime.advance(3000);
-    expect(await memory.inspect('export')).toMatchObject({ locked: true });
-    expect(lock.loss?.reason).toBe('shutdown');
-  });
+  it.each(['job', 'request'] as const)(
+    'ends the lock of an open %s when it closes, but does not free its key',
+    async (kind) => {
+      const { runtime, memory, locks } = manualLocks();
+      locks.context.shutdown.attach(hostWith(awaiting(kind)));
+      const lock = await locks.acquire('export', { ttl: 30 });
+      void locks.shutdown(1000);
+      await runtime.advance(3000);
+      expect(await memory.inspect('export')).toMatchObject({ locked: true });
+      expect(lock.loss?.reason).toBe('shutdown');
+    },
+  );
 
   it('lets an open job keep its lock beyond the timeout, until the last step', async () => {
     const { runtime, memory, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.findRequest = () => OPEN_JOB;
+    shutdown.attach(hostWith(awaiting('job')));
     const lock = await locks.acquire('export', { ttl: 30 });
     void shutdown.begin(10_000);
     await runtime.advance(20_000);
@@ -37,7 +35,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('spares an open request in the first step, and gives it one more second in the second step', async () => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.findRequest = () => OPEN_REQUEST;
+    shutdown.attach(hostWith(awaiting('request')));
     const lock = await locks.acquire('export');
     void shutdown.begin(10_000);
     await runtime.advance(60_000);
@@ -50,7 +48,7 @@ describe('A shutdown with work that the application waits for', () => {
 
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
-    locks.context.shutdown.findRequest = () => ({ isOpen: () => false });
+    locks.context.shutdown.attach(hostWith(awaiting('request', false)));
     const lock = await locks.acquire('export');
     void locks.context.shutdown.begin(10_000);
     await runtime.advance(10_000);
@@ -63,8 +61,7 @@ describe('A shutdown with work that the application waits for', () => {
   ])('waits in the first step for work from the startup only if it is scheduled: $isScheduled', async (each) => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.isStartingUp = true;
-    shutdown.isScheduled = () => each.isScheduled;
+    shutdown.attach(hostWith({ isStartingUp: true, isScheduled: () => each.isScheduled }));
     await locks.acquire('consumer');
     const [begun, drained] = [watch(shutdown.begin(10_000)), watch(shutdown.drain())];
     await runtime.advance(1000);
