@@ -51,6 +51,8 @@ export interface LivingLock extends RenewableLock {
 export interface LockReceiver {
   /** Called once, when the lock is released or lost. After an abort by a shutdown, only the release counts. */
   lockSettled(): void;
+  /** Called when a shutdown has aborted the lock. */
+  lockStopped(): void;
 }
 
 /** Sends the request that ends a lock. Resolves with whether the store still had the lock. */
@@ -124,7 +126,8 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     listener.onEnded(this.lock, loss);
     this.#onLost?.();
     this.#abortController?.abort(loss);
-    if (reason !== 'shutdown') this.settle();
+    if (reason === 'shutdown') this.#receiver?.lockStopped();
+    else this.settle();
   }
 
   watchLoss(listener: () => void): void {

@@ -10,13 +10,13 @@ export interface LockScope {
   /** What the work has received: `lock`, or another handle of it. */
   readonly handle: Lock;
   readonly lock: HeldLock;
-  /** Identifies the lock manager. */
-  readonly manager: object;
+  /** The context of the lock manager, which also identifies it. */
+  readonly manager: { readonly shutdown: { readonly hasStarted: boolean } };
   readonly group: TaskGroup;
 }
 
 /** Timers and promises that the work has created keep its link. So the link drops the scope when the work ends. */
-interface Link {
+export interface Link {
   scope: LockScope | undefined;
   outer: Link | undefined;
   /** Set when the work ends. Code that it has started may still run. */
@@ -47,6 +47,18 @@ export function findScope(matches: (scope: LockScope) => boolean): LockScope | u
     if (link.scope && matches(link.scope)) return link.scope;
   }
   return undefined;
+}
+
+/** Returns the link of the running code, for callbacks that have another async context. */
+export function currentLink(): Link | undefined {
+  return links.getStore();
+}
+
+/** Returns the scopes whose work still runs, from this link outwards. */
+export function scopesOf(innermost: Link | undefined): LockScope[] {
+  const scopes: LockScope[] = [];
+  for (let link = innermost; link; link = link.outer) if (link.scope) scopes.push(link.scope);
+  return scopes;
 }
 
 /**

@@ -1,7 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { INestApplicationContext, Type } from '@nestjs/common';
 import { Cron, ScheduleModule, type SchedulerRegistry } from '@nestjs/schedule';
-import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import {
+  CurrentLock,
+  LockManager,
+  LockSignal,
+  WithLock,
+  type Lock,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 
 const world = setUpApplications();
@@ -71,6 +78,28 @@ describe('If the scheduler waits for a run in a shutdown', () => {
     expect(steps.slice(0, 2)).toEqual(['old starts', 'new starts']);
   });
 
+  it('a run that catches the error of a stopped call is repeated', async () => {
+    const start = async () => {
+      const Tenants = jobClass(
+        'Tenants.bill',
+        [WithLock('tenant:{0}', { once: 'March' })],
+        async (tenant: string, lock: Lock) => {
+          await sleep(4000);
+          lock.assertHeld();
+          steps.push(tenant);
+        },
+        [() => undefined, CurrentLock()],
+      );
+      const Billing = jobClass('Billing.bill', [cron, WithLock('billing', { catchUp: '1d' })], async () => {
+        for (const tenant of 'abc') await Promise.allSettled([instance.app.get(Tenants).bill(tenant)]);
+      });
+      const instance = await world.start([Tenants, Billing]);
+      return instance;
+    };
+    await deploy(await start(), start);
+    expect(steps).toEqual(['b', 'c', 'a']);
+  });
+
   it('a loop makes all of its calls', async () => {
     await deploy(await startLoop(work), () => startLoop(() => work('new')));
     expect(steps.join()).toBe('a starts,a ends,b starts,b ends,c starts,c ends');
@@ -86,6 +115,20 @@ describe('If the scheduler waits for a run in a shutdown', () => {
 
 describe('If the scheduler does not wait', () => {
   beforeEach(() => useScheduler(false));
+
+  it('work with `once` around a loop is not done if the shutdown has skipped a call', async () => {
+    const Tenants = jobClass('Tenants.bill', [WithLock('tenant:{0}', { oncePerTick: true })], async () => {});
+    const Tasks = jobClass('Tasks.tick', [cron], () =>
+      old.app
+        .get(LockManager)
+        .withLock('all', { once: 'March', onLost: 'ignore' }, () =>
+          sleep(2000).then(() => old.app.get(Tenants).bill('a')),
+        ),
+    );
+    const old = await world.start([Tenants, Tasks]);
+    await deploy(old, async () => {});
+    expect(await world.operator.isDone('all', 'March')).toBe(false);
+  });
 
   it('the key expires after the application has closed', async () => {
     await deploy(await world.start(method('old')), startNew);

@@ -1,5 +1,5 @@
 import type { ShutdownHost } from '../../../../lib/locks/shutdown/shutdown.js';
-import type { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
+import { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
 
 /** Returns an application that has started and waits for nothing, apart from the changes. */
 export function hostWith(changes: Partial<ShutdownHost>): ShutdownHost {
@@ -16,6 +16,6 @@ export function hostWith(changes: Partial<ShutdownHost>): ShutdownHost {
 
 /** Makes all calls belong to one request or job. */
 export function awaiting(kind: AwaitedWork['kind'], isOpen = true): Partial<ShutdownHost> {
-  const work: AwaitedWork = { kind, isOpen: () => isOpen };
+  const work = new AwaitedWork(kind, () => isOpen);
   return { findAwaitedWork: () => work };
 }

@@ -1,0 +1,117 @@
+import { describe, expect, it } from '@jest/globals';
+import { pause } from '../../../../lib/common/promises.js';
+import type { Lock } from '../../../../lib/locks/lock.js';
+import type { ShutdownHost } from '../../../../lib/locks/shutdown/shutdown.js';
+import { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
+import { LockManager } from '../../../../lib/manager/lock-manager.js';
+import { manualLocks, watch } from '../../../support/manual-locks.js';
+import { awaiting, hostWith } from './hosts.js';
+
+const TIMEOUT_MS = 10_000;
+/** The timeout has asked the work to stop, but has not ended all locks yet. */
+const INTERRUPTED_AT = 9200;
+const INTERRUPTED = { error: { code: 'LOCK_LOST', reason: 'shutdown' } };
+
+function setUp(host: Partial<ShutdownHost> = {}) {
+  const { runtime, memory, locks } = manualLocks();
+  locks.context.shutdown.attach(hostWith(host));
+  const work = () => pause(runtime, INTERRUPTED_AT);
+  const checksLock = (lock: Lock) => work().then(() => lock.assertHeld());
+
+  /** Runs the call in outer work that catches its error, during a shutdown. */
+  async function runAround(call: () => Promise<unknown>, options: { once?: string } = { once: 'March' }) {
+    await memory.acquire('taken', 'another instance', 600_000);
+    const outer = watch(locks.withLock('billing', options, () => call().catch(() => 'caught')));
+    await runtime.advance(1);
+    void locks.context.shutdown.begin(TIMEOUT_MS);
+    await runtime.advance(INTERRUPTED_AT + 100);
+    return { outcome: outer.outcome, isDone: await locks.isDone('billing', 'March') };
+  }
+
+  const stoppedCalls = {
+    'checks its lock': () => locks.withLock('tenant', checksLock),
+    'has used its signal': () =>
+      locks.withLock('tenant', { onLost: 'ignore' }, ({ signal }) => pause(runtime, 60_000, signal)),
+    'comes from `acquire`': () =>
+      locks.acquire('tenant').then((lock) => checksLock(lock).finally(() => lock.release())),
+    'waits for its key': () => locks.withLock('taken', { wait: '1m' }, work),
+    'is two locks deeper': () =>
+      locks.withLock('tenant', { onLost: 'ignore' }, () => locks.withLock('account', checksLock).catch(() => 'caught')),
+  };
+  return { runtime, memory, locks, work, checksLock, runAround, stoppedCalls };
+}
+
+describe.each([
+  ['that nothing waits for', {}],
+  ['of an open job', awaiting('job')],
+  ['of an open request, with `shutdownTimeout`', { ...awaiting('request'), interruptsRequests: true }],
+])('In a shutdown, work %s', (_, host) => {
+  it.each([
+    'checks its lock',
+    'has used its signal',
+    'comes from `acquire`',
+    'waits for its key',
+    'is two locks deeper',
+  ] as const)('is not done if it catches the error of a call that %s', async (name) => {
+    const { runAround, stoppedCalls } = setUp(host);
+    expect(await runAround(stoppedCalls[name])).toMatchObject({ outcome: INTERRUPTED, isDone: false });
+  });
+
+  it('is done if its call ends without learning of the timeout', async () => {
+    const { locks, work, runAround } = setUp(host);
+    expect(await runAround(() => locks.withLock('tenant', work))).toEqual({
+      outcome: { value: undefined },
+      isDone: true,
+    });
+  });
+
+  it('is done if it catches another error of its call', async () => {
+    const { locks, work, runAround } = setUp(host);
+    const call = () => locks.withLock('tenant', () => work().then(() => Promise.reject(new Error('declined'))));
+    expect(await runAround(call)).toEqual({ outcome: { value: 'caught' }, isDone: true });
+  });
+});
+
+describe('A request that a shutdown spares, and whose waiting call fails', () => {
+  it('keeps its lock, and can respond normally', async () => {
+    const { runAround, stoppedCalls } = setUp(awaiting('request'));
+    expect(await runAround(stoppedCalls['waits for its key'], {})).toMatchObject({ outcome: { value: 'caught' } });
+  });
+
+  it('is not marked as done', async () => {
+    const { runAround, stoppedCalls } = setUp(awaiting('request'));
+    expect(await runAround(stoppedCalls['waits for its key'])).toMatchObject({ outcome: INTERRUPTED, isDone: false });
+  });
+});
+
+describe('A stopped call of another manager', () => {
+  it('interrupts the outer work, if its manager shuts down too', async () => {
+    const { runtime, memory, checksLock, runAround } = setUp();
+    const other = new LockManager(memory, {}, runtime);
+    const call = () => {
+      const ended = other.withLock('tenant', checksLock);
+      void other.context.shutdown.begin(TIMEOUT_MS);
+      return ended;
+    };
+    expect(await runAround(call)).toMatchObject({ outcome: INTERRUPTED, isDone: false });
+  });
+
+  it('does not end a lock of a manager that stays open', async () => {
+    const [{ locks }, { locks: closed }] = [manualLocks(), manualLocks()];
+    await closed.shutdown();
+    await expect(locks.withLock('billing', () => closed.acquire('tenant').catch(() => 'caught'))).resolves.toBe(
+      'caught',
+    );
+  });
+});
+
+it('A job without a lock of its own can tell that a shutdown has stopped one of its calls', async () => {
+  const job = new AwaitedWork('job', () => true);
+  const { runtime, locks, stoppedCalls } = setUp({ findAwaitedWork: () => job });
+  watch(stoppedCalls['checks its lock']());
+  void locks.context.shutdown.begin(TIMEOUT_MS);
+  await runtime.advance(INTERRUPTED_AT - 100);
+  expect(job.hasStoppedCall).toBe(false);
+  await runtime.advance(200);
+  expect(job.hasStoppedCall).toBe(true);
+});
