@@ -1,12 +1,28 @@
 /**
- * `node bundle-program.mjs program.ts folder` writes `folder/main.mjs`, which runs without ts-loader.mjs. That loader
- * passes each import to another thread, also those of Nest, which doubles the CPU time of a start.
+ * `node bundle-program.mjs program.ts folder [example.ts]` writes `folder/main.mjs`, which runs without ts-loader.mjs. That loader
+ * passes each import to another thread, which doubles the CPU time of a start. Most of the rest is spent on the many
+ * files of Nest and the clients, so the bundle contains those too.
  */
 import { build } from 'esbuild';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { compileFile, packageEntries } from './ts-loader-hooks.mjs';
 
-const [program = '', folder = ''] = process.argv.slice(2);
+/** Others may have native code, or read their own files. Each package that imports Nest must share the bundled copy. */
+const BUNDLED_PACKAGES = /^(@nestjs\/(?!platform-socket\.io)|nestjs-cls|rxjs|reflect-metadata|ioredis$|pg$|cron$)/;
+const BULLMQ = 'bullmq';
+
+/** @type {import('esbuild').Plugin} */
+const selectPackages = {
+  name: 'select-packages',
+  setup(bundler) {
+    bundler.onResolve({ filter: /^[@a-z]/ }, ({ path, importer, kind }) => {
+      const isDependency = importer.includes('/node_modules/') && kind !== 'dynamic-import' && path !== BULLMQ;
+      return isDependency || BUNDLED_PACKAGES.test(path) ? undefined : { external: true };
+    });
+  },
+};
+
+const [program = '', folder = '', example = ''] = process.argv.slice(2);
 
 /** @type {import('esbuild').Plugin} */
 const likeTheLoader = {
@@ -16,6 +32,7 @@ const likeTheLoader = {
       packageEntries[path] ? { path: fileURLToPath(packageEntries[path]) } : undefined,
     );
     bundler.onLoad({ filter: /\.(ts|mjs)$/ }, async ({ path }) => {
+      if (path.includes('/node_modules/')) return undefined;
       const url = pathToFileURL(path).href;
       return { contents: (await compileFile(url)).replaceAll('import.meta.url', JSON.stringify(url)) };
     });
@@ -27,9 +44,10 @@ await build({
   outdir: folder,
   outExtension: { '.js': '.mjs' },
   bundle: true,
-  packages: 'external',
-  // What the package loads on demand stays in files of its own.
-  splitting: true,
+  // A program can import the file that a test has chosen. See `ProgramOptions.example`.
+  define: { 'process.env.EXAMPLE_FILE': JSON.stringify(example) },
+  // Bundled CommonJS packages load the modules of Node with `require`.
+  banner: { js: "import nodeModule from 'node:module'; const require = nodeModule.createRequire(import.meta.url);" },
   format: 'esm',
   platform: 'node',
   keepNames: true,
@@ -38,5 +56,5 @@ await build({
   sourcemap: true,
   sourcesContent: false,
   logLevel: 'error',
-  plugins: [likeTheLoader],
+  plugins: [likeTheLoader, selectPackages],
 });

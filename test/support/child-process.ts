@@ -14,17 +14,22 @@ const bundler = fileURLToPath(new URL('./bundle-program.mjs', import.meta.url));
 export interface ProgramOptions {
   /** Set this if the program imports or starts source files whose paths it computes, because a bundle lacks them. */
   needsLoader?: boolean;
+  /** A source file, such as an example of the docs, that the program loads with `import(process.env.EXAMPLE_FILE)`. */
+  example?: string;
 }
 
 /**
  * Returns the arguments with which Node runs a TypeScript program. The path is relative to the repository. Tests start
  * the same programs hundreds of times, so each run bundles them once.
  */
-export async function nodeArguments(program: string, { needsLoader = false }: ProgramOptions = {}): Promise<string[]> {
+export async function nodeArguments(
+  program: string,
+  { needsLoader = false, example = '' }: ProgramOptions = {},
+): Promise<string[]> {
   const path = resolve(root, program);
   if (needsLoader || runFolder() === undefined) return [...loaderArguments, '--enable-source-maps', path];
-  const folder = await oncePerRun(relative(root, path), (empty) =>
-    promisify(execFile)(process.execPath, [bundler, path, empty]),
+  const folder = await oncePerRun(relative(root, example || path), (empty) =>
+    promisify(execFile)(process.execPath, [bundler, path, empty, example]),
   );
   return ['--enable-source-maps', join(folder, 'main.mjs')];
 }
@@ -33,13 +38,17 @@ export async function nodeArguments(program: string, { needsLoader = false }: Pr
 export async function startTypeScript(
   program: string,
   args: readonly string[] = [],
-  { env = {}, needsLoader = false, ...options }: ManagedProcessOptions & ProgramOptions = {},
+  { env = {}, needsLoader = false, example = '', ...options }: ManagedProcessOptions & ProgramOptions = {},
 ): Promise<ManagedProcess> {
-  return ManagedProcess.start(process.execPath, [...(await nodeArguments(program, { needsLoader })), ...args], {
-    cwd: root,
-    env: { ...process.env, ...env },
-    ...options,
-  });
+  return ManagedProcess.start(
+    process.execPath,
+    [...(await nodeArguments(program, { needsLoader, example })), ...args],
+    {
+      cwd: root,
+      env: { ...process.env, ...env, EXAMPLE_FILE: example },
+      ...options,
+    },
+  );
 }
 
 export interface ChildProcessOptions extends ProgramOptions {

@@ -57,7 +57,7 @@ it.each([
     await writeFile(path, withShorterDelays(code));
 
     const startInstance = async (): Promise<void> => {
-      const options = { args: [path, String(redis.port)], env: { DATABASE_URL: postgres.url }, needsLoader: true };
+      const options = { args: [String(redis.port)], env: { DATABASE_URL: postgres.url }, example: path };
       const instance = await ChildProcess.start(new URL('./recipe-instance.ts', import.meta.url), options);
       instances.push(instance);
       await instance.next(undefined, PATIENT.timeoutMs);

@@ -1,4 +1,4 @@
-/** An instance with the relay of docs/leader-election.md. Arguments: its file, the lock store, the database. */
+/** An instance with the relay of docs/leader-election.md. Arguments: the lock store, the database. */
 import { Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
@@ -6,8 +6,8 @@ import { postgres } from 'nestjs-fenced-lock/postgres';
 import pg from 'pg';
 import { defer } from 'rxjs';
 
-const [file, store, database] = process.argv.slice(2) as [string, string, string];
-const { OutboxService } = (await import(file)) as { OutboxService: Type };
+const [store, database] = process.argv.slice(2) as [string, string];
+const { OutboxService } = (await import(process.env.EXAMPLE_FILE!)) as { OutboxService: Type };
 const pool = new pg.Pool({ connectionString: database });
 /** The broker is a table, which the test can take away. */
 const broker = {

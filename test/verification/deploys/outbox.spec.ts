@@ -7,11 +7,12 @@ import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisServer } from '../../support/redis-server.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
 const PATIENT = { timeoutMs: 120_000, everyMs: 50 };
 const ROWS_PER_STEP = 40;
 
-it.each(['Redis', 'PostgreSQL'])(
+it.each(allIfThorough(['Redis', 'PostgreSQL']))(
   'The outbox relay of the guide delivers each row through a deploy, a kill and a failing broker, on %s',
   async (kind) => {
     const snippets = new Snippets('docs/leader-election.md');
@@ -26,15 +27,11 @@ it.each(['Redis', 'PostgreSQL'])(
       CREATE TABLE outbox (id serial PRIMARY KEY, topic text, payload jsonb);
       CREATE TABLE delivered (position serial, id int, pid int)`);
 
-    const args = [
-      snippets.claim('class OutboxService').path,
-      kind === 'Redis' ? redis.url : database.url,
-      database.url,
-    ];
+    const args = [kind === 'Redis' ? redis.url : database.url, database.url];
     const start = async (): Promise<void> => {
       const instance = await ChildProcess.start(new URL('./outbox-relay.ts', import.meta.url), {
         args,
-        needsLoader: true,
+        example: snippets.claim('class OutboxService').path,
       });
       instances.add(instance);
       await instance.next((message) => message === 'ready', PATIENT.timeoutMs);

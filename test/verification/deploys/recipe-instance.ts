@@ -6,8 +6,8 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { DistributedLockModule } from 'nestjs-fenced-lock';
 import pg from 'pg';
 
-// Arguments: the file with the example of a guide, and the port of Redis.
-const [file, port] = process.argv.slice(2) as [string, string];
+// The argument is the port of Redis.
+const [port] = process.argv.slice(2);
 // The test finds the process of a database session by this name.
 process.env.PGAPPNAME = String(process.pid);
 
@@ -20,7 +20,10 @@ const imports = [
   // Shorter than the default, because the test waits for the locks of a killed instance.
   DistributedLockModule.forRoot({ nodes: [connection], defaults: { ttl: 6 } }),
 ];
-const providers = [...Object.values<Type>(await import(file)), { provide: pg.Pool, useValue: pool }];
+const providers = [
+  ...Object.values<Type>(await import(process.env.EXAMPLE_FILE!)),
+  { provide: pg.Pool, useValue: pool },
+];
 const app = await NestFactory.createApplicationContext(
   { module: class Application {}, imports, providers },
   { logger: ['error', 'warn'] },
