@@ -74,15 +74,22 @@ const LEAST_USER = [
   'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
   'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
 ];
-/** They install `@latest`, so their result can change without a commit. */
-const LATEST = 'integration/packed-package/{generated-project,latest-versions}';
+/** These files run only with `THOROUGH=1`. */
+const THOROUGH_FILES = [
+  // They install the latest versions, so their result can change without a commit.
+  'integration/packed-package/{generated-project,latest-versions}',
+  'integration/hosted/current-versions',
+  // They repeat `oldest-cjs.spec.ts` with a further version of Nest 10, and with further ways to install the package.
+  'integration/packed-package/{nest10-cjs,install}',
+];
+const leftOut = IS_THOROUGH ? [] : THOROUGH_FILES;
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
 /** @type {import('jest').Config} */
 export default {
-  // Most tests wait for servers, so four workers fit on two cores.
-  maxWorkers: Math.max(4, availableParallelism()),
+  // Most tests wait for servers, so six workers fit on two cores.
+  maxWorkers: Math.max(6, availableParallelism()),
   // Node keeps the ES modules of each sandbox until the worker ends.
   workerIdleMemoryLimit: '900MB',
   // A worker without open handles can need more than the default of 0.5 s to exit, because its heap is large.
@@ -102,12 +109,12 @@ export default {
       project('slow-unit', [SLOW_UNIT], long),
       project('further-stores', ['stores/**/*', ...[CONSENSUS, ...MAIN_STORES].map(except)], withPostgres),
       project('consensus', [CONSENSUS], long),
-      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED].map(except)], {
+      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED, ...leftOut].map(except)], {
         ...long,
         ...withPostgres,
       }),
       project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
-      project('packed-package', IS_THOROUGH ? [PACKED] : [PACKED, except(LATEST)], {
+      project('packed-package', [PACKED, ...leftOut.map(except)], {
         ...long,
         globalSetup: './test/integration/packed-package/pack.mjs',
       }),

@@ -52,7 +52,7 @@ export class KubernetesServer extends ServerProcess {
   }
 
   static async start(etcdMembers = 1): Promise<KubernetesServer> {
-    const binary = join(await installFromCondaForge('kubernetes-server=1.34'), 'kube-apiserver');
+    const binary = join(await installFromCondaForge('kubernetes-server=1.34.3'), 'kube-apiserver');
     const etcd = await startEtcd(etcdMembers);
     const authority = await CertificateAuthority.create();
     const certificate = await authority.sign('api-server', 'IP:127.0.0.1');

@@ -2,9 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { inPlainNode } from '../../support/plain-node.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { allIfThorough } from '../../support/thorough.mjs';
+import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 import { installLibraries } from './application.js';
 import { checksOf } from './differential/guard-checks.js';
+import { driver } from './differential/query-builders.js';
 import type { Server } from './differential/subject.js';
 import { programsOf, runsOn, SUBJECTS } from './differential/subjects.js';
 import { startMongoReplicaSet, startMysql, type Database } from './servers.js';
@@ -35,7 +36,9 @@ describe.each(VERSIONS)('fencedTransaction with the %s major version', (version)
   const pairs = Object.entries(SUBJECTS)
     // The subject `Prisma` has the versions before 8.
     .filter(([library]) => version === 'current' || library !== 'Prisma 8')
-    .flatMap(([library, subject]) => subject.servers.map((server) => [library, server] as const));
+    .flatMap(([library, subject]) => subject.servers.map((server) => [library, server] as const))
+    // `sql.spec.ts` always runs the libraries on MySQL too.
+    .filter(([library, server]) => IS_THOROUGH || server !== 'mysql' || SUBJECTS[library] === driver);
 
   describe.each(pairs)('of %s on %s', (library, server) => {
     beforeAll(() => runner('open', manifests[version]!, library, server, servers[server].url));

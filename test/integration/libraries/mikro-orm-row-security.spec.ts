@@ -7,7 +7,7 @@ import { installLibraries } from './application.js';
 import { TABLES, type Outcome } from './mikro-orm-row-security.js';
 
 const RANKS: Record<Outcome, number> = { wrong: 0, refused: 1, right: 2 };
-const versions = { 6: await installLibraries(), 7: await installLibraries('versions/current') };
+const versions = { 6: 'application', 7: 'versions/current' };
 let database: PostgresFixture;
 
 beforeAll(async () => {
@@ -18,13 +18,19 @@ afterAll(() => database.stop());
 
 describe.each(allIfThorough(Object.entries(versions)))(
   'fencedTransaction with row-level security and MikroORM %s',
-  (_, load) => {
+  (_, application) => {
     // Each version has a process of its own, because a process warns only once.
     const runner = inPlainNode<Pick<typeof import('./mikro-orm-row-security.js'), 'runMatrix'>>(
       new URL('./mikro-orm-row-security.ts', import.meta.url),
     );
-    const run = (pattern: string, release?: string) =>
-      runner('runMatrix', load.resolve('./package.json'), database.server.url, pattern, release);
+    const run = async (pattern: string, release?: string) =>
+      runner(
+        'runMatrix',
+        (await installLibraries(application)).resolve('./package.json'),
+        database.server.url,
+        pattern,
+        release,
+      );
 
     it('is right and silent with em.fork(), and if it can read all earlier entities again', async () => {
       const { outcomes, warnings } = await run('fork$|^named secured updated');

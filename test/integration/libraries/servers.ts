@@ -25,7 +25,7 @@ export async function createSqlite(): Promise<Database> {
 }
 
 export async function startMysql(): Promise<Database> {
-  const program = join(await installFromCondaForge('mysql-server=9'), 'mysqld');
+  const program = join(await installFromCondaForge('mysql-server=9.6.0'), 'mysqld');
   const folder = await newFolder();
   await runCommand(program, [...mysqlArguments(folder), '--initialize-insecure'], folder);
   return launchMysql(program, folder, '--mysqlx=OFF');
@@ -37,7 +37,7 @@ export async function startMariaDb(): Promise<Database> {
 }
 
 export async function startMongo(...args: string[]): Promise<Database> {
-  const program = join(await installFromCondaForge('mongodb=8'), 'mongod');
+  const program = join(await installFromCondaForge('mongodb=8.3.7'), 'mongod');
   const folder = await newFolder();
   const all = [`--dbpath=${folder}`, '--bind_ip=127.0.0.1', '--nounixsocket', ...args];
   const { port, stop } = await launch(program, all, folder, 'Waiting for connections');

@@ -12,6 +12,7 @@ import { testPausedHolder } from './paused-holder.js';
 import { createSqlite, startMariaDb, startMysql, type Database } from './servers.js';
 import { LIBRARIES, LIBRARY_ENDINGS, type Family, type Library } from './sql-libraries.js';
 import { eventually } from '../../support/eventually.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
@@ -68,169 +69,176 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
     ['postgres.js', 'Prisma 8'].includes(name) ? family === 'postgres' : name !== 'Sequelize' || family !== 'sqlite',
   );
 
-  describe.each(libraries)('with %s', (name, open) => {
-    let library: Library;
-    beforeAll(async () => {
-      library = await open(load, family, database.url);
-    });
-    afterAll(async () => void (await library?.close()));
-
-    const guarded = (token?: number, work?: (tx: unknown) => unknown, names: string | string[] = resource) =>
-      library.transaction(async (tx) => {
-        if (token) await claimFence(tx, { resource: names, token });
-        return await work?.(tx);
+  // The libraries treat MariaDB as they treat MySQL.
+  describe.each(libraries.filter(([name]) => IS_THOROUGH || dialect !== 'mariadb' || name === 'driver'))(
+    'with %s',
+    (name, open) => {
+      let library: Library;
+      beforeAll(async () => {
+        library = await open(load, family, database.url);
       });
+      afterAll(async () => void (await library?.close()));
 
-    testPausedHolder(async () => ({
-      read: (token) => guarded(token, (tx) => read(library, tx)),
-      write: (value, token) => guarded(token, (tx) => library.query(tx, `UPDATE counter SET total = ${value}`)),
-    }));
-
-    const statements =
-      (...sql: string[]) =>
-      async (tx: unknown) => {
-        for (const each of sql) await library.query(tx, each);
-      };
-    testGuardedTransaction({
-      root: () => library.root,
-      read: (tx) => read(library, tx),
-      write: async (tx, value) => library.query(tx, `UPDATE counter SET total = ${value}`),
-      total,
-      unguarded: (work) => library.transaction(work),
-      endings: {
-        COMMIT: statements('COMMIT'),
-        ROLLBACK: statements('ROLLBACK'),
-        'ROLLBACK and a new transaction':
-          family === 'sqlite' ? statements('ROLLBACK', 'BEGIN') : statements('ROLLBACK AND CHAIN'),
-        ...(family === 'mysql' && { BEGIN: statements('BEGIN'), TRUNCATE: statements('TRUNCATE fencing_tokens') }),
-        ...LIBRARY_ENDINGS[name],
-      },
-      fail: statements('UPDATE missing SET total = 0'),
-      survivesErrors: family !== 'postgres',
-    });
-
-    it.each(UNRECOGNIZED_ENDINGS[family])('fencedTransaction asks the database, and fails after %s', async (sql) => {
-      const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
-        await statements(sql)(tx).catch(() => undefined);
-        await library.query(tx, 'UPDATE counter SET total = 99');
-      });
-      await expect(call).rejects.toThrow();
-      // Some libraries refuse the write themselves.
-      if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
-    });
-
-    if (family === 'postgres' && name !== 'postgres.js') {
-      it('fencedTransaction has the error that the work has caught as its cause', async () => {
-        const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
-          const failing = ['INSERT INTO fencing_tokens SELECT * FROM fencing_tokens', 'SELECT 1'];
-          for (const sql of failing) await statements(sql)(tx).catch(() => undefined);
+      const guarded = (token?: number, work?: (tx: unknown) => unknown, names: string | string[] = resource) =>
+        library.transaction(async (tx) => {
+          if (token) await claimFence(tx, { resource: names, token });
+          return await work?.(tx);
         });
-        await expect(call).rejects.toMatchObject({ reason: 'rolled-back' });
-        expect(inspect(await call.catch(({ cause }: Error) => cause))).toContain('23505');
+
+      testPausedHolder(async () => ({
+        read: (token) => guarded(token, (tx) => read(library, tx)),
+        write: (value, token) => guarded(token, (tx) => library.query(tx, `UPDATE counter SET total = ${value}`)),
+      }));
+
+      const statements =
+        (...sql: string[]) =>
+        async (tx: unknown) => {
+          for (const each of sql) await library.query(tx, each);
+        };
+      testGuardedTransaction({
+        root: () => library.root,
+        read: (tx) => read(library, tx),
+        write: async (tx, value) => library.query(tx, `UPDATE counter SET total = ${value}`),
+        total,
+        unguarded: (work) => library.transaction(work),
+        endings: {
+          COMMIT: statements('COMMIT'),
+          ROLLBACK: statements('ROLLBACK'),
+          'ROLLBACK and a new transaction':
+            family === 'sqlite' ? statements('ROLLBACK', 'BEGIN') : statements('ROLLBACK AND CHAIN'),
+          ...(family === 'mysql' && { BEGIN: statements('BEGIN'), TRUNCATE: statements('TRUNCATE fencing_tokens') }),
+          ...LIBRARY_ENDINGS[name],
+        },
+        fail: statements('UPDATE missing SET total = 0'),
+        survivesErrors: family !== 'postgres',
       });
-    }
 
-    if (name !== 'driver' && name !== 'Sequelize') {
-      it('fencedTransaction refuses a transaction of the application', async () => {
-        const call = library.transaction((tx) => fencedTransaction(tx, { resource, token: OLD }, () => undefined));
-        await expect(call).rejects.toThrow(/in a transaction.*call `claimFence`/);
-      });
-    }
-
-    if (name === 'TypeORM') {
-      it('fencedTransaction refuses a repository, and names what to give', async () => {
-        const repository = new (load('typeorm').Repository)('Invoice', library.root.manager);
-        const fence = { resource, token: OLD };
-        await expect(fencedTransaction(repository, fence, () => 1)).rejects.toThrow('give the `DataSource`');
-        expect(await fencedTransaction(repository.manager, fence, () => 1)).toBe(1);
+      it.each(UNRECOGNIZED_ENDINGS[family])('fencedTransaction asks the database, and fails after %s', async (sql) => {
+        const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+          await statements(sql)(tx).catch(() => undefined);
+          await library.query(tx, 'UPDATE counter SET total = 99');
+        });
+        await expect(call).rejects.toThrow();
+        // Some libraries refuse the write themselves.
+        if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
       });
 
-      it('refuses a query runner without a transaction, but not one whose transaction was begun with SQL', async () => {
-        const runner = library.root.createQueryRunner();
-        for (const db of [runner, runner.manager]) {
-          await expect(claimFence(db, { resource, token: NEW })).rejects.toThrow('without a transaction');
-        }
-        await runner.query('BEGIN');
-        await claimFence(runner, { resource, token: OLD });
-        await runner.query('COMMIT');
-        await runner.release();
-      });
-    }
-
-    it('recognizes its objects as those of one library at most', async () => {
-      const owners = (db: unknown) => KNOWN_LIBRARIES.filter((each) => each.recognizes(db)).length;
-      const expected = name === 'driver' && family === 'postgres' ? 0 : 1;
-      expect([owners(library.root), await library.transaction(async (tx) => owners(tx))]).toEqual([expected, expected]);
-    });
-
-    it('claims inside of the transaction, so that a rollback undoes the claim', async () => {
-      await expect(guarded(NEW, () => Promise.reject(new Error('undo')))).rejects.toThrow('undo');
-      await guarded(OLD);
-    });
-
-    it('keeps similar names apart, and compares tokens exactly', async () => {
-      for (const [index, each] of ['a', 'A', 'á', 'a ', `'"\\ ? $1 :a`, '😀', '😁'].entries()) {
-        const token = Number.MAX_SAFE_INTEGER - index;
-        await guarded(token, undefined, each);
-        await expect(guarded(token - 1, undefined, each)).rejects.toThrow(StaleTokenError);
+      if (family === 'postgres' && name !== 'postgres.js') {
+        it('fencedTransaction has the error that the work has caught as its cause', async () => {
+          const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+            const failing = ['INSERT INTO fencing_tokens SELECT * FROM fencing_tokens', 'SELECT 1'];
+            for (const sql of failing) await statements(sql)(tx).catch(() => undefined);
+          });
+          await expect(call).rejects.toMatchObject({ reason: 'rolled-back' });
+          expect(inspect(await call.catch(({ cause }: Error) => cause))).toContain('23505');
+        });
       }
-    });
 
-    it('says how to create a missing table', async () => {
-      await run('DROP TABLE fencing_tokens');
-      await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}')`}`);
-    });
+      if (name !== 'driver' && name !== 'Sequelize') {
+        it('fencedTransaction refuses a transaction of the application', async () => {
+          const call = library.transaction((tx) => fencedTransaction(tx, { resource, token: OLD }, () => undefined));
+          await expect(call).rejects.toThrow(/in a transaction.*call `claimFence`/);
+        });
+      }
 
-    if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
-      it('refuses a client that is no transaction', async () => {
-        await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow('without a transaction');
+      if (name === 'TypeORM') {
+        it('fencedTransaction refuses a repository, and names what to give', async () => {
+          const repository = new (load('typeorm').Repository)('Invoice', library.root.manager);
+          const fence = { resource, token: OLD };
+          await expect(fencedTransaction(repository, fence, () => 1)).rejects.toThrow('give the `DataSource`');
+          expect(await fencedTransaction(repository.manager, fence, () => 1)).toBe(1);
+        });
+
+        it('refuses a query runner without a transaction, but not one whose transaction was begun with SQL', async () => {
+          const runner = library.root.createQueryRunner();
+          for (const db of [runner, runner.manager]) {
+            await expect(claimFence(db, { resource, token: NEW })).rejects.toThrow('without a transaction');
+          }
+          await runner.query('BEGIN');
+          await claimFence(runner, { resource, token: OLD });
+          await runner.query('COMMIT');
+          await runner.release();
+        });
+      }
+
+      it('recognizes its objects as those of one library at most', async () => {
+        const owners = (db: unknown) => KNOWN_LIBRARIES.filter((each) => each.recognizes(db)).length;
+        const expected = name === 'driver' && family === 'postgres' ? 0 : 1;
+        expect([owners(library.root), await library.transaction(async (tx) => owners(tx))]).toEqual([
+          expected,
+          expected,
+        ]);
       });
-    }
 
-    // A connection that waits for SQLite blocks the process.
-    if (family === 'sqlite') return;
-
-    it('runs concurrent transactions one after another', async () => {
-      const names = [['a', 'z'], ['z', 'b'], ['z'], ['z', 'a'], ['c', 'z']];
-      await Promise.all(names.map((each) => guarded(OLD, (tx) => increment(library, tx), each)));
-      expect(await total()).toBe(names.length);
-    });
-
-    if (name !== 'driver') {
-      it('fencedTransaction refuses a nested call that reaches the same database through another object', async () => {
-        const fence = { resource, token: OLD };
-        const call = fencedTransaction(driver.root, fence, () => fencedTransaction(library.root, fence, () => 1));
-        await expect(call).rejects.toThrow('through another object');
+      it('claims inside of the transaction, so that a rollback undoes the claim', async () => {
+        await expect(guarded(NEW, () => Promise.reject(new Error('undo')))).rejects.toThrow('undo');
+        await guarded(OLD);
       });
-    }
 
-    if (family !== 'mysql') return;
-
-    it('fencedTransaction fails if the work catches a deadlock, and writes after a later holder', async () => {
-      await run('CREATE TABLE IF NOT EXISTS slots (id int PRIMARY KEY, uses int)');
-      await run(`REPLACE INTO slots VALUES ${Array.from({ length: 30 }, (_, id) => `(${id}, 0)`).join()}`);
-      const use = (ids: string): string => `UPDATE slots SET uses = uses + 1 WHERE id ${ids}`;
-      const rival = await driver.root.getConnection();
-      const later = AsyncResource.bind(() =>
-        fencedTransaction(driver.root, { resource, token: NEW }, (tx) => tx.query('UPDATE counter SET total = 1')),
-      );
-      let caught: unknown;
-      const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
-        await library.query(tx, use('= 0'));
-        // The larger transaction survives a deadlock.
-        for (const sql of ['BEGIN', use('> 0')]) await rival.query(sql);
-        const ended = rival.query(use('= 0')).then(() => rival.query('ROLLBACK'));
-        caught = await library.query(tx, use('= 1')).catch((error: unknown) => error);
-        await ended;
-        await later();
-        await library.query(tx, 'UPDATE counter SET total = 99');
+      it('keeps similar names apart, and compares tokens exactly', async () => {
+        for (const [index, each] of ['a', 'A', 'á', 'a ', `'"\\ ? $1 :a`, '😀', '😁'].entries()) {
+          const token = Number.MAX_SAFE_INTEGER - index;
+          await guarded(token, undefined, each);
+          await expect(guarded(token - 1, undefined, each)).rejects.toThrow(StaleTokenError);
+        }
       });
-      const error = await call.finally(() => rival.release()).catch((each: unknown) => each);
-      expect(inspect(error)).toMatch(/rollback has been called|deadlock/i);
-      expect(inspect(caught)).toMatch(/deadlock/i);
-      expect(await total()).toBe(1);
-    });
-  });
+
+      it('says how to create a missing table', async () => {
+        await run('DROP TABLE fencing_tokens');
+        await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}')`}`);
+      });
+
+      if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
+        it('refuses a client that is no transaction', async () => {
+          await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow('without a transaction');
+        });
+      }
+
+      // A connection that waits for SQLite blocks the process.
+      if (family === 'sqlite') return;
+
+      it('runs concurrent transactions one after another', async () => {
+        const names = [['a', 'z'], ['z', 'b'], ['z'], ['z', 'a'], ['c', 'z']];
+        await Promise.all(names.map((each) => guarded(OLD, (tx) => increment(library, tx), each)));
+        expect(await total()).toBe(names.length);
+      });
+
+      if (name !== 'driver') {
+        it('fencedTransaction refuses a nested call that reaches the same database through another object', async () => {
+          const fence = { resource, token: OLD };
+          const call = fencedTransaction(driver.root, fence, () => fencedTransaction(library.root, fence, () => 1));
+          await expect(call).rejects.toThrow('through another object');
+        });
+      }
+
+      if (family !== 'mysql') return;
+
+      it('fencedTransaction fails if the work catches a deadlock, and writes after a later holder', async () => {
+        await run('CREATE TABLE IF NOT EXISTS slots (id int PRIMARY KEY, uses int)');
+        await run(`REPLACE INTO slots VALUES ${Array.from({ length: 30 }, (_, id) => `(${id}, 0)`).join()}`);
+        const use = (ids: string): string => `UPDATE slots SET uses = uses + 1 WHERE id ${ids}`;
+        const rival = await driver.root.getConnection();
+        const later = AsyncResource.bind(() =>
+          fencedTransaction(driver.root, { resource, token: NEW }, (tx) => tx.query('UPDATE counter SET total = 1')),
+        );
+        let caught: unknown;
+        const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+          await library.query(tx, use('= 0'));
+          // The larger transaction survives a deadlock.
+          for (const sql of ['BEGIN', use('> 0')]) await rival.query(sql);
+          const ended = rival.query(use('= 0')).then(() => rival.query('ROLLBACK'));
+          caught = await library.query(tx, use('= 1')).catch((error: unknown) => error);
+          await ended;
+          await later();
+          await library.query(tx, 'UPDATE counter SET total = 99');
+        });
+        const error = await call.finally(() => rival.release()).catch((each: unknown) => each);
+        expect(inspect(error)).toMatch(/rollback has been called|deadlock/i);
+        expect(inspect(caught)).toMatch(/deadlock/i);
+        expect(await total()).toBe(1);
+      });
+    },
+  );
 
   describe('fencedTransaction', () => {
     const fenced = (token: number, work = (tx: any): Promise<unknown> => increment(driver, tx)) =>

@@ -16,9 +16,9 @@ export function packedTarball(): string {
 }
 
 /** The lock file of the folder fixes all other versions, and saves npm the time to resolve them. */
-export async function npmInstall(folder: string, ...packages: string[]): Promise<void> {
+export async function npmInstall(folder: string, ...args: string[]): Promise<void> {
   const options = ['--prefer-offline', '--no-audit', '--no-fund', '--no-save', '--ignore-scripts'];
-  await runCommand('npm', ['install', ...options, ...packages], folder);
+  await runCommand('npm', ['install', ...options, ...args], folder);
 }
 
 /** An application outside of the repository that has the packed package installed, and a Redis server of its own. */
@@ -28,7 +28,7 @@ export class Application {
 
   constructor(private readonly name: string) {}
 
-  async install(addPackage = (folder: string): Promise<unknown> => npmInstall(folder, packedTarball())): Promise<void> {
+  async install(addPackage: (folder: string) => Promise<unknown>): Promise<void> {
     this.folder = await mkdtemp(join(process.env.APPLICATIONS_FOLDER!, `${this.name}-`));
     for (const template of ['shared', this.name]) await cp(join(templates, template), this.folder, { recursive: true });
     await addPackage(this.folder);
@@ -70,9 +70,9 @@ export class Application {
 }
 
 /** Installs the application before the tests of the current `describe`, and removes it after them. */
-export function installApplication(name: string): Application {
+export function installApplication(name: string, ...npmOptions: string[]): Application {
   const app = new Application(name);
-  beforeAll(() => app.install());
+  beforeAll(() => app.install((folder) => npmInstall(folder, ...npmOptions, packedTarball())));
   afterAll(() => app.remove());
   return app;
 }

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
+import manifest from '../../../package.json' with { type: 'json' };
 import { installApplication } from './application.js';
 import { root } from './run-command.js';
 
@@ -19,6 +20,20 @@ describe('an ES module application without optional packages', () => {
   it('runs the compiled application', () => app.node('dist/main.js'));
 
   it('has the command line', () => app.cli('--help'));
+
+  const entryPoints = Object.entries(manifest.exports).flatMap(([path, conditions]) =>
+    typeof conditions === 'string' ? [] : [[path.replace('.', manifest.name), conditions.import.default] as const],
+  );
+
+  // The application has no @nestjs/terminus.
+  const loadable = entryPoints.filter(([name]) => !name.endsWith('/terminus'));
+  it.each(loadable)('exports classes with their own names from %s', async (_, file) => {
+    const path = join(app.folder, 'node_modules', manifest.name, file);
+    const script = `
+      const exported = Object.entries(await import(${JSON.stringify(path)}));
+      console.log(exported.flatMap(([name, value]) => (/^class /.test(value) && value.name !== name ? name : [])).join());`;
+    expect((await app.node('--input-type=module', '--eval', script)).trim()).toBe('');
+  });
 
   describe('bundled and minified by esbuild', () => {
     it('builds', () => app.node('bundle.mjs'));

@@ -2,7 +2,6 @@ import { describe, expect, it } from '@jest/globals';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { codeBlocks } from '../docs/markdown.js';
 import { Application, packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
@@ -11,7 +10,7 @@ import { onTestFinished } from '../../support/on-test-finished.js';
 const PNPM = 'pnpm@10.34.10';
 const COMMANDS: Readonly<Record<string, () => [string, ...string[]]>> = {
   // This installs the last commit, without the changes of the working tree. npm builds it, which takes minutes.
-  ...(IS_THOROUGH && { 'npm from a git URL': () => ['npm', 'install', `git+${pathToFileURL(resolve(root)).href}`] }),
+  'npm from a git URL': () => ['npm', 'install', `git+${pathToFileURL(resolve(root)).href}`],
   'pnpm from a tarball': () => ['npx', '--yes', PNPM, 'add', '--strict-peer-dependencies', packedTarball()],
 };
 

@@ -1,7 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import manifest from '../../../package.json' with { type: 'json' };
-import { installApplication, packedTarball } from './application.js';
+import { packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 
 const ALLOWED_FILES =
@@ -32,21 +31,4 @@ describe('the tarball', () => {
 
   it('has types that match its code under every module resolution', () =>
     runTool('@arethetypeswrong/cli/dist/index.js', packedTarball(), '--no-emoji'));
-});
-
-describe('importing the package', () => {
-  const app = installApplication('bare-esm');
-  const entryPoints = Object.entries(manifest.exports).flatMap(([path, conditions]) =>
-    typeof conditions === 'string' ? [] : [[path.replace('.', manifest.name), conditions.import.default] as const],
-  );
-
-  // The application has no @nestjs/terminus.
-  const loadable = entryPoints.filter(([name]) => !name.endsWith('/terminus'));
-  it.each(loadable)('exports classes with their own names from %s', async (_, file) => {
-    const path = join(app.folder, 'node_modules', manifest.name, file);
-    const script = `
-      const exported = Object.entries(await import(${JSON.stringify(path)}));
-      console.log(exported.flatMap(([name, value]) => (/^class /.test(value) && value.name !== name ? name : [])).join());`;
-    expect((await app.node('--input-type=module', '--eval', script)).trim()).toBe('');
-  });
 });

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { toVitest } from '../../support/test-dialects.js';
-import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 import type { Application } from './application.js';
 import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
 import { root } from './run-command.js';
@@ -60,7 +60,9 @@ export function testRedisClientTypes(app: Application): void {
 
 /** Runs programs that `testNestApplication` has compiled and run with the current version of Node. */
 export function testOtherNodeVersions(app: Application, ...programs: string[][]): void {
-  it.each(allIfThorough(OTHER_NODE_VERSIONS.toReversed()))('runs on Node %s', async (version) => {
+  if (!IS_THOROUGH) return;
+
+  it.each(OTHER_NODE_VERSIONS)('runs on Node %s', async (version) => {
     const node = await installNode(version, `${app.folder}/node-${version}`);
     for (const program of [['identity.cjs'], ['dist/main.js'], ['redis.cjs'], ...programs]) {
       await app.run(node, ...program);

@@ -9,7 +9,7 @@ import { NODE_REDIS } from '../../support/node-redis.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { RedisSentinel } from '../../support/redis-sentinel.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { IS_THOROUGH } from '../../support/thorough.mjs';
+import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 
 interface Stoppable {
   stop(): Promise<void>;
@@ -58,7 +58,7 @@ const TOPOLOGIES: [string, Topology][] = [
   ],
 ];
 
-describe.each(TOPOLOGIES)('%s', (_name, start) => {
+describe.each(allIfThorough(TOPOLOGIES))('%s', (_name, start) => {
   let topology: Awaited<ReturnType<Topology>> | undefined;
   let nodes: RedisNodeEntry[];
 

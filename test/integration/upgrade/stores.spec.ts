@@ -10,8 +10,8 @@ import { loadVersion, storesOf, today, type Deployment, type Version } from './d
 
 const WAIT = { wait: '50s' };
 const PATIENT = { timeoutMs: 50_000 };
-/** Only the last release always runs on the other stores too, and with the slow tests of the job history. */
-const MAIN_STORES = ['one Redis', 'PostgreSQL'];
+/** The last release always runs on these stores, and with the slow tests of the job history. Others run on the first. */
+const MAIN_STORES = ['one Redis', 'PostgreSQL', 'Redis with a fallback'];
 const DIRECTIONS = [
   ['old', 'new'],
   ['new', 'old'],
@@ -25,7 +25,8 @@ interface JobRuns {
 
 describe.each(COMPARED_RELEASES)("The release %s beside today's code", (release) => {
   const testsEverything = IS_THOROUGH || release === LAST_RELEASE;
-  const stores = storesOf(release).filter((store) => testsEverything || MAIN_STORES.includes(store.name));
+  const usualStores = release === LAST_RELEASE ? MAIN_STORES : MAIN_STORES.slice(0, 1);
+  const stores = storesOf(release).filter(({ name }) => IS_THOROUGH || usualStores.includes(name));
 
   describe.each(stores)('on $name', (store) => {
     const testsHistory = testsEverything && store.features.includes('history');

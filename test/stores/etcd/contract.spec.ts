@@ -2,8 +2,9 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
-describe.each([1, 3])('EtcdStore, %i node(s)', (count) => {
+describe.each(allIfThorough([3, 1]))('EtcdStore, %i node(s)', (count) => {
   let servers: EtcdServer[] | undefined;
   beforeAll(async () => void (servers = await startEtcd(count)));
   afterAll(() => stopEtcd(servers));

@@ -1,10 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { ChildProcess } from '../../support/child-process.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { EtcdLab } from './etcd-lab.js';
 
 const TTL = '2s';
 
-describe.each([1, 3])('A lock in etcd, %i node(s),', (count) => {
+describe.each(allIfThorough([3, 1]))('A lock in etcd, %i node(s),', (count) => {
   let lab: EtcdLab;
   beforeAll(async () => void (lab = await EtcdLab.start(count)));
   afterEach(() => lab.endTest());

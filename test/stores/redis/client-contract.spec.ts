@@ -5,16 +5,19 @@ import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { NODE_REDIS } from '../../support/node-redis.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 import { connectTo, defineRedisContract } from '../fixtures/redis-contract.js';
 
 const { client: nodeRedis5 } = NODE_REDIS['node-redis 5']!;
 const { client: nodeRedis6 } = NODE_REDIS['node-redis 6']!;
 
-describe.each<[string, number, (url: string, index: number) => RedisNodeEntry]>([
-  ['five URLs', 5, (url) => url],
-  ['a client of node-redis', 1, nodeRedis6],
-  ['a URL and clients of node-redis 5 and 6', 3, (url, index) => [url, nodeRedis5(url), nodeRedis6(url)][index]!],
-])('RedlockStore with its own connections for %s', (_name, count, toEntry) => defineRedisContract(count, toEntry));
+describe.each(
+  allIfThorough<[string, number, (url: string, index: number) => RedisNodeEntry]>([
+    ['a URL and clients of node-redis 5 and 6', 3, (url, index) => [url, nodeRedis5(url), nodeRedis6(url)][index]!],
+    ['five URLs', 5, (url) => url],
+    ['a client of node-redis', 1, nodeRedis6],
+  ]),
+)('RedlockStore with its own connections for %s', (_name, count, toEntry) => defineRedisContract(count, toEntry));
 
 describe.each<[string, (port: number) => Redis5 | Valkey]>([
   ['ioredis 5', (port) => new Redis5(port, '127.0.0.1')],

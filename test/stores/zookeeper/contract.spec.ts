@@ -2,8 +2,9 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
-describe.each([1, 3])('ZooKeeperStore, %i node(s)', (count) => {
+describe.each(allIfThorough([1, 3]))('ZooKeeperStore, %i node(s)', (count) => {
   let servers: ZooKeeperServer[] | undefined;
   beforeAll(async () => void (servers = await startZooKeeper(count)));
   afterAll(() => stopZooKeeper(servers));

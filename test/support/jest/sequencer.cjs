@@ -1,14 +1,26 @@
 const { default: TestSequencer } = require('@jest/test-sequencer');
 
-/** The files that take longest. In a new clone, Jest knows no durations, and would start the largest files first. */
-const LONG =
-  /\/(simulation|packed-package|deploys|schedule|kubernetes|libraries|site)\/|\/(sample|every-store|server-states|history|soak|cli|stores|lab|replicas|types|failover|get-started|[\w-]*contract)\.spec/;
+/** The files that take longest, in groups from long to short. In a new clone, Jest knows no durations. */
+const LONG = [
+  /\/(simulation|differential|sql|nest12-esm|kubernetes\.store|sample|sample-page|jobs\/jobs)\.spec/,
+  /\/(packed-package|deploys|schedule|libraries|site|alerts|incidents)\//,
+  /\/(every-store|server-states|history|soak|cli|stores|lab|replicas|types|failover|get-started|[\w-]*contract)\.spec/,
+];
+/** The last long file starts when this share of the others has started. */
+const SHARE_BESIDE_LONG = 0.7;
 
-const rank = ({ path }) => (LONG.test(path) ? 0 : 1);
+const groupOf = ({ path }) => LONG.findIndex((pattern) => pattern.test(path));
 
-/** Starts long files first, so that none of them runs alone at the end. */
+/**
+ * Starts long files early, so that none of them runs alone at the end. They need most of the CPU time, and the others
+ * mostly wait for servers. So both kinds take turns, which keeps the cores busy.
+ */
 module.exports = class extends TestSequencer {
   async sort(tests) {
-    return (await super.sort(tests)).sort((a, b) => rank(a) - rank(b));
+    const all = await super.sort(tests);
+    const long = all.filter((test) => groupOf(test) >= 0).sort((a, b) => groupOf(a) - groupOf(b));
+    const others = all.filter((test) => groupOf(test) < 0);
+    const step = Math.floor((others.length * SHARE_BESIDE_LONG) / long.length);
+    return [...long.flatMap((test) => [test, ...others.splice(0, step)]), ...others];
   }
 };

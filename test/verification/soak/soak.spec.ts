@@ -6,7 +6,7 @@ import { soak } from './soak-run.js';
 import { STORES } from './stores.js';
 
 describe('The soak test, in which servers crash and hang, and processes are paused,', () => {
-  it.each(IS_THOROUGH ? STORES : (['three nodes', 'fallback'] as const))(
+  it.each(IS_THOROUGH ? STORES : (['fallback'] as const))(
     'finds no second holder, falling token, lost update or leftover: %s',
     async (name) => {
       const { violations, holdsEach, faults } = await soak(name, 8000, 1);
