@@ -1,3 +1,5 @@
+import { toPrintable } from './printable.js';
+
 const LONGEST_SHOWN = 80;
 
 function shorten(text: string): string {
@@ -5,7 +7,7 @@ function shorten(text: string): string {
 }
 
 export function quote(text: string): string {
-  return JSON.stringify(shorten(text));
+  return toPrintable(JSON.stringify(shorten(text)));
 }
 
 /** Returns how an invalid value appears in an error. A URL with credentials can be given for any option by mistake. */

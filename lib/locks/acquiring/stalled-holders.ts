@@ -1,7 +1,7 @@
 import { RENEWALS_PER_TTL } from '../../common/deadline.js';
 import { formatEnd } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
-import { toPrintable, toShellWord } from '../../common/printable.js';
+import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import type { Clock } from '../../common/runtime.js';
 import type { AcquireResult } from '../../stores/lock-store.js';
@@ -80,6 +80,6 @@ export function describeStalledHolder(stalled: StalledHolder, wallMs: number, co
 
 /** Returns a placeholder if the command would not get exactly this key, or if the key is too long for a message. */
 function toKeyArgument(key: string): string {
-  const isPlain = quote(key) === `"${toPrintable(key)}"` && !key.startsWith('-');
+  const isPlain = quote(key) === `"${key}"` && !key.startsWith('-');
   return isPlain ? toShellWord(key) : '<key>';
 }

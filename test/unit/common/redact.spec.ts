@@ -1,0 +1,18 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockBusyError } from '../../../lib/common/errors.js';
+import { describeStalledHolder, type StalledHolder } from '../../../lib/locks/acquiring/stalled-holders.js';
+
+describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) => {
+  const key = `order:${String.fromCodePoint(Number.parseInt(code, 16))}`;
+
+  it('is escaped in the message of an error, but not in its field', () => {
+    const error = new LockBusyError(key, undefined, 0);
+    expect(error.message).toContain(`"order:\\u{${code}}"`);
+    expect(error.key).toBe(key);
+  });
+
+  it('is left out of a suggested command, which would get another key', () => {
+    const stalled = { key, holder: { pod: 'a', pid: 1 }, ttlMs: 3000, silentMs: 2000, remainingMs: 1000 };
+    expect(describeStalledHolder(stalled as StalledHolder, 0, '')).toContain('release <key>');
+  });
+});
