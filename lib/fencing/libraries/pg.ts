@@ -1,3 +1,4 @@
+import { LockOptionsError } from '../../common/errors.js';
 import { hasMethods } from '../fence.js';
 import { claimInSql } from '../sql-claim.js';
 import { dialectOf, forDriver, objectToPool, type SqlClient, type SqlSession } from '../sql-session.js';
@@ -26,11 +27,14 @@ export const pg: Library = {
   claim: async (tx, claim) => claimInSql(sessionOfClient(tx), claim),
   open(pool): Database {
     if (!hasMethods(pool, 'connect')) throw unsupportedDatabase(pool);
+    if (isPgClient(pool) && hasMethods(pool, 'release')) throw new LockOptionsError('pool', pool, ONE_CONNECTION);
     if (isPgClient(pool)) throw unsupportedDatabase(pool, NO_POOL);
     return { handle: pool, transaction: (run, options) => transaction(pool, run, options) };
   },
 };
 
+const ONE_CONNECTION =
+  'it is one connection from a pool. Pass the pool itself, or begin a transaction on this connection, and call `claimFence` at its start.';
 const NO_POOL = 'its connections have no `release()`: ';
 
 export function isPgClient(client: unknown): boolean {
