@@ -4,7 +4,13 @@ import { withTimeout } from '../common/promises.js';
 import { messageOf, quote } from '../common/redact.js';
 import { systemRuntime } from '../common/runtime.js';
 import { parseConnection } from '../stores/postgres/connection-address.js';
-import { clientFactory, destroyClient, rowsOf, type PgClient } from '../stores/postgres/session/pg-client.js';
+import {
+  clientFactory,
+  destroyClient,
+  explainConnectError,
+  rowsOf,
+  type PgClient,
+} from '../stores/postgres/session/pg-client.js';
 import { sqlNames } from '../stores/postgres/sql/schema.js';
 import { parseRedisUrl } from '../stores/redis/node-address.js';
 import { connect } from '../stores/redis/node/connection.js';
@@ -101,7 +107,7 @@ async function findPostgresUse(url: string, namespace: string | undefined): Prom
     return await withTimeout(readTables(client, namespace), LIMIT_MS, systemRuntime.timers);
   } catch (error) {
     // The application can't use this store either, for example because `pg` is not installed.
-    return error instanceof LockOptionsError ? 'unused' : (error as Error);
+    return error instanceof LockOptionsError ? 'unused' : explainConnectError(error as Error);
   } finally {
     if (client) destroyClient(client);
   }

@@ -187,7 +187,7 @@ async function openRedis(
   address: StoreAddress,
   context: StoreContext & { readonly readOnly: boolean },
 ): Promise<RedlockStore> {
-  const nodes = await toRedisNodes(address.nodes, args, address.sentinelPassword);
+  const nodes = await toRedisNodes(address.nodes, args, address.sentinelPassword, context.log);
   // A store never closes a client that it was given, such as that of a Cluster.
   const disconnect = (): void => nodes.filter(isRedisClient).forEach((client) => client.disconnect());
   try {

@@ -22,10 +22,27 @@ const FORMAT: UrlFormat = {
   repairsPercent: (credentials) => / |%(?![\da-f]{2})/i.test(credentials),
 };
 
+const BOOLEAN_OPTIONS = ['keepAlive', 'enableChannelBinding', 'binary'];
+const TEXT_OPTIONS = ['user', 'password', 'database', 'application_name', 'fallback_application_name'];
+
 /** Returns the option `connection` as options of `pg`. @throws LockOptionsError */
 export function parseConnection(connection: unknown): PostgresConnectionOptions {
   const options = toOptionsOfPg(connection);
   refuseIgnoredAddress({ ...options });
+  return withTypesOfPg(options);
+}
+
+/** `pg` takes 'false' for true. For a name that is not text, it throws in a listener, which ends the process. */
+function withTypesOfPg(given: PostgresConnectionOptions): PostgresConnectionOptions {
+  const options: Record<string, unknown> = { ...given };
+  for (const name of BOOLEAN_OPTIONS) if (options[name] === 'false') options[name] = false;
+  for (const name of TEXT_OPTIONS) {
+    const value = options[name];
+    if (typeof value === 'number' || Buffer.isBuffer(value)) options[name] = value.toString();
+  }
+  const { password } = options;
+  // `pg` awaits the result of a function, and reports one that is not text as an ordinary error.
+  if (password && typeof password !== 'string' && typeof password !== 'function') options['password'] = () => password;
   return options;
 }
 
@@ -62,31 +79,4 @@ function parseUrl(given: string): string {
   if (/^(?:postgres|postgresql|socket):(?!\/\/)[^@]*(?:\?\w+=|$)/.test(unquote(given))) return unquote(given);
   if (!given.includes('://')) throw new LockOptionsError('connection', 'text', FORMAT.remedy);
   return parseServerUrl(given, FORMAT).text;
-}
-
-/** Returns what is doubtful about a connection that `pg` resolves to `host`, each as the rest of a sentence. */
-export function findDoubts(
-  connection: PostgresConnectionOptions & { readonly schema?: unknown },
-  host: string,
-  namespace: string | undefined,
-): string[] {
-  const { connectionString = '' } = connection;
-  const doubts: string[] = [];
-  const schema = /[?&]schema=([^&#]*)/.exec(connectionString)?.[1] ?? connection.schema;
-  if (schema && schema !== 'public' && namespace === undefined) {
-    doubts.push(
-      'ignores the `schema` of its address, so all applications in this database share their locks and completed work. ' +
-        'To separate them, give each its own `namespace`. Stop all its instances for this change, and note that it forgets completed work.',
-    );
-  }
-  const hasEmptyAddress =
-    ['host', 'connectionString', 'url'].some((name) => name in connection) && !connection.host && !connectionString;
-  if (hasEmptyAddress && host === 'localhost')
-    doubts.push('is used because `connection` has no host. Check that the variable with its address is set.');
-  if (host.endsWith('.neon.tech')) {
-    doubts.push(
-      'never scales to zero while this application runs, because the store checks its connection every few seconds. To avoid that, keep the locks in Redis.',
-    );
-  }
-  return doubts;
 }

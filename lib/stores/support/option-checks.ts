@@ -44,6 +44,13 @@ export function toCredentials(login: Partial<Credentials>): Credentials | undefi
   return { username, password };
 }
 
+/** Returns a warning if the `ca` of these TLS options is not a certificate. Node.js then trusts no authority at all. */
+export function findCertificateDoubt(option: string, tls: unknown): string | undefined {
+  const { ca } = (tls ?? {}) as TlsOptions;
+  if (typeof ca !== 'string' || ca === '' || /-----BEGIN [A-Z\d ]+-----\s*\n/.test(ca)) return undefined;
+  return `has no certificate in \`${option}.ca\`. Give the content of the file with its line breaks, not its path.`;
+}
+
 /** @throws LockOptionsError for invalid options */
 export function checkTls(tls: TlsOptions | undefined): void {
   if (tls === undefined) return;

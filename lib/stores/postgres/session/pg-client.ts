@@ -21,6 +21,9 @@ export interface PgClient {
   readonly host: string;
   readonly port: number;
   readonly database?: string | undefined;
+  readonly user?: unknown;
+  readonly password?: unknown;
+  readonly ssl?: unknown;
   /** The process id that the server, or a proxy in front of it, sent when connecting. */
   readonly processID?: number | null;
   connect(): Promise<unknown>;
@@ -60,12 +63,45 @@ export async function clientFactory(connection: PostgresConnectionOptions): Prom
       // After a timeout, `pg` keeps using the connection. `Session` has its own timeout, which ends it.
       query_timeout: undefined,
     });
+  let client: PgClient;
   try {
-    create();
+    client = create();
   } catch (error) {
     throw new LockOptionsError('connection', 'options', `pg does not accept them: ${(error as Error).message}`);
   }
+  refuseFatalOptions(client);
   return create;
+}
+
+/** For these values, from the URL or beside it, `pg` throws in a listener of its socket, which ends the process. */
+function refuseFatalOptions({ ssl, user, database }: PgClient): void {
+  if (ssl && ssl !== true && typeof ssl !== 'object') {
+    const remedy =
+      'give true, false, or an object such as { ca }. For TLS in a URL, write `sslmode=verify-full` instead of `ssl`.';
+    // A longer text can be a private key.
+    throw new LockOptionsError('ssl', typeof ssl === 'string' && ssl.length > 20 ? '…' : ssl, remedy);
+  }
+  for (const [name, value] of Object.entries({ user, database })) {
+    if (!value || typeof value === 'string') continue;
+    throw new LockOptionsError(name, value, 'give it as text.');
+  }
+}
+
+/** The server has a certificate that this process does not accept. */
+export class CertificateError extends Error {}
+
+/** Returns the error of an attempt to connect, with a remedy if it concerns TLS. */
+export function explainConnectError(error: Error): Error {
+  const { code, errors } = error as { readonly code?: unknown; readonly errors?: readonly Error[] };
+  // If a host name has several addresses, Node.js has one error for each, and no message.
+  if (!error.message && errors?.[0]) return errors[0];
+  if (/SELF_SIGNED|^UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)/.test(String(code))) {
+    const remedy = 'to trust it, set `sslrootcert` in the URL or NODE_EXTRA_CA_CERTS to the file of its CA';
+    return new CertificateError(`${error.message}: ${remedy}`);
+  }
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return new CertificateError(`${error.message.replace(/:\s*$/, '')}: connect by the host name of the server`);
+  return code === 'CERT_HAS_EXPIRED' ? new CertificateError(error.message) : error;
 }
 
 export function rowsOf(result: PgResult | readonly PgResult[]): readonly Row[] {

@@ -6,13 +6,13 @@ import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
 import { Reachability } from '../../support/reachability.js';
 import { ServerClock } from '../../support/server-clock.js';
-import { findDoubts } from '../connection-address.js';
+import { findDoubts } from '../connection-doubts.js';
 import { FenceCleanup } from '../fence-cleanup.js';
 import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
 import { lockId, sqlNames, type LockId, type SqlNames } from '../sql/schema.js';
 import { findAccessProblems, findObstacle } from './access-checks.js';
 import { LockTableFullError } from './lock-budget.js';
-import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './pg-client.js';
+import { CertificateError, isLockTimeout, NotSentError, type ClientFactory, type Row } from './pg-client.js';
 import { TransactionPoolError } from './pooler-check.js';
 import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from './primary-checks.js';
 import { newerTableRemedy, setUpSession } from './session-setup.js';
@@ -72,10 +72,12 @@ export class ReconnectingSession {
     runtime: Runtime,
     private readonly listener?: SessionListener,
   ) {
-    const { host, port, database = '' } = createClient();
+    const client = createClient();
+    const { host, port, database = '' } = client;
     this.description = `PostgreSQL ${host}:${port}/${database}`;
     this.name = `postgres ${host}:${port}`;
-    for (const doubt of findDoubts(settings.connection, host, context.namespace)) context.log(`${this.name} ${doubt}`);
+    for (const doubt of findDoubts(settings.connection, client, context.namespace))
+      context.log(`${this.name} ${doubt}`);
     this.reachability = new Reachability(this.name);
     this.clock = new ServerClock(this.name, runtime, context.log);
     this.names = sqlNames(context.namespace);
@@ -193,9 +195,11 @@ export class ReconnectingSession {
 
   /** Connects, in the background if the server is unreachable. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
-    const session = (this.#opening = this.newSession());
+    let session: Session | undefined;
     let readOnly: boolean;
     try {
+      // This can fail too, because `pg` reads the files of the certificates for each connection.
+      session = this.#opening = this.newSession();
       await this.#setUp(session);
       await this.#warnAboutAccess(session);
       await this.#warnAboutStandbys(session);
@@ -203,7 +207,7 @@ export class ReconnectingSession {
       if (session.lostReason) throw session.lostReason;
     } catch (error) {
       this.#opening = undefined;
-      session.abort(error as Error);
+      session?.abort(error as Error);
       // At startup, the caller gets this error, and may continue in the other mode.
       if (error instanceof TransactionPoolError && !this.#cancelRetry) throw error;
       this.#scheduleRetry(error as Error);
@@ -280,7 +284,9 @@ export class ReconnectingSession {
     if (this.#isClosed) return;
     this.#downReason = reason;
     // After the first error, only those that someone has to fix are logged.
-    const needsAction = reason instanceof LockOptionsError || reason instanceof CommitsBlockedError;
+    const needsAction = [LockOptionsError, CommitsBlockedError, CertificateError].some(
+      (type) => reason instanceof type,
+    );
     if (this.#loggedReason === undefined || (needsAction && this.#loggedReason !== reason.message)) {
       this.context.log(`${this.name}: no connection: ${reason.message}`);
       this.#loggedReason = reason.message;

@@ -4,7 +4,7 @@ import { describeConflict, PROTOCOL_VERSION } from '../../support/protocol-versi
 import type { PostgresSettings } from '../postgres.options.js';
 import { protectHeldLocksSql } from '../sql/failover-row.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';
-import type { Row } from './pg-client.js';
+import { explainConnectError, type Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
 import { whenReadyForLocks } from './primary-checks.js';
 import type { Session } from './session.js';
@@ -66,7 +66,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
       await session.query({ scope: 'session', text: `${isolation}; ${limits}` });
     }
     if (info['tables'] !== 't') {
-      if (!createTables) throw missingTables(name, namespace, 'they are missing, and `createTables` is false');
+      if (!createTables) throw tablesNotFound(name, namespace);
       await createMissingTables(session, name, namespace);
     } else if (createTables && (info['newer_tables'] !== 't' || protocol < PROTOCOL_VERSION)) {
       // An earlier version has created the tables. If this fails, only the option `once` and the history of jobs don't work.
@@ -139,6 +139,15 @@ ${protectHeldLocksSql(names)}`;
   }
 }
 
+/** The command line creates no tables either, and there the usual cause is a forgotten flag. */
+function tablesNotFound(name: string, namespace: string | undefined): LockOptionsError {
+  const scope = namespace === undefined ? 'without a namespace' : `in the namespace ${namespace}`;
+  const remedy =
+    `it has no tables for locks ${scope}. Check the database, and the \`namespace\` of the application, which a command ` +
+    `takes as --namespace. If both are right, the tables have not been created yet. ${runSchemaSql(namespace)}.`;
+  return new LockOptionsError('store', name, remedy);
+}
+
 function missingTables(name: string, namespace: string | undefined, reason: string): LockOptionsError {
   const remedy = `its tables could not be created (${reason}). ${runSchemaSql(namespace)}.`;
   return new LockOptionsError('store', name, remedy);
@@ -162,8 +171,12 @@ export function newerTableRemedy(error: unknown, names: SqlNames, namespace: str
 }
 
 function toSetupError(name: string, error: Error): Error {
-  if (error instanceof LockOptionsError || !PERMANENT_ERROR.test(codeOf(error))) return error;
-  return new LockOptionsError('store', name, `the server refuses the connection: ${error.message}.`);
+  if (error instanceof LockOptionsError) return error;
+  if (!PERMANENT_ERROR.test(codeOf(error))) return explainConnectError(error);
+  const hint = /no encryption|SSL off/.test(error.message)
+    ? ' If it requires TLS, write `sslmode=verify-full` in the URL, or give the option `ssl`.'
+    : '';
+  return new LockOptionsError('store', name, `the server refuses the connection: ${error.message}.${hint}`);
 }
 
 function codeOf(error: unknown): string {

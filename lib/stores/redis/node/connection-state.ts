@@ -1,20 +1,23 @@
-import { createConnection } from 'node:net';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { Reachability } from '../../support/reachability.js';
 import type { RedisClient } from '../redis-client.js';
+import { ClusterProbe, findRefusal, findStartupProblem, inTime } from './connection-problems.js';
 import { reconnectAfterFailover } from './connection.js';
 import { HangDetector } from './hang-detector.js';
 import {
   CLIENT_CLOSED,
+  CONNECTION_LOST,
   IN_MONITOR_MODE,
+  isConnectionError,
   isRefusedDatabase,
   reasonOf,
   toNodeFailure,
-  withTlsHint,
+  withConnectionHint,
 } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
+const CONNECTION_CLOSED = 'connection closed';
 
 /** Follows the events of a client: whether its node is connected and answers, and otherwise why not. */
 export class ConnectionState {
@@ -40,6 +43,7 @@ export class ConnectionState {
   #closesSinceReady = Number.POSITIVE_INFINITY;
   readonly #reconnectListeners: (() => void)[] = [];
   readonly #hangDetector: HangDetector | undefined;
+  readonly #clusterProbe: ClusterProbe | undefined;
   readonly #stopReconnecting: (() => void) | undefined;
   readonly #connectEvent: 'refresh' | 'connect';
 
@@ -59,10 +63,14 @@ export class ConnectionState {
       this.#stopReconnecting = reconnectAfterFailover(client);
       this.#hangDetector = new HangDetector(client, timers);
     }
-    if (client.isCluster) this.diagnose = () => inTime(findStartupProblem(client), timers);
+    if (client.isCluster) {
+      this.diagnose = () => inTime(findStartupProblem(client), timers);
+      this.#clusterProbe = new ClusterProbe(client, this.#setDown);
+    }
     // The client of a Cluster emits `connect` so late that it may have given up again.
     this.#connectEvent = client.isCluster ? 'refresh' : 'connect';
     client.on('error', this.#onError);
+    client.on('node error', this.#onServerError);
     client.on(this.#connectEvent, this.#onConnect);
     client.on('close', this.#onClose);
     client.on('end', this.#giveUpReconnect);
@@ -153,12 +161,14 @@ export class ConnectionState {
   /** Closes the client if the lock module opened it, and removes all listeners. */
   async close(): Promise<void> {
     this.#hangDetector?.stop();
+    this.#clusterProbe?.stop();
     this.#stopReconnecting?.();
     this.#giveUpReconnect();
     if (this.own) {
       if (this.isConnected) await withTimeout(this.client.quit(), QUIT_TIMEOUT_MS, this.timers).catch(() => undefined);
       this.client.disconnect();
     }
+    this.client.off('node error', this.#onServerError);
     this.client.off(this.#connectEvent, this.#onConnect);
     this.client.off('close', this.#onClose);
     this.client.off('end', this.#giveUpReconnect);
@@ -175,7 +185,8 @@ export class ConnectionState {
   };
 
   readonly #onReady = (): void => {
-    if (this.#downReason !== undefined) this.log(`Redis node ${this.reachability.node} is connected again`);
+    this.#clusterProbe?.stop();
+    if (this.#loggedReasons.size > 0) this.log(`Redis node ${this.reachability.node} is connected again`);
     if (this.#databaseRefusal !== undefined) this.#logRefusedDatabase(this.#databaseRefusal);
     this.#downReason = undefined;
     this.#loggedReasons.clear();
@@ -201,10 +212,21 @@ export class ConnectionState {
       this.#databaseRefusal = reasonOf(error);
       return;
     }
-    const { tls } = (this.client.options ?? {}) as { tls?: unknown };
-    const mayLackTls = !this.#wasReady && !tls && !this.client.isCluster;
-    this.#lastError = mayLackTls ? withTlsHint(reasonOf(error)) : reasonOf(error);
+    const reason = reasonOf(error);
+    if (this.#clusterProbe && reason === CONNECTION_LOST && !this.isConnected) {
+      this.#clusterProbe.start();
+      // An earlier probe may have found the cause.
+      return this.#setDown(this.#downReason ?? reason);
+    }
+    const mayNeedHint = !this.#wasReady && !this.client.isCluster;
+    this.#lastError = mayNeedHint ? withConnectionHint(reason, this.client.options) : reason;
     this.#setDown(this.#lastError);
+  };
+
+  /** An error of one server of a Cluster. Only a permanent one counts, because the client goes on to the next server. */
+  readonly #onServerError = (error: unknown): void => {
+    const reason = reasonOf(error);
+    if (toNodeFailure(this.reachability.node, reason).permanent) this.#setDown(reason);
   };
 
   readonly #onBreak = (): void => void this.disconnects++;
@@ -215,7 +237,7 @@ export class ConnectionState {
     // The application has closed its own client, as it does in a shutdown. A later request fails with that reason.
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     // An earlier error says more, such as a refused connection or a wrong password.
-    this.#setDown(this.#downReason ?? this.#lastError ?? 'connection closed');
+    this.#setDown(this.#downReason ?? this.#lastError ?? CONNECTION_CLOSED);
     if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
     this.#isStarting = false;
     if (++this.#closesSinceReady > 1) this.#giveUpReconnect();
@@ -226,7 +248,7 @@ export class ConnectionState {
     const { node } = this.reachability;
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
     const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);
-    if (this.#loggedReasons.size === 0 || needsAction) {
+    if (needsAction || (this.#loggedReasons.size === 0 && !this.#mayBeIdleTimeout(reason))) {
       this.log(`Redis node ${node} is unreachable: ${reason}`);
       this.#loggedReasons.add(reason);
     }
@@ -235,40 +257,10 @@ export class ConnectionState {
     if (/^(?:LOADING|CLUSTERDOWN)/.test(reason)) this.#giveUpReconnect();
     this.reachability.down(reason);
   };
-}
 
-/** A server that is up answers such a question at once. */
-const DIAGNOSIS_TIMEOUT_MS = 100;
-
-function inTime(answer: Promise<string | undefined>, timers: Timers): Promise<string | undefined> {
-  return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers).catch(() => undefined);
-}
-
-/** Asks why a client does not get ready: it emits no error while a server loads its data, or a Cluster is down. */
-async function findStartupProblem(client: RedisClient): Promise<string | undefined> {
-  try {
-    if (!client.isCluster) {
-      const info = String(await client.info?.('persistence'));
-      return info.includes('loading:1') ? 'LOADING Redis is loading the dataset in memory' : undefined;
-    }
-    // Without a known server, the command would wait for one.
-    if (!client.nodes?.('master').length) return undefined;
-    const info = String(await client.cluster?.('INFO'));
-    return info.includes('cluster_state:fail') ? 'CLUSTERDOWN The cluster is down' : undefined;
-  } catch {
-    return undefined; // the client emits this error, too
+  /** Hosted servers close or reset idle connections. That is an outage only if the next attempt to connect fails. */
+  #mayBeIdleTimeout(reason: string): boolean {
+    const hasWorkedUntilNow = this.#closesSinceReady === 0 && !this.isHanging;
+    return hasWorkedUntilNow && (reason === CONNECTION_CLOSED || isConnectionError(reason));
   }
-}
-
-/** Reads why a server closes new connections, such as for too many clients. The client may not receive this error. */
-function findRefusal(client: RedisClient, timers: Timers): Promise<string | undefined> {
-  const { host = 'localhost', port = 6379 } = (client.options ?? {}) as { host?: string; port?: number };
-  const { tls, path, sentinels } = (client.options ?? {}) as Record<string, unknown>;
-  if (client.isCluster || tls || path || sentinels) return Promise.resolve(undefined);
-  const socket = createConnection({ host, port });
-  const refusal = new Promise<string | undefined>((resolve) => {
-    socket.once('data', (bytes) => resolve(/^-(.*)/.exec(bytes.toString())?.[1]));
-    socket.once('error', () => resolve(undefined)).once('close', () => resolve(undefined));
-  });
-  return inTime(refusal, timers).finally(() => socket.destroy());
 }

@@ -1,5 +1,7 @@
 import { Backoff } from '../../../common/backoff.js';
 import { LockOptionsError } from '../../../common/errors.js';
+import { messageOf } from '../../../common/redact.js';
+import { REQUIRED, toIoredisOptions } from '../ioredis-options.js';
 import { isRedisClient, type RedisClient, type RedisNodeEntry, type RedisNodeOptions } from '../redis-client.js';
 import { reasonOf } from './node-errors.js';
 
@@ -19,14 +21,6 @@ interface ClientClasses {
 /** Short, because the quarantine of a restarted node only begins when it is connected. */
 const RECONNECT_BACKOFF = new Backoff(50, 300);
 
-/** Options that the application can't change. A lock command that the client sends later than requested does harm. */
-const REQUIRED = {
-  enableOfflineQueue: false,
-  autoResendUnfulfilledCommands: false,
-  maxRetriesPerRequest: 0,
-  lazyConnect: false,
-};
-
 /** Options that the application can change. */
 export const DEFAULTS = {
   connectionName: 'nestjs-fenced-lock',
@@ -36,6 +30,8 @@ export const DEFAULTS = {
   // A broken connection keeps the process alive for this time when it is closed.
   disconnectTimeout: 500,
   keepAlive: 10_000,
+  // Older clients look up only IPv4 addresses, and some private networks have none.
+  family: 0,
   // The Sentinels announce a new primary. Without this option, the client notices a failover seconds later.
   failoverDetector: true,
   // After a failover, the connection may still lead to the old primary, which is a replica now.
@@ -51,13 +47,37 @@ interface ClientOptions {
   readonly sentinelCommandTimeout?: number;
 }
 
-/** Returns the timeouts for a further connection of a client: its own, and the defaults where it has none. */
-export function timeoutsForCopy({ options }: Pick<RedisClient, 'options'>): object {
+/** Returns the options for a further connection of a client: its own timeouts, and the defaults where it has none. */
+export function optionsForCopy({ options }: Pick<RedisClient, 'options'>): object {
   const { connectTimeout, sentinelCommandTimeout } = (options ?? {}) as ClientOptions;
   return {
     connectTimeout: connectTimeout || DEFAULTS.connectTimeout,
     sentinelCommandTimeout: sentinelCommandTimeout || DEFAULTS.sentinelCommandTimeout,
+    maintNotifications: REQUIRED.maintNotifications,
   };
+}
+
+const LOGIN_OPTIONS = ['username', 'password', 'sentinelUsername', 'sentinelPassword'];
+
+/**
+ * Lets a copy of a client log in with the present user and password of the original. Applications change them in the
+ * options of their client when a token expires.
+ */
+export function followLogin(copy: RedisClient, original: RedisClient): void {
+  const { options = {}, isCluster } = original;
+  const source = isCluster ? ((options as { redisOptions?: object }).redisOptions ?? {}) : options;
+  const copied: Record<string, unknown> = { ...source };
+  const link = ({ options: target }: RedisClient): void => {
+    if (!target || target === source) return;
+    for (const name of LOGIN_OPTIONS.filter((each) => each in source)) {
+      const get = (): unknown => Reflect.get(source, name);
+      // A server of a Cluster can have a login of its own.
+      if (![copied[name], get()].includes(Reflect.get(target, name))) continue;
+      Object.defineProperty(target, name, { get, set: () => undefined, enumerable: true, configurable: true });
+    }
+  };
+  if (isCluster) copy.on('+node', link);
+  else link(copy);
 }
 
 /** Returns a warning if a client behind Sentinels would never get past a server that hangs. */
@@ -91,14 +111,19 @@ export function createRetryStrategy(): (attempt: number) => number {
 
 /**
  * Opens a connection for a URL or options, or returns the client of the application.
- * @throws LockOptionsError when neither ioredis nor iovalkey is installed.
+ * @throws LockOptionsError when neither ioredis nor iovalkey is installed, or when it refuses the options.
  */
 export async function connect(entry: RedisNodeEntry, index: number): Promise<Connection> {
   if (isRedisClient(entry)) return { client: entry, name: nameOf(entry, index), own: false };
   const { Redis } = await loadClientClasses(entry);
-  const { url, ...given } = typeof entry === 'string' ? { url: entry } : (entry as RedisNodeOptions);
+  const { url, ...given } = toIoredisOptions(typeof entry === 'string' ? { url: entry } : (entry as RedisNodeOptions));
   const options = { ...DEFAULTS, retryStrategy: createRetryStrategy(), ...given, ...REQUIRED };
-  const client = url ? new Redis(String(url), options) : new Redis(options);
+  let client: RedisClient;
+  try {
+    client = url ? new Redis(String(url), options) : new Redis(options);
+  } catch (error) {
+    throw new LockOptionsError('nodes', entry, `ioredis does not accept its options: ${messageOf(error)}`);
+  }
   // The client may emit an error before RedisNode listens to it.
   client.on('error', (error: unknown) => {
     // The client never gets ready on a server without INFO. Without that check, requests report a server that is loading.
@@ -115,9 +140,9 @@ export async function connect(entry: RedisNodeEntry, index: number): Promise<Con
 /** Opens a client for a whole Cluster. The caller closes it. */
 export async function connectCluster(servers: readonly object[], options: RedisNodeOptions): Promise<RedisClient> {
   const { Cluster } = await loadClientClasses(options);
-  const { connectionName, connectTimeout, disconnectTimeout } = DEFAULTS;
+  const { connectionName, connectTimeout, disconnectTimeout, family } = DEFAULTS;
   const client = new Cluster(servers, {
-    redisOptions: { connectionName, connectTimeout, disconnectTimeout, ...options },
+    redisOptions: { connectionName, connectTimeout, disconnectTimeout, family, ...options },
     // Certificates are issued for the host name, which the client would replace by its IP address.
     ...(options['tls']
       ? { dnsLookup: (host: string, done: (error: null, host: string) => void) => done(null, host) }

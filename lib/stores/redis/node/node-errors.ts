@@ -33,20 +33,32 @@ const ARGUMENTS = /, with args beginning with:.*/s;
 /** A missing permission of the user of a script. Outside of scripts, these errors begin with NOPERM. */
 const DENIED = /ACL failure|The user executing the script can't|no permissions/i;
 const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|verify the first) certificate)[^:]*$/;
+const LACKS_IP = /^Hostname\/IP does not match certificate's altnames: IP: \S+ is not in the cert's list:[^`]*$/;
 
 /** Returns why a call failed, as a text for users. It contains no secrets. */
 export function reasonOf(error: unknown): string {
-  const { message, name } = (error ?? {}) as Partial<Error>;
+  const { message, name, errors, lastNodeError } = (error ?? {}) as Partial<AggregateError> & { lastNodeError?: Error };
+  // The client of a Cluster only says that it could not read the slots.
+  if (lastNodeError) return reasonOf(lastNodeError);
+  // If a host name has several addresses, Node.js has one error for each, and no message.
+  if (!message && errors?.length) return reasonOf(errors[0]);
   const text = message || name || String(error);
   const reason = text.replace(PREFIX, '').replace(ARGUMENTS, '').trim();
   for (const [pattern, replacement] of REPLACEMENTS) if (pattern.test(reason)) return replacement;
   if (UNTRUSTED.test(reason)) return `${reason}: to trust it, set NODE_EXTRA_CA_CERTS or \`tls.ca\` to its CA`;
+  if (LACKS_IP.test(reason))
+    return `${reason.replace(/:$/, '')}: connect by host name, and in a Cluster client also set that name as \`tls.servername\``;
   return DENIED.test(reason) && !isPermissionError(reason) ? `NOPERM ${reason.replace(/^ERR /, '')}` : reason;
 }
 
-/** A port for TLS resets a plain connection without a message. Use this only for a client that has never been ready. */
-export function withTlsHint(reason: string): string {
-  if (!/\b(?:ECONNRESET|EPIPE)$/.test(reason)) return reason;
+/** Adds the option that may be missing in the `options` of a client. Use this only for one that has never been ready. */
+export function withConnectionHint(reason: string, options: object | undefined): string {
+  const { tls, family } = (options ?? {}) as { tls?: unknown; family?: unknown };
+  // This is the default of older clients.
+  if (family === 4 && /\bENOTFOUND\b/.test(reason))
+    return `${reason}: if the name has only an IPv6 address, set the option \`family\` to 0`;
+  // A port for TLS resets a plain connection without a message.
+  if (tls || !/\b(?:ECONNRESET|EPIPE)$/.test(reason)) return reason;
   return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\``;
 }
 
@@ -78,6 +90,10 @@ export function isRepeatable({ verb, queuePlace }: NodeRequest): boolean {
 
 /** Renewals, releases and marks have retries of their own. */
 const REPEATABLE = new Set<NodeVerb>(['acquire', 'queue', 'share', 'isDone', 'inspect', 'ping']);
+
+export function isLoginError(reason: string): boolean {
+  return /^(?:NOAUTH|WRONGPASS) /.test(reason);
+}
 
 export function isPermissionError(reason: string): boolean {
   return reason.startsWith('NOPERM');

@@ -1,13 +1,15 @@
 import { runInBackground, type Timers } from '../../../common/runtime.js';
-import { reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
+import { followLogin, optionsForCopy, reconnectAfterFailover } from '../node/connection.js';
 import { HangDetector } from '../node/hang-detector.js';
-import { isPermissionError, reasonOf } from '../node/node-errors.js';
+import { isLoginError, isPermissionError, reasonOf } from '../node/node-errors.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
 
 interface Subscriber extends RedisClient {
   subscribe(...channels: string[]): Promise<unknown>;
   unsubscribe(...channels: string[]): Promise<unknown>;
 }
+
+const NEW_LOGIN_REFUSED = 'new connections need the present password in the `options.password` of the client';
 
 /** Undefined: messages may have been lost, since the subscription is new or was interrupted. */
 export type MessageListener = (message: string | undefined) => void;
@@ -27,7 +29,7 @@ export class Subscriptions {
   constructor(
     private readonly client: RedisClient,
     private readonly timers: Timers,
-    /** Called when the user may not subscribe. */
+    /** Called when the user may not subscribe, or when the server refuses the login of this connection alone. */
     private readonly onDenied: (reason: string) => void = () => undefined,
   ) {
     this.prefix = keyPrefixOf(client);
@@ -103,12 +105,17 @@ export class Subscriptions {
     if (this.#isClosed || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, lazyConnect: false };
     const subscriber = (
-      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
+      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...optionsForCopy(client), ...options })
     ) as Subscriber;
+    followLogin(subscriber, client);
     // A frozen primary accepts the connection, which then never gets ready.
     if (!client.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
-    subscriber.on('error', () => undefined); // the connection for lock commands reports the same error
+    subscriber.on('error', (error: unknown) => {
+      const reason = reasonOf(error);
+      // In all other cases, the connection for lock commands reports the same error.
+      if (isLoginError(reason) && client.status === 'ready') this.onDenied(`${NEW_LOGIN_REFUSED} (${reason})`);
+    });
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));
     subscriber.on('close', () => this.#confirmed.clear());
     subscriber.on('ready', () => [...this.#listeners.keys()].forEach((channel) => this.#sendSubscribe(channel)));

@@ -213,9 +213,11 @@ describe('An eviction policy other than noeviction', () => {
     await setPolicy(one, 'allkeys-lru');
     const proxy = await TcpProxy.start(one.port);
     ends.push(() => proxy.close());
-    await open([proxy.url()]);
-    proxy.reset();
-    await eventually(() => expect(logged.join('\n')).toContain('connected again'));
+    const store = await open([proxy.url()]);
+    await new Promise((nodeUp) => {
+      store.observe({ nodeUp, nodeDown: () => undefined, failoverStateChanged: () => undefined });
+      proxy.reset();
+    });
     await setPolicy(one, 'allkeys-lfu');
     proxy.reset();
     await eventually(() => expect(logged.at(-1)).toContain('allkeys-lfu'));

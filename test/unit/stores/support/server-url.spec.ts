@@ -4,7 +4,8 @@ import fc from 'fast-check';
 import { Redis } from 'ioredis';
 import pg from 'pg';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
-import { findDoubts, parseConnection } from '../../../../lib/stores/postgres/connection-address.js';
+import { parseConnection } from '../../../../lib/stores/postgres/connection-address.js';
+import { findDoubts } from '../../../../lib/stores/postgres/connection-doubts.js';
 import { checkNodes } from '../../../../lib/stores/redis/connect-redis.js';
 import { parseRedisUrl } from '../../../../lib/stores/redis/node-address.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
@@ -109,8 +110,15 @@ describe('A connection to PostgreSQL', () => {
   });
 
   it('is doubtful without a host and on Neon, but not with the default schema of Prisma', () => {
-    expect(findDoubts({ host: undefined }, 'localhost', undefined)).toEqual([expect.stringContaining('no host')]);
-    expect(findDoubts({}, 'ep-1.neon.tech', undefined)).toEqual([expect.stringContaining('scales to zero')]);
-    expect(findDoubts({ connectionString: 'postgres://db/app?schema=public' }, 'db', undefined)).toEqual([]);
+    const port = 5432;
+    expect(findDoubts({ host: undefined }, { host: 'localhost', port }, undefined)).toEqual([
+      expect.stringContaining('no host'),
+    ]);
+    expect(findDoubts({}, { host: 'ep-1.neon.tech', port }, undefined)).toEqual([
+      expect.stringContaining('scales to zero'),
+    ]);
+    expect(
+      findDoubts({ connectionString: 'postgres://db/app?schema=public' }, { host: 'db', port }, undefined),
+    ).toEqual([]);
   });
 });

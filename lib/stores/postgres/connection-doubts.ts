@@ -1,0 +1,117 @@
+import { findCertificateDoubt } from '../support/option-checks.js';
+import type { PostgresConnectionOptions } from './connection-address.js';
+import type { PgClient } from './session/pg-client.js';
+
+type Connection = PostgresConnectionOptions & Readonly<Record<string, unknown>>;
+/** What `pg` has made of the URL, the options beside it, and the environment. */
+type ResolvedOptions = Pick<PgClient, 'host' | 'port' | 'user' | 'password' | 'database' | 'ssl'>;
+
+const KNOWN_PARAMETERS = new Set([
+  ...['host', 'port', 'user', 'password', 'options', 'client_encoding', 'binary', 'replication'],
+  ...['ssl', 'sslmode', 'sslrootcert', 'sslcert', 'sslkey', 'sslnegotiation', 'uselibpqcompat'],
+  ...['application_name', 'fallback_application_name', 'statement_timeout', 'lock_timeout', 'query_timeout'],
+  ...['idle_in_transaction_session_timeout', 'schema'],
+  // These describe the pool of Prisma, and no connection.
+  ...['connection_limit', 'pool_timeout', 'pgbouncer', 'statement_cache_size'],
+]);
+/** Only for a URL that begins with `socket:`. */
+const SOCKET_PARAMETERS = ['db', 'encoding'];
+
+const USE_SSL = 'For TLS, give `ssl: true`, or `ssl: { ca }` for a private authority.';
+/** Options of other libraries that concern the login or TLS, and what to do instead. */
+const REMEDIES = new Map([
+  ['username', 'Call it `user`.'],
+  ['pass', 'Call it `password`.'],
+  ...['tls', 'sslmode', 'sslrootcert', 'ca'].map((name) => [name, USE_SSL] as const),
+  ['query_timeout', 'Use the option `timeout` of the store.'],
+]);
+/** TypeORM, Sequelize and MikroORM pass the content of these options on to `pg`. */
+const NESTED_OPTIONS = ['extra', 'dialectOptions', 'driverOptions'];
+
+/** Returns what is doubtful about a connection, each as the rest of a sentence. */
+export function findDoubts(
+  given: PostgresConnectionOptions,
+  client: ResolvedOptions,
+  namespace: string | undefined,
+): string[] {
+  const connection = given as Connection;
+  const { connectionString = '' } = connection;
+  const { host } = client;
+  const doubts = [
+    ...findOverridden(connection, client),
+    ...findIgnored(connection),
+    ...findIgnoredParameters(connection),
+  ];
+  const certificateDoubt = findCertificateDoubt('ssl', client.ssl);
+  if (certificateDoubt !== undefined) doubts.push(certificateDoubt);
+  const schema = /[?&]schema=([^&#]*)/.exec(connectionString)?.[1] ?? connection['schema'];
+  if (schema && schema !== 'public' && namespace === undefined) {
+    doubts.push(
+      'ignores the `schema` of its address, so all applications in this database share their locks and completed work. ' +
+        'To separate them, give each its own `namespace`. Stop all its instances for this change, and note that it forgets completed work.',
+    );
+  }
+  const hasEmptyAddress =
+    ['host', 'connectionString', 'url'].some((name) => name in connection) && !connection.host && !connectionString;
+  if (hasEmptyAddress && host === 'localhost')
+    doubts.push('is used because `connection` has no host. Check that the variable with its address is set.');
+  if (host.endsWith('.neon.tech')) {
+    doubts.push(
+      'never scales to zero while this application runs, because the store checks its connection every few seconds. To avoid that, keep the locks in Redis.',
+    );
+  }
+  return doubts;
+}
+
+/** `pg` takes the whole address and login from a URL, even the parts that the URL lacks. */
+function findOverridden(connection: Connection, client: ResolvedOptions): string[] {
+  if (!connection.connectionString) return [];
+  const doubts = (['host', 'port', 'user', 'password', 'database'] as const)
+    .filter((name) => connection[name] && String(connection[name]) !== String(client[name]))
+    .map((name) => `ignores \`${name}\` beside a URL. ${remedyForOverridden(name, connection)}`);
+  const ssl = (connection.ssl as unknown) === 'true' ? true : connection.ssl;
+  const isSslInEffect = typeof ssl === 'boolean' ? ssl === Boolean(client.ssl) : !ssl || ssl === client.ssl;
+  if (!isSslInEffect && /[?&]ssl\w*=/.test(connection.connectionString)) {
+    // To remove `sslmode` instead could put an option into effect that turns off the check of the certificate.
+    doubts.push(
+      'ignores the option `ssl`, because its URL has `sslmode` or a similar parameter. Remove the option, and write ' +
+        '`sslmode=verify-full` in the URL. For a private authority, add `sslrootcert` with the path of its certificate.',
+    );
+  }
+  return doubts;
+}
+
+function remedyForOverridden(name: string, connection: Connection): string {
+  if (typeof connection[name] === 'function')
+    return 'To use the function, give `host`, `port`, `user`, `database` and `ssl` instead of the URL.';
+  if (name === 'user' || name === 'password') return 'Put it into the URL, or remove it.';
+  return 'Remove it. If you change the URL instead, stop all instances first, because this moves their locks.';
+}
+
+function findIgnored(connection: Connection): string[] {
+  const doubts: string[] = [];
+  for (const [name, remedy] of REMEDIES) {
+    const isRepetition = name === 'username' && connection[name] === connection.user;
+    if (connection[name] && !isRepetition) doubts.push(`ignores the option \`${name}\`. ${remedy}`);
+  }
+  for (const name of NESTED_OPTIONS) {
+    const nested = (connection[name] ?? {}) as { ssl?: unknown; connection?: { ssl?: unknown } };
+    const hasSsl = Boolean(nested.ssl ?? nested.connection?.ssl);
+    if (hasSsl && !connection.ssl) doubts.push(`ignores the \`ssl\` in the option \`${name}\`. ${USE_SSL}`);
+  }
+  if (connection['url'] && connection.host && !connection.connectionString)
+    doubts.push('ignores the option `url`, because `host` is set. Remove `url`.');
+  return doubts;
+}
+
+function findIgnoredParameters({ connectionString = '' }: Connection): string[] {
+  const names = new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys();
+  const isSocket = connectionString.startsWith('socket:');
+  return [...new Set(names)]
+    .filter((name) => !KNOWN_PARAMETERS.has(name) && !(isSocket && SOCKET_PARAMETERS.includes(name)))
+    .map((name) => {
+      // Any other text can be a part of a password.
+      const shown = /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
+      return `ignores ${shown} in its URL, because pg doesn't read it there. Check its name, or remove it.`;
+    });
+}
