@@ -1,0 +1,234 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { copyFile, rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { NestFactory } from '@nestjs/core';
+import type { Type } from '@nestjs/common';
+import { Cluster } from 'ioredis';
+import { Cluster as Cluster5 } from 'ioredis5';
+import pg from 'pg';
+import { EXIT } from '../../../lib/cli/usage.js';
+import { LockManager } from '../../../lib/index.js';
+import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
+import { CertificateAuthority } from '../../support/certificates.js';
+import { startTypeScript } from '../../support/child-process.js';
+import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
+import { CliRun } from '../cli/cli-run.js';
+import { codeBlocks } from '../docs/markdown.js';
+import { Snippets } from '../docs/snippets.js';
+import { forTest, openLocks, openRedis } from './open-locks.js';
+import { PASSWORD, startSecureCluster, startSecurePostgres, startSecureRedis } from './secure-servers.js';
+import type { SecureServer } from './secure-servers.js';
+
+const page = new Snippets('docs/production.md');
+const host = 'localhost';
+const UNTRUSTED = /certificate.*: to trust it, set .*NODE_EXTRA_CA_CERTS/;
+
+let authority: CertificateAuthority;
+let servers: Record<'redis' | 'byAddress' | 'byName' | 'postgres', SecureServer>;
+let folder: string;
+
+beforeAll(async () => {
+  authority = await CertificateAuthority.create();
+  const certificate = await authority.sign('server', `DNS:${host}`);
+  const [redis, byAddress, byName, postgres] = await Promise.all([
+    startSecureRedis(certificate),
+    startSecureCluster(certificate),
+    startSecureCluster(certificate, host),
+    startSecurePostgres(certificate),
+    page.write(),
+  ]);
+  servers = { redis, byAddress, byName, postgres };
+  folder = dirname(page.paths[0]!);
+});
+afterAll(() =>
+  Promise.all([...Object.values(servers ?? {}).map((server) => server.stop()), authority?.remove(), page.remove()]),
+);
+
+let modules = 0;
+
+/** Each module gets a file of its own, because all examples of the page have the same class. */
+async function writeModule(code: string): Promise<string> {
+  const path = join(folder, `setup-${++modules}.ts`);
+  await writeFile(path, code);
+  return path;
+}
+
+const redisUrl = ({ port }: SecureServer, password = PASSWORD): string =>
+  `rediss://:${encodeURIComponent(password)}@${host}:${port}`;
+
+/** Runs in a process of its own, because Node.js reads NODE_EXTRA_CA_CERTS only when it starts. */
+async function expectOutput(code: string, env: Record<string, string>, output: string | RegExp): Promise<void> {
+  const program = 'test/integration/hosted/fixtures/take-lock.ts';
+  const app = await startTypeScript(program, [await writeModule(code)], { env, needsLoader: true });
+  onTestFinished(async () => void (await app.kill()));
+  await app.waitForOutput(output);
+  expect(app.output).not.toContain(PASSWORD);
+}
+
+/** Starts the module in this process, which does not trust the authority. Returns its log, also if the start fails. */
+async function logOf(code: string, env: Record<string, string>): Promise<string[]> {
+  Object.assign(process.env, env);
+  const setup = (await import(await writeModule(code))) as { LocksModule: Type; cluster?: Cluster };
+  onTestFinished(() => setup.cluster?.disconnect());
+  const log: string[] = [];
+  const print = (message: unknown): void => void log.push(String(message));
+  const logger = { log: print, warn: print, error: print };
+  try {
+    const app = await forTest(NestFactory.createApplicationContext(setup.LocksModule, { logger, abortOnError: false }));
+    await app.get(LockManager).withLock('report', async () => print('got the lock'));
+  } catch (error) {
+    print(`thrown: ${(error as Error).name}`);
+  }
+  return log;
+}
+
+const expectLogged = (log: readonly string[], pattern: RegExp): Promise<void> =>
+  eventually(() => expect(log).toContainEqual(expect.stringMatching(pattern)));
+
+async function expectStatus(flags: string[], env: Record<string, string>, code: number, output: RegExp): Promise<void> {
+  const run = await CliRun.start(['status', ...flags], env);
+  expect({ ...(await run.exited), output: run.output }).toMatchObject({ code, output: expect.stringMatching(output) });
+}
+
+describe.each([
+  ['Redis with TLS', "nodes: [process.env['REDIS_URL']!]", 'redis', []],
+  ['a Cluster that announces IP addresses', 'new Cluster', 'byAddress', ['--cluster']],
+  ['a Cluster that announces host names', 'new Cluster', 'byName', ['--cluster']],
+] as const)('The setup of docs/production.md for %s', (_name, text, server, flags) => {
+  const { code } = page.claim(text);
+  const variables = (password?: string): Record<string, string> => ({
+    REDIS_URL: redisUrl(servers[server], password),
+    NODE_EXTRA_CA_CERTS: authority.own.certFile,
+  });
+
+  it('gets a lock, and `status` says up', async () => {
+    await Promise.all([
+      expectOutput(code, variables(), 'got the lock'),
+      expectStatus([...flags], variables(), EXIT.ok, / up /),
+    ]);
+  });
+
+  if (server === 'byName') return;
+
+  it('names a wrong password, and a missing authority', async () => {
+    const untrusting = { REDIS_URL: redisUrl(servers[server]) };
+    await Promise.all([
+      expectOutput(code, variables('wrong'), /is unreachable: WRONGPASS/),
+      expectStatus([...flags], untrusting, EXIT.unavailable, UNTRUSTED),
+      logOf(code, untrusting).then((log) => expectLogged(log, UNTRUSTED)),
+    ]);
+  });
+});
+
+describe('The setup of docs/production.md with ConfigService', () => {
+  /** Like the one of @nestjs/config, it returns each variable as text. */
+  const CONFIG = `class ConfigService { getOrThrow(name: string) { return process.env[name]; } }
+    const ConfigModule = { forRoot: () => ({ module: class {}, providers: [ConfigService], exports: [ConfigService] }) };`;
+
+  it('gets a lock', async () => {
+    const code = codeBlocks(page.text, 'diff')[0]!
+      .code.replace(/^-.*\n/gm, '')
+      .replace(/^[+ ]/gm, '')
+      .replace(/^import .* from '@nestjs\/config';/m, CONFIG);
+    const address = { REDIS_HOST: host, REDIS_PORT: String(servers.redis.port), REDIS_PASSWORD: PASSWORD };
+    await expectOutput(code, { ...address, NODE_EXTRA_CA_CERTS: authority.own.certFile }, 'got the lock');
+  });
+});
+
+describe.each([
+  ['ioredis 6', Cluster],
+  ['ioredis 5', Cluster5 as unknown as typeof Cluster],
+])('A Cluster client of %s', (_name, Client) => {
+  it.each([
+    ['that resolves the host name', {}],
+    [
+      'that keeps the host name',
+      { dnsLookup: (name: string, done: (error: null, name: string) => void) => done(null, name) },
+    ],
+  ])('%s gets the advice to set `servername`', async (_kind, options) => {
+    const redisOptions = { password: PASSWORD, tls: { ca: authority.own.cert } };
+    const client = new Client([{ host, port: servers.byAddress.port }], { ...options, redisOptions });
+    client.on('error', () => undefined);
+    onTestFinished(() => client.disconnect());
+    await expectLogged((await openRedis([client])).logged, /altnames.*`tls\.servername`/);
+  });
+});
+
+describe('The setup of docs/production.md for PostgreSQL', () => {
+  const { code } = page.claim('store: postgres');
+
+  function databaseUrl(password = PASSWORD): string {
+    return /DATABASE_URL='(.*)'/
+      .exec(page.text)![1]!
+      .replace(
+        'user:password@host:5432/app',
+        `app:${encodeURIComponent(password)}@${host}:${servers.postgres.port}/postgres`,
+      )
+      .replace('/etc/ssl/provider-ca.pem', authority.own.certFile);
+  }
+
+  it('gets a lock, and `status` says up, or names --namespace', async () => {
+    const env = { DATABASE_URL: databaseUrl() };
+    expect(await logOf(code, env)).toContain('got the lock');
+    await Promise.all([
+      expectStatus([], env, EXIT.ok, / up /),
+      expectStatus(
+        ['--namespace', 'shop'],
+        env,
+        EXIT.unavailable,
+        /no tables for locks in the namespace shop.*--namespace/,
+      ),
+    ]);
+  });
+
+  it.each<[string, () => string, RegExp]>([
+    ['a wrong password', () => databaseUrl('wrong'), /password authentication failed/],
+    [
+      'a missing authority',
+      () => databaseUrl().replace(/&sslrootcert.*/, ''),
+      /certificate.*to trust it, set `sslrootcert`/,
+    ],
+    ['an IP address as the host', () => databaseUrl().replace(host, '127.0.0.1'), /altnames.*connect by the host name/],
+    ['missing TLS', () => databaseUrl().replace(/\?.*/, ''), /If it requires TLS, write `sslmode=verify-full`/],
+  ])('names %s', async (_name, url, pattern) => {
+    await expectLogged(await logOf(code, { DATABASE_URL: url() }), pattern);
+  });
+
+  const open = (connection: unknown): ReturnType<typeof openLocks> =>
+    openLocks((context) => connectPostgres({ connection, timeout: '20s' } as PostgresOptions, context));
+
+  it('also works with the certificate as an option, and with a function or a promise as the password', async () => {
+    const ssl = { ca: authority.own.cert };
+    const address = { host, port: String(servers.postgres.port), user: 'app', database: 'postgres' };
+    for (const connection of [
+      { connectionString: databaseUrl().replace(/\?.*/, ''), ssl },
+      { ...address, password: async () => PASSWORD, ssl },
+      { ...address, password: Promise.resolve(PASSWORD), ssl },
+    ]) {
+      const { locks, logged } = await open(connection);
+      expect(await locks.withLock('report', async () => 'done')).toBe('done');
+      expect(logged).toEqual([]);
+    }
+  });
+
+  it('warns that `sslmode` overrides the option `ssl`', async () => {
+    const connectionString = databaseUrl().replace(/&sslrootcert.*/, '');
+    const { logged } = await open({ connectionString, ssl: { ca: authority.own.cert } });
+    expect(logged[0]).toMatch(/ignores the option `ssl`.*`sslrootcert`/);
+  });
+
+  it('connects again after the file of the authority was missing for a moment', async () => {
+    const file = join(folder, 'ca.pem');
+    await copyFile(authority.own.certFile, file);
+    const { locks } = await open(`${databaseUrl().replace(authority.own.certFile, file)}&application_name=rotating`);
+    await rm(file);
+    const admin = new pg.Client(databaseUrl());
+    await admin.connect();
+    await admin.query("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'rotating'");
+    await admin.end();
+    await eventually(async () => expect((await locks.health()).nodes[0]!.reason).toContain('ENOENT'));
+    await copyFile(authority.own.certFile, file);
+    expect(await locks.withLock('report', { wait: '1m' }, async () => 'done')).toBe('done');
+  });
+});
