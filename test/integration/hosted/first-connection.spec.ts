@@ -9,6 +9,8 @@ import pg from 'pg';
 import { EXIT } from '../../../lib/cli/usage.js';
 import { LockManager } from '../../../lib/index.js';
 import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
+import { connect } from '../../../lib/stores/redis/node/connection.js';
+import { ignoreFurtherSocketErrors } from '../../../lib/stores/redis/node/socket-errors.js';
 import { CertificateAuthority } from '../../support/certificates.js';
 import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
@@ -148,10 +150,25 @@ describe.each([
     ],
   ])('%s gets the advice to set `servername`', async (_kind, options) => {
     const redisOptions = { password: PASSWORD, tls: { ca: authority.own.cert } };
-    const client = new Client([{ host, port: servers.byAddress.port }], { ...options, redisOptions });
+    const client = new Client([{ host, port: servers.byAddress.port }], {
+      ...options,
+      redisOptions,
+      slotsRefreshTimeout: 60_000,
+    });
     client.on('error', () => undefined);
+    // The test closes the client at any moment of a handshake.
+    ignoreFurtherSocketErrors(client);
     onTestFinished(() => client.disconnect());
     await expectLogged((await openRedis([client])).logged, /altnames.*`tls\.servername`/);
+  });
+});
+
+describe('A connection whose certificate is refused', () => {
+  it('survives a second error of its socket', async () => {
+    const { client } = await connect({ host, port: servers.redis.port, tls: {}, retryStrategy: null }, 0);
+    await new Promise((resolve) => client.on('end', resolve));
+    const { stream } = client as unknown as { stream: NodeJS.EventEmitter };
+    expect(() => stream.emit('error', new Error('tlsv1 alert decode error'))).not.toThrow();
   });
 });
 

@@ -4,6 +4,7 @@ import type { Timers } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
 import { DEFAULTS } from './connection.js';
 import { reasonOf, withConnectionHint } from './node-errors.js';
+import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 /** A server that is up answers such a question at once. */
 const DIAGNOSIS_TIMEOUT_MS = 100;
@@ -57,6 +58,7 @@ export class ClusterProbe {
     const { connectTimeout, disconnectTimeout } = DEFAULTS;
     const options = { lazyConnect: false, retryStrategy: null, connectTimeout, disconnectTimeout };
     const connection = (this.#connection = server.duplicate(options) as RedisClient);
+    ignoreFurtherSocketErrors(connection);
     const end = (): void => {
       if (connection === this.#connection) this.stop();
     };

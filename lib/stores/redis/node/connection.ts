@@ -4,6 +4,7 @@ import { messageOf } from '../../../common/redact.js';
 import { REQUIRED, toIoredisOptions } from '../ioredis-options.js';
 import { isRedisClient, type RedisClient, type RedisNodeEntry, type RedisNodeOptions } from '../redis-client.js';
 import { reasonOf } from './node-errors.js';
+import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 export interface Connection {
   readonly client: RedisClient;
@@ -47,13 +48,12 @@ interface ClientOptions {
   readonly sentinelCommandTimeout?: number;
 }
 
-/** Returns the options for a further connection of a client: its own timeouts, and the defaults where it has none. */
-export function optionsForCopy({ options }: Pick<RedisClient, 'options'>): object {
+/** Returns the timeouts for a further connection of a client: its own, and the defaults where it has none. */
+export function timeoutsForCopy({ options }: Pick<RedisClient, 'options'>): object {
   const { connectTimeout, sentinelCommandTimeout } = (options ?? {}) as ClientOptions;
   return {
     connectTimeout: connectTimeout || DEFAULTS.connectTimeout,
     sentinelCommandTimeout: sentinelCommandTimeout || DEFAULTS.sentinelCommandTimeout,
-    maintNotifications: REQUIRED.maintNotifications,
   };
 }
 
@@ -129,11 +129,7 @@ export async function connect(entry: RedisNodeEntry, index: number): Promise<Con
     // The client never gets ready on a server without INFO. Without that check, requests report a server that is loading.
     if (LACKS_INFO.test(reasonOf(error))) Object.assign(client.options!, { enableReadyCheck: false });
   });
-  // The client listens only to the first error of a socket. A TLS socket can emit another, which would end the process.
-  client.on(
-    'connect' as 'ready',
-    () => void (client as { stream?: NodeJS.EventEmitter }).stream?.on('error', () => undefined),
-  );
+  ignoreFurtherSocketErrors(client);
   return { client, name: (url && new URL(url).host) || addressOf(url ? client.options : given, index), own: true };
 }
 
@@ -149,6 +145,7 @@ export async function connectCluster(servers: readonly object[], options: RedisN
       : {}),
   });
   client.on('error', () => undefined);
+  ignoreFurtherSocketErrors(client);
   return client;
 }
 

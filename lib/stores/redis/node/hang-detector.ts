@@ -1,5 +1,6 @@
 import type { Timers } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
+import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 /** A lower value replaces a dead connection sooner. A higher value tolerates a server that is blocked for longer. */
 const MAX_HANG_MS = 5000;
@@ -45,6 +46,7 @@ export class HangDetector {
   #openSecondClient(): void {
     if (this.client.status !== 'ready') return;
     const second = (this.#secondClient = this.client.duplicate?.() as RedisClient | undefined);
+    if (second) ignoreFurtherSocketErrors(second);
     second?.on('error', () => undefined);
     second?.on('ready', () => {
       if (second !== this.#secondClient) return;

@@ -1,7 +1,8 @@
 import { runInBackground, type Timers } from '../../../common/runtime.js';
-import { followLogin, optionsForCopy, reconnectAfterFailover } from '../node/connection.js';
+import { followLogin, reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
 import { HangDetector } from '../node/hang-detector.js';
 import { isLoginError, isPermissionError, reasonOf } from '../node/node-errors.js';
+import { ignoreFurtherSocketErrors } from '../node/socket-errors.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
 
 interface Subscriber extends RedisClient {
@@ -105,9 +106,10 @@ export class Subscriptions {
     if (this.#isClosed || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, lazyConnect: false };
     const subscriber = (
-      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...optionsForCopy(client), ...options })
+      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
     ) as Subscriber;
     followLogin(subscriber, client);
+    ignoreFurtherSocketErrors(subscriber);
     // A frozen primary accepts the connection, which then never gets ready.
     if (!client.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);

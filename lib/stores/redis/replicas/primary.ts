@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { ReplicaHealth } from '../../lock-store.js';
-import { optionsForCopy } from '../node/connection.js';
+import { timeoutsForCopy } from '../node/connection.js';
 import { probeName } from '../node/key-names.js';
 import { keyPrefixOf, type RedisClient, type Server } from '../redis-client.js';
 import { NO_SERVER_FOR_SLOT, serverAt } from './cluster-slots.js';
@@ -162,7 +162,7 @@ export class Primary {
   #duplicate(options: object): WaitingClient {
     const server = this.#server();
     const keyPrefix = keyPrefixOf(this.client);
-    return server.duplicate!({ ...optionsForCopy(server), ...options, keyPrefix }) as WaitingClient;
+    return server.duplicate!({ ...timeoutsForCopy(server), ...options, keyPrefix }) as WaitingClient;
   }
 
   /** Reconnects the client if it doesn't see what a new connection writes: then its server was replaced. */

@@ -3,6 +3,7 @@ import { setImmediate, runInBackground, type Timers } from '../../../common/runt
 import type { ScriptCall } from '../node/lock-scripts.js';
 import { CONNECTION_LOST, isPermissionError, reasonOf } from '../node/node-errors.js';
 import { unexpectedReply } from '../node/reply-parser.js';
+import { ignoreFurtherSocketErrors } from '../node/socket-errors.js';
 import type { RedisClient } from '../redis-client.js';
 
 export type Write = Pick<ScriptCall, 'text' | 'keyCount' | 'args'>;
@@ -49,6 +50,7 @@ const SINGLE_CONNECTION = {
   sentinelRetryStrategy: null,
   reconnectOnError: null,
   failoverDetector: false,
+  maintNotifications: 'disabled',
   commandTimeout: undefined,
 };
 
@@ -181,6 +183,7 @@ export class WaitConnection {
     const end = (error?: Error): void => {
       if (this.#connection?.client === client) this.disconnect(error);
     };
+    ignoreFurtherSocketErrors(client);
     client.on('error', end);
     client.on('close', () => end());
     client.on('end', () => end());
