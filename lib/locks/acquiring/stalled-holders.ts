@@ -16,6 +16,8 @@ const TOLERANCE_SHARE = 0.1;
 const SHORTEST_TOLERANCE_MS = 2000;
 /** A store hands a key over for up to this time, whatever the ttl is. So a shorter lease proves nothing. */
 const LONGEST_HAND_OFF_MS = 2000;
+/** After an outage, a healthy holder needs up to a second to reconnect, and another one until it repeats its renewal. */
+const RECOVERY_MS = 3000;
 
 /** How far a holder has come between two renewals. */
 export interface RenewalState {
@@ -43,11 +45,17 @@ export function readRenewalState(owner: string, leaseMs: number): RenewalState |
 export class StalledHolders {
   /** The processes that were reported, with the end of the lease that has revealed them, on the monotonic clock. */
   readonly #reported = new Map<string, number>();
+  #storeReturnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly clock: Clock,
     private readonly report: (stalled: StalledHolder) => void,
   ) {}
+
+  /** Must be called when a server responds again. No holder could renew its lock there during the outage. */
+  storeReturned(): void {
+    this.#storeReturnedAt = this.clock.monotonic();
+  }
 
   /** Reports a process once for all its keys, because a crashed one can have thousands. */
   check(key: string, label: string | undefined, refusal: Refusal): void {
@@ -60,6 +68,7 @@ export class StalledHolders {
     if (!holder || holder.inTransfer) return;
 
     const now = this.clock.monotonic();
+    if (now - this.#storeReturnedAt < RECOVERY_MS) return;
     for (const [process, until] of this.#reported) if (until <= now) this.#reported.delete(process);
     if (this.#reported.has(managerOf(owner))) return;
     // By then, all locks with this ttl that the process had have expired.
@@ -74,7 +83,8 @@ export function describeStalledHolder(stalled: StalledHolder, wallMs: number, co
     `The holder of lock ${quote(key)}, ${holder.pod} (pid ${holder.pid}), has stopped renewing it: ` +
     `a renewal is due every ${formatDuration(ttlMs / RENEWALS_PER_TTL)}, and none has arrived for ${formatDuration(silentMs)}. ` +
     `Without one, the key stays taken until ${formatEnd(wallMs + remainingMs)}. ` +
-    `If that process has ended, \`npx nestjs-fenced-lock release ${toKeyArgument(key)}${commandFlags}\` frees it earlier. Other keys of that process are not reported.`
+    `If that process has ended, \`npx nestjs-fenced-lock release ${toKeyArgument(key)}${commandFlags}\` frees it earlier. ` +
+    'Confirm only if the command still names that process. Other keys of that process are not reported.'
   );
 }
 

@@ -1,14 +1,19 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockManager, type LockEventMap, type LockOptions } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
-import type { AcquireResult } from '../../../../lib/stores/lock-store.js';
+import type { AcquireResult, StoreObserver } from '../../../../lib/stores/lock-store.js';
 import { readOwner } from '../../../../lib/stores/support/owner.js';
 import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
 
 /** Two processes on one store. `change` alters the refusals that the observing process gets. */
 function setUp(change: Partial<Extract<AcquireResult, { acquired: false }>> = {}) {
+  const observers: StoreObserver[] = [];
   const world = manualLocks((memory) =>
     withMethods(memory, {
+      observe: (observer) => {
+        observers.push(observer);
+        return () => undefined;
+      },
       acquire: async (...args) => {
         const result = await memory.acquire(...args);
         return result.acquired ? result : { ...result, ...change };
@@ -23,6 +28,13 @@ function setUp(change: Partial<Extract<AcquireResult, { acquired: false }>> = {}
     events,
     holder: new LockManager(holderStore, { defaults: { ttl: '2m' } }, world.runtime),
     crash: () => holderStore.fail('renew', 'hang'),
+    holderStore,
+    /** Lets the renewals fail for a minute. The observing process reconnects before the holder. */
+    async passOutage(): Promise<void> {
+      holderStore.fail('renew', 'reject');
+      await world.runtime.advance(60_000);
+      for (const observer of observers) observer.nodeUp('redis:6379');
+    },
     /** Asks for the keys once a second. */
     async askFor(seconds: number, keys = ['a'], options: LockOptions = {}): Promise<void> {
       for (let second = 0; second < seconds; second++) {
@@ -67,6 +79,14 @@ describe('A holder that has stopped renewing', () => {
     expect(warnings).toEqual([expect.stringContaining('has stopped renewing')]);
   });
 
+  it('is reported a few seconds after an outage', async () => {
+    const { holder, passOutage, askFor, events } = setUp();
+    await holder.acquire('a');
+    await passOutage();
+    await askFor(3);
+    expect(events).toHaveLength(1);
+  });
+
   it('still has an owner that earlier releases can read and transfer', async () => {
     const { holder, memory } = setUp();
     await holder.acquire('a', { ttl: '24h' });
@@ -97,6 +117,16 @@ describe('No holder is reported', () => {
     expect(await world.locks.tryAcquire('a')).toBeNull();
     await world.askFor(130);
     expect(world.warnings).toEqual([]);
+  });
+
+  it('that reconnects a little later than this process after an outage', async () => {
+    const { holder, holderStore, passOutage, askFor, warnings, events } = setUp();
+    const lock = await holder.acquire('a');
+    await passOutage();
+    await askFor(1);
+    holderStore.heal();
+    await askFor(130);
+    expect([warnings, events, lock.held]).toEqual([[], [], true]);
   });
 
   it('if only some nodes have missed its renewals', async () => {
