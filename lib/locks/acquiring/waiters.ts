@@ -74,6 +74,11 @@ export class Waiters {
     this.#queues.get(key)?.first?.onLocalRelease();
   }
 
+  /** Must be called when another store decides. It would not wake the calls in the queue of the previous one. */
+  wakeAll(): void {
+    for (const { first } of [...this.#priorityQueues.values(), ...this.#queues.values()]) first?.wake();
+  }
+
   queueOf(key: string, hasPriority = false): WaitQueue {
     const queues = hasPriority ? this.#priorityQueues : this.#queues;
     let queue = queues.get(key);
