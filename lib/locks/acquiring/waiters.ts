@@ -208,7 +208,7 @@ class WaitQueue {
   }
 }
 
-/** One waiting call: first it waits for its turn in this process, then for the store. */
+/** One waiting call: first it waits behind the earlier calls of this process, then for the store. */
 class Waiter implements WaitingCall, NextCall {
   /** When the wait or the pause is over, on the monotonic clock. */
   dueAt: number;
@@ -303,7 +303,7 @@ class Waiter implements WaitingCall, NextCall {
     this.#fail(lastFailure ? lastFailure.error(waitMs) : new LockBusyError(key, undefined, waitMs));
   }
 
-  /** Called when another reader of this process has got the key. This one can have it as well, before its turn. */
+  /** Called when another reader of this process has got the key. This one can have it as well, ahead of the queue. */
   async joinHolders(): Promise<void> {
     if (this.#state !== 'queued' || this.isJoining) return;
     this.isJoining = true;
@@ -311,7 +311,7 @@ class Waiter implements WaitingCall, NextCall {
     try {
       outcome = await this.collector.attempt();
     } catch {
-      // The call reports the error if it happens again in its turn.
+      // The call reports the error if it happens again when the call is first in its queue.
     }
     this.isJoining = false;
     if (!outcome || isFailedAttempt(outcome)) return this.advance();

@@ -258,7 +258,7 @@ export class HeldLock extends Lock implements LivingLock {
     return new LockLostError({ key: this.key, fencingToken: this.token }, reason, undefined, false, explanation);
   }
 
-  // What they and the reports read from it. Unlike `held`, none of this counts as a check by the work.
+  // The package itself reads these members. Unlike `held`, they never end a lock that a shutdown has interrupted.
 
   /** Returns the lock itself, if the application passes a Proxy or a copy of it, which has no private fields. */
   unwrap(): HeldLock {

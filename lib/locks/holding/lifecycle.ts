@@ -16,7 +16,7 @@ import { Timeout } from './watchdog.js';
  * held, interrupted, lost ──release──▶ released ──the ticket exists──▶ transferred
  * ```
  */
-type LockState =
+type LifecycleState =
   | { readonly name: 'held' | 'interrupted'; readonly loss?: undefined; readonly endedAt?: undefined }
   | {
       readonly name: 'lost';
@@ -38,8 +38,8 @@ interface Released {
   readonly result: Promise<boolean>;
 }
 
-const HELD: LockState = { name: 'held' };
-const INTERRUPTED: LockState = { name: 'interrupted' };
+const HELD: LifecycleState = { name: 'held' };
+const INTERRUPTED: LifecycleState = { name: 'interrupted' };
 
 /** What the life of a lock needs from its handle. */
 export interface LivingLock extends RenewableLock {
@@ -182,7 +182,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     (this.#abortController ??= new AbortController()).abort(reason);
   }
 
-  get state(): LockState {
+  get state(): LifecycleState {
     return this.#state;
   }
 

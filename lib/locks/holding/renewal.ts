@@ -3,7 +3,7 @@ import type { LossReason } from '../../common/errors.js';
 import type { HoldingContext } from './holding-context.js';
 import type { Lease } from './lease.js';
 import type { RenewedLock, StoredLock } from './store-client.js';
-import { Timeout, type TimerSlot, type Watchable } from './watchdog.js';
+import { Timeout, type TimerBucket, type Watchable } from './watchdog.js';
 
 /** What a renewal reads from its lock. */
 export interface RenewableLock extends StoredLock {
@@ -21,8 +21,8 @@ export interface LockEnder {
 
 /** The entry of a held lock in the watchdog. It renews the lease in time, and ends the lock if that fails. */
 export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLock {
-  timerSlot: TimerSlot | undefined = undefined;
-  timerSlotIndex = 0;
+  timerBucket: TimerBucket | undefined = undefined;
+  timerBucketIndex = 0;
   renewals = 0;
   /** When the renewal in flight was sent. */
   #sentAt: Timestamp | undefined = undefined;

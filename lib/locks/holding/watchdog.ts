@@ -11,12 +11,12 @@ export interface Watchable {
   /** Must move `dueAt` to a later time, or call `unwatch`. */
   onDue(at: Timestamp): void;
   /** Where the watchdog stores it. Only the watchdog writes these fields. */
-  timerSlot: TimerSlot | undefined;
-  timerSlotIndex: number;
+  timerBucket: TimerBucket | undefined;
+  timerBucketIndex: number;
 }
 
 /** Everything that is due within the same 50 ms. */
-export interface TimerSlot {
+export interface TimerBucket {
   readonly index: number;
   readonly members: Watchable[];
   /** Not later than the earliest `dueAt` of its members. */
@@ -25,10 +25,10 @@ export interface TimerSlot {
 
 /** After a machine was suspended, timers are late and only the clocks tell. So no timer is longer than this. */
 const LONGEST_SLEEP_MS = 1000;
-/** Wider slots contain more that isn't due yet. Narrower ones are more to search. */
-const SLOT_MS = 50;
+/** Wider buckets contain more that isn't due yet. Narrower ones are more to search. */
+const BUCKET_MS = 50;
 /** Enough for ttls of half a minute. */
-const MOST_SLOTS = 1024;
+const MOST_BUCKETS = 1024;
 /** Due at once: one script per node, which blocks neither Redis nor this process for much longer than a millisecond. */
 const BATCH_SIZE = 256;
 /** The pause between batches lets other work run, and spreads the renewals of locks that were acquired together. */
@@ -41,9 +41,9 @@ const CLOCK_JUMP_MS = 5;
  * is handled together.
  */
 export class Watchdog {
-  readonly #slots = new Map<number, TimerSlot>();
+  readonly #buckets = new Map<number, TimerBucket>();
   /** What is being handled. */
-  readonly #due = newSlot(Number.NaN);
+  readonly #due = newBucket(Number.NaN);
   readonly #timer: DeadlineTimer;
   #count = 0;
   #clockDifference: number;
@@ -63,7 +63,7 @@ export class Watchdog {
   }
 
   unwatch(watchable: Watchable): void {
-    if (!watchable.timerSlot) return;
+    if (!watchable.timerBucket) return;
     remove(watchable);
     this.#count--;
     if (this.#count === 0) this.#timer.cancel();
@@ -71,31 +71,31 @@ export class Watchdog {
 
   /** Must be called when `dueAt` has become earlier. If it has become later, the watchdog notices by itself. */
   reschedule(watchable: Watchable, at = now(this.runtime.clock)): void {
-    if (!watchable.timerSlot || watchable.dueAt(at) >= watchable.timerSlot.firesAt) return;
+    if (!watchable.timerBucket || watchable.dueAt(at) >= watchable.timerBucket.firesAt) return;
     remove(watchable);
     this.#insert(watchable, at);
   }
 
   #insert(watchable: Watchable, at: Timestamp): void {
     const dueAt = watchable.dueAt(at);
-    const index = Math.floor(dueAt / SLOT_MS);
-    let slot = this.#slots.get(index);
-    if (!slot) {
-      // Empty slots are kept, because most of them are soon used again.
-      if (this.#slots.size >= MOST_SLOTS) this.#deleteEmptySlots();
-      this.#slots.set(index, (slot = newSlot(index)));
+    const index = Math.floor(dueAt / BUCKET_MS);
+    let bucket = this.#buckets.get(index);
+    if (!bucket) {
+      // Empty buckets are kept, because most of them are soon used again.
+      if (this.#buckets.size >= MOST_BUCKETS) this.#deleteEmptyBuckets();
+      this.#buckets.set(index, (bucket = newBucket(index)));
     }
-    add(watchable, slot);
-    slot.firesAt = Math.min(slot.firesAt, dueAt);
+    add(watchable, bucket);
+    bucket.firesAt = Math.min(bucket.firesAt, dueAt);
     this.#timer.schedule(dueAt);
   }
 
-  #deleteEmptySlots(): void {
-    for (const { index, members } of this.#slots.values()) if (members.length === 0) this.#slots.delete(index);
+  #deleteEmptyBuckets(): void {
+    for (const { index, members } of this.#buckets.values()) if (members.length === 0) this.#buckets.delete(index);
   }
 
   #onTimer(): void {
-    this.#deleteEmptySlots();
+    this.#deleteEmptyBuckets();
     const at = now(this.runtime.clock);
     this.#followWallClock(at);
     this.#collectDue(at);
@@ -103,17 +103,17 @@ export class Watchdog {
     if (due.length > 0) {
       this.batch(() => {
         // One call may unwatch others.
-        for (const watchable of due) if (watchable.timerSlot) watchable.onDue(at);
+        for (const watchable of due) if (watchable.timerBucket) watchable.onDue(at);
       });
       const after = now(this.runtime.clock);
       for (const watchable of due) {
-        if (watchable.timerSlot !== this.#due) continue;
+        if (watchable.timerBucket !== this.#due) continue;
         remove(watchable);
         this.#insert(watchable, after);
       }
     }
     let next = Number.POSITIVE_INFINITY;
-    for (const { firesAt } of this.#slots.values()) next = Math.min(next, firesAt);
+    for (const { firesAt } of this.#buckets.values()) next = Math.min(next, firesAt);
     const earliest = next <= at.monotonic ? at.monotonic + BATCH_PAUSE_MS : next;
     if (this.#count > 0) this.#timer.schedule(earliest);
   }
@@ -121,16 +121,16 @@ export class Watchdog {
   /** Moves to `#due` everything that must be on time, and one batch of what may be early or late. */
   #collectDue(at: Timestamp): void {
     const { monotonic } = at;
-    const slots = [...this.#slots.values()].sort((a, b) => a.index - b.index);
+    const buckets = [...this.#buckets.values()].sort((a, b) => a.index - b.index);
     let room = BATCH_SIZE;
     // Nothing is handled early if nothing is due.
-    if (!slots.some((slot) => slot.firesAt <= monotonic && this.#isDue(slot, at))) return;
-    for (const slot of slots) {
-      if (slot.firesAt > monotonic + LONGEST_SLEEP_MS || (slot.firesAt > monotonic && room === 0)) continue;
+    if (!buckets.some((bucket) => bucket.firesAt <= monotonic && this.#isDue(bucket, at))) return;
+    for (const bucket of buckets) {
+      if (bucket.firesAt > monotonic + LONGEST_SLEEP_MS || (bucket.firesAt > monotonic && room === 0)) continue;
       let firesAt = Number.POSITIVE_INFINITY;
       // Backwards, because `remove` fills the gap with the last member, which has been checked then.
-      for (let index = slot.members.length - 1; index >= 0; index--) {
-        const watchable = slot.members[index]!;
+      for (let index = bucket.members.length - 1; index >= 0; index--) {
+        const watchable = bucket.members[index]!;
         const dueAt = watchable.dueAt(at);
         const toleranceMs = watchable.toleranceMs(at);
         if (dueAt - toleranceMs <= monotonic && (toleranceMs === 0 || room-- > 0)) {
@@ -139,22 +139,22 @@ export class Watchdog {
         } else firesAt = Math.min(firesAt, dueAt);
       }
       room = Math.max(room, 0);
-      slot.firesAt = firesAt;
+      bucket.firesAt = firesAt;
     }
   }
 
-  /** Moves members whose `dueAt` has become later to their new slot. Returns whether any other is due. */
-  #isDue(slot: TimerSlot, at: Timestamp): boolean {
+  /** Moves members whose `dueAt` has become later to their new bucket. Returns whether any other is due. */
+  #isDue(bucket: TimerBucket, at: Timestamp): boolean {
     let firesAt = Number.POSITIVE_INFINITY;
-    for (let index = slot.members.length - 1; index >= 0; index--) {
-      const watchable = slot.members[index]!;
+    for (let index = bucket.members.length - 1; index >= 0; index--) {
+      const watchable = bucket.members[index]!;
       const dueAt = watchable.dueAt(at);
-      if (Math.floor(dueAt / SLOT_MS) > slot.index) {
+      if (Math.floor(dueAt / BUCKET_MS) > bucket.index) {
         remove(watchable);
         this.#insert(watchable, at);
       } else firesAt = Math.min(firesAt, dueAt);
     }
-    slot.firesAt = firesAt;
+    bucket.firesAt = firesAt;
     return firesAt <= at.monotonic;
   }
 
@@ -164,8 +164,8 @@ export class Watchdog {
     const hasJumped = difference > this.#clockDifference + CLOCK_JUMP_MS;
     this.#clockDifference = difference;
     if (!hasJumped) return;
-    const all = [...this.#slots.values()].flatMap(({ members }) => members);
-    this.#slots.clear();
+    const all = [...this.#buckets.values()].flatMap(({ members }) => members);
+    this.#buckets.clear();
     for (const watchable of all) this.#insert(watchable, at);
   }
 }
@@ -175,8 +175,8 @@ export class Watchdog {
  * request.
  */
 export class Timeout implements Watchable {
-  timerSlot: TimerSlot | undefined = undefined;
-  timerSlotIndex = 0;
+  timerBucket: TimerBucket | undefined = undefined;
+  timerBucketIndex = 0;
 
   /** @param endsAt on the monotonic clock */
   constructor(
@@ -206,23 +206,23 @@ export class Timeout implements Watchable {
   }
 }
 
-function newSlot(index: number): TimerSlot {
+function newBucket(index: number): TimerBucket {
   return { index, members: [], firesAt: Number.POSITIVE_INFINITY };
 }
 
-function add(watchable: Watchable, slot: TimerSlot): void {
-  watchable.timerSlot = slot;
-  watchable.timerSlotIndex = slot.members.push(watchable) - 1;
+function add(watchable: Watchable, bucket: TimerBucket): void {
+  watchable.timerBucket = bucket;
+  watchable.timerBucketIndex = bucket.members.push(watchable) - 1;
 }
 
 function remove(watchable: Watchable): void {
-  const { members } = watchable.timerSlot!;
+  const { members } = watchable.timerBucket!;
   const last = members.pop()!;
   if (last !== watchable) {
-    members[watchable.timerSlotIndex] = last;
-    last.timerSlotIndex = watchable.timerSlotIndex;
+    members[watchable.timerBucketIndex] = last;
+    last.timerBucketIndex = watchable.timerBucketIndex;
   }
-  watchable.timerSlot = undefined;
+  watchable.timerBucket = undefined;
 }
 
 function clockDifference({ wall, monotonic }: Timestamp): number {

@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
-import { Watchdog, type TimerSlot, type Watchable } from '../../../../lib/locks/holding/watchdog.js';
+import { Watchdog, type TimerBucket, type Watchable } from '../../../../lib/locks/holding/watchdog.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 
 /** Wants attention every `everyMs`, and notes when it got it. */
 class Periodic implements Watchable {
   at: number;
-  timerSlot: TimerSlot | undefined;
-  timerSlotIndex = 0;
+  timerBucket: TimerBucket | undefined;
+  timerBucketIndex = 0;
   readonly served: number[] = [];
 
   constructor(
@@ -53,8 +53,8 @@ describe('Watchdog', () => {
       dueAt: ({ monotonic, wall }) => (served > 0 ? Number.POSITIVE_INFINITY : monotonic + endsAt - wall),
       toleranceMs: () => 0,
       onDue: () => void served++,
-      timerSlot: undefined,
-      timerSlotIndex: 0,
+      timerBucket: undefined,
+      timerBucketIndex: 0,
     };
     watchdog.watch(watched);
     await runtime.advance(2500);
@@ -142,8 +142,8 @@ describe('Watchdog', () => {
       dueAt: () => 100,
       toleranceMs: () => 0,
       onDue: () => watchdog.unwatch(leaving),
-      timerSlot: undefined,
-      timerSlotIndex: 0,
+      timerBucket: undefined,
+      timerBucketIndex: 0,
     };
     const staying = new Periodic(runtime, 100);
     watchdog.watch(leaving);
