@@ -2,10 +2,14 @@ import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, type Election } from 'nestjs-fenced-lock';
+import pg from 'pg';
+import { of } from 'rxjs';
 import { propertiesOf } from './compiler.js';
-import { tables } from './markdown.js';
+import { codeBlocks, tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
+import { PostgresServer } from '../../support/postgres-server.js';
 
 const snippets = new Snippets('docs/leader-election.md');
 // The last example defines its test when it is loaded.
@@ -37,6 +41,27 @@ describe('The page on leader elections', () => {
     await eventually(() => expect(log.mock.calls.flat()).toEqual(lines));
     await second.app.close();
     log.mockRestore();
+  });
+
+  it('shows the tables and the module with which a leader relays an outbox', async () => {
+    const database = await PostgresServer.start();
+    process.env['DATABASE_URL'] = database.url;
+    const { OutboxModule } = await snippets.claim('class OutboxModule').load<{ OutboxModule: Type }>();
+    const emit = jest.fn((_topic: string, _row: object) => of(undefined));
+    const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() }), OutboxModule];
+    const app = await Test.createTestingModule({ imports }).overrideProvider('BROKER').useValue({ emit }).compile();
+    const pool = app.get(pg.Pool);
+    onTestFinished(async () => {
+      await app.close();
+      await pool.end();
+      await database.stop();
+    });
+    await pool.query(codeBlocks(snippets.text, 'sql')[0]!.code);
+    await app.init();
+
+    await pool.query(`INSERT INTO outbox (topic, payload) VALUES ('paid', '{"invoice": 5}')`);
+    await eventually(async () => expect((await pool.query('SELECT FROM outbox')).rowCount).toBe(0));
+    expect(emit.mock.calls).toEqual([['paid', { id: '1', topic: 'paid', payload: { invoice: 5 } }]]);
   });
 
   it('shows elections without the decorator, in which another instance takes over', async () => {

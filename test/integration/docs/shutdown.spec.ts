@@ -1,9 +1,13 @@
-import { expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { Cron } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { LockManager, LockSignal, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { RedisServer } from '../../support/redis-server.js';
+import { jobClass, pass, setUpApplications, sleep } from '../../unit/jobs/job-application.js';
 import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 
@@ -29,4 +33,46 @@ it('The page on shutdowns shows the log line, and a method that stops after six 
   expect(newsletter.sendTo.mock.calls).toEqual([['a'], ['b']]);
   expect(await sending).toMatchObject({ code: 'LOCK_LOST', reason: 'shutdown' });
   expect(await store.inspect('newsletter')).toEqual({ locked: false });
+});
+
+it('The page on shutdowns shows a module whose locks expire within five seconds during development', async () => {
+  const snippets = new Snippets('docs/shutdown.md');
+  const [redis] = await Promise.all([RedisServer.start(), snippets.write()]);
+  Object.assign(process.env, { REDIS_URL: redis.url, NODE_ENV: 'development' });
+  const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: Type }>();
+  const app = await (await Test.createTestingModule({ imports: [LocksModule] }).compile()).init();
+  onTestFinished(async () => {
+    await app.close();
+    await Promise.all([redis.stop(), snippets.remove()]);
+  });
+  const locks = app.get(LockManager);
+  const { remainingMs } = await locks.withLock('sync', { wait: '30s' }, () => locks.inspect('sync'));
+  expect(remainingMs).toBeLessThanOrEqual(5000);
+});
+
+describe('After a restart during a long run, as in watch mode, the scheduled job pauses', () => {
+  const world = setUpApplications();
+  const jobWith = (body: (signal: AbortSignal) => unknown): Type =>
+    jobClass('Sync.run', [Cron('* * * * * *'), WithLock('sync')], body, [LockSignal()]);
+
+  async function checkSignalForAMinute(signal: AbortSignal): Promise<void> {
+    for (let step = 0; step < 600 && !signal.aborted; step++) await sleep(100);
+  }
+
+  it.each<{ how: string; hasHooks: boolean; defaults: LockDefaults; seconds: number }>([
+    { how: 'without shutdown hooks', hasHooks: false, defaults: { ttl: '30s' }, seconds: 30 },
+    { how: 'with a short ttl', hasHooks: false, defaults: { ttl: '5s' }, seconds: 5 },
+    { how: 'with hooks, only until the old run has stopped', hasHooks: true, defaults: { ttl: '30s' }, seconds: 7 },
+  ])('for about $seconds s $how', async ({ hasHooks, defaults, seconds }) => {
+    const options = { defaults, shutdownTimeout: DEFAULT_TIMEOUT_MS / 1000 };
+    const old = await world.start(jobWith(checkSignalForAMinute), options);
+    await pass(1100);
+    const closed = hasHooks ? old.app.close() : old.crash();
+    const run = jest.fn();
+    await world.start(jobWith(run), options);
+    await pass((seconds - 2) * 1000);
+    expect(run).not.toHaveBeenCalled();
+    await Promise.all([closed, pass(3000)]);
+    expect(run).toHaveBeenCalled();
+  });
 });
