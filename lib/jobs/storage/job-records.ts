@@ -229,7 +229,7 @@ export class JobRecords {
     this.history.isBesideEarlierRelease = earlier.some(({ id }) => ownIds.has(id));
   }
 
-  /** Takes one job after the other, because each write takes long while the shared logs are large. Never rejects. */
+  /** Removes superseded copies of the records, and moves the events of earlier releases. Never rejects. */
   async #migrate(slots: readonly Slot[]): Promise<void> {
     this.#firstLoadAt ??= this.history.now;
     if (this.#isMigrating) return;
@@ -237,10 +237,11 @@ export class JobRecords {
     // An instance knows only after a while that no earlier release runs beside it.
     const lastSignAt = Math.max(this.#firstLoadAt, ...slots.map(({ sharedEvents }) => sharedEvents.at(-1)?.at ?? 0));
     try {
+      // The events of earlier releases make the shared logs large, and each write slow. So their jobs go one by one.
+      if (this.history.namesOfEarlierReleases.size === 0)
+        await inSlices(slots, (slice) => Promise.all(slice.map((slot) => this.#removeOldCopies(slot))));
       for (const slot of slots) {
-        const hasOldCopies = (): boolean =>
-          slot.stored !== undefined && slot.merged.length > slot.stored.split('\n').length;
-        if (hasOldCopies()) await this.#write(slot, () => hasOldCopies() && !isEmpty(slot.record));
+        await this.#removeOldCopies(slot);
         if (slot.sharedEvents.length > 0 || this.history.hasCopies(namesOf(slot), slot.recordIds))
           await this.#moveEvents(slot, lastSignAt);
       }
@@ -249,6 +250,12 @@ export class JobRecords {
     } finally {
       this.#isMigrating = false;
     }
+  }
+
+  async #removeOldCopies(slot: Slot): Promise<void> {
+    const hasOldCopies = (): boolean =>
+      slot.stored !== undefined && slot.merged.length > slot.stored.split('\n').length;
+    if (hasOldCopies()) await this.#write(slot, () => hasOldCopies() && !isEmpty(slot.record));
   }
 
   async #moveEvents(slot: Slot, lastSignAt: number): Promise<void> {

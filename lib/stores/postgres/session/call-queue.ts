@@ -40,12 +40,13 @@ export class CallQueue {
     return this.#readyQueries + (this.#unfinished ? 1 : 0);
   }
 
-  /** Whether further calls could share the next query. */
-  get isNextShared(): boolean {
+  /** The statement of the next batch. Undefined if there is none, or if it is the rest of an earlier one. */
+  get nextStatement(): Statement | undefined {
     const [first] = this.#order;
-    return !this.#unfinished && first?.[0]!.statement.scope === 'call';
+    return this.#unfinished ? undefined : first?.[0]!.statement;
   }
 
+  /** A call that is merged into a waiting one gets the same promise. */
   add(statement: Statement, values: Values, timing: CallTiming): Promise<readonly Row[]> {
     if (statement.scope === 'session') {
       const call = createCall(statement, values, timing, undefined);

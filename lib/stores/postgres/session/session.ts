@@ -6,7 +6,7 @@ import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
 import { QueuePace } from './queue-pace.js';
 import type { StatementBatch } from './statement-batch.js';
-import type { SessionStatement, Sql, Statement, Values } from './statement.js';
+import { sharedRead, type Sql, type Statement, type Values } from './statement.js';
 
 export interface QueryOptions {
   /** How long the answer may take once the statement is sent. Default: `timeoutMs` of the session. */
@@ -51,13 +51,12 @@ export class OverloadError extends NotSentError {
 export const IS_READ_ONLY =
   "(current_setting('transaction_read_only')::boolean or current_setting('default_transaction_read_only')::boolean)";
 
-const PING: SessionStatement = {
-  scope: 'session',
+const PING = sharedRead({
   name: 'lock_ping',
   priority: 'urgent',
   text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
   ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
-};
+});
 /** Connecting resolves the host name, negotiates TLS and logs in, and a loaded server has to start a new process. */
 const CONNECT_LIMIT_MS = 5000;
 /** After the event loop was blocked, an answer may have arrived that was not read yet. */
@@ -86,7 +85,9 @@ export class Session {
   #callsOfLastQuery = 0;
   #lastSentAt = 0;
   #lastPingAt = 0;
-  #nextPing: Promise<void> | undefined;
+  #lastPing: { readonly rows: Promise<readonly Row[]>; readonly checked: Promise<void> } | undefined;
+  /** Whether only urgent queries were sent since the last ping. */
+  #followsPing = false;
   #checkPing: ((ping: Row) => Promise<void>) | undefined;
   #isOverdue = false;
   #checkAt = Number.POSITIVE_INFINITY;
@@ -146,7 +147,7 @@ export class Session {
 
   /** Returns the process id of the backend. Prepares no statement, because the backend may belong to a proxy. */
   async readBackendPid(): Promise<string | undefined> {
-    return (await this.#queryPing({ scope: 'session', text: PING.text }))['pid'] ?? undefined;
+    return (await this.#readPing(this.query({ scope: 'session', text: PING.text })))['pid'] ?? undefined;
   }
 
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
@@ -166,9 +167,11 @@ export class Session {
     return rows;
   }
 
-  /** Resolves when the server has answered a query that was sent after this call. Calls of one tick share a query. */
+  /** Resolves when the server has answered a query that was sent after this call. Waiting calls share a query. */
   ping(): Promise<void> {
-    return (this.#nextPing ??= this.#sendPing());
+    const rows = this.query(PING);
+    if (this.#lastPing?.rows !== rows) this.#lastPing = { rows, checked: this.#completePing(rows) };
+    return this.#lastPing.checked;
   }
 
   /** Ends the session as broken, without waiting for the server. */
@@ -205,7 +208,8 @@ export class Session {
 
   #planNext(): void {
     if (this.#current || this.#isCollecting) return;
-    if (!this.#queues.find(({ length }) => length > 0)?.isNextShared) return this.#sendNext();
+    const next = this.#queues.find(({ length }) => length > 0)?.nextStatement;
+    if (next?.scope !== 'call') return this.#sendNext();
     this.#isCollecting = true;
     void endOfTick().then(() => {
       this.#isCollecting = false;
@@ -214,7 +218,7 @@ export class Session {
   }
 
   #sendNext(): void {
-    const batch = this.#urgentQueue.take() ?? this.#queue.take() ?? this.#takeOfLowPriority();
+    const batch = this.#takeNext();
     if (!batch) return;
     const { statement, limitMs = this.settings.timeoutMs } = batch;
     const queue = this.#queueOf(statement);
@@ -233,6 +237,16 @@ export class Session {
     };
     const run = (count: number): Promise<readonly Row[]> => this.#run(batch, count);
     this.#send(query, () => (statement.lockTable === 'takes' ? this.#budget.take(batch.size, run) : run(batch.size)));
+  }
+
+  #takeNext(): StatementBatch | undefined {
+    // Work that renews its locks all the time must not keep all other statements waiting.
+    const mustPingWait = this.#followsPing && this.#urgentQueue.nextStatement === PING;
+    const urgent = mustPingWait ? undefined : this.#urgentQueue.take();
+    const batch = urgent ?? this.#queue.take() ?? this.#takeOfLowPriority() ?? this.#urgentQueue.take();
+    if (batch?.statement === PING) this.#followsPing = true;
+    else if (batch && batch !== urgent) this.#followsPing = false;
+    return batch;
   }
 
   #takeOfLowPriority(): StatementBatch | undefined {
@@ -287,13 +301,11 @@ export class Session {
     this.#planNext();
   }
 
-  async #sendPing(): Promise<void> {
+  async #completePing(rows: Promise<readonly Row[]>): Promise<void> {
     this.#lastPingAt = this.runtime.clock.monotonic();
-    await Promise.resolve(); // so that other calls of this tick can share the query
-    this.#nextPing = undefined;
-    const ping = await this.#queryPing(PING).catch((error: Error & { readonly code?: string }) => {
+    const ping = await this.#readPing(rows).catch((error: Error & { readonly code?: string }) => {
       if (error.code !== IN_FAILED_TRANSACTION) throw error;
-      return this.#queryPing(PING); // the rollback has been sent in the meantime
+      return this.#readPing(this.query(PING)); // the rollback has been sent in the meantime
     });
     if (this.#expectedPid === undefined || ping['pid'] === this.#expectedPid) return this.#checkPing?.(ping);
     const reason = new Error(
@@ -303,9 +315,9 @@ export class Session {
     throw reason;
   }
 
-  async #queryPing(statement: Statement): Promise<Row> {
+  async #readPing(rows: Promise<readonly Row[]>): Promise<Row> {
     const compareClock = this.settings.clock?.requestSent();
-    const [row = {}] = await this.query(statement);
+    const [row = {}] = await rows;
     if (row['time']) compareClock?.(Number(row['time']));
     return row;
   }

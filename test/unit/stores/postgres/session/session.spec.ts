@@ -67,8 +67,25 @@ describe('Session', () => {
     for (const one of [answers[0], answers[3], answers[2], answers[1]]) {
       client.answer();
       await one;
+      await runtime.advance(0);
     }
     expect(client.sent).toEqual(['a', expect.stringContaining('pg_backend_pid'), 'c', 'b']);
+  });
+
+  it('sends one ping for all renewals that wait, and another statement between two pings', async () => {
+    const others = ['a', 'b', 'c'].map((text) => session.query({ scope: 'session', text, priority: 'low' }));
+    const pings: Promise<void>[] = [];
+    for (let answers = 0; answers < 6; answers++) {
+      for (let renewals = 0; renewals < 3; renewals++) {
+        pings.push(session.ping());
+        await runtime.advance(1);
+      }
+      client.answer();
+      await runtime.advance(1);
+    }
+    expect(client.sent.map((text) => (text.length > 1 ? 'ping' : text)).join(' ')).toBe('a ping b ping c ping ping');
+    client.answer();
+    await Promise.all([...others, ...pings]);
   });
 
   it('accepts any number of low-priority statements at once, and later only those that would not wait longer than the timeout', async () => {
