@@ -35,11 +35,11 @@ export class FailoverLock {
   }
 
   /** Records that PostgreSQL has the lock. `subscribe` gets the function to call when PostgreSQL loses it. */
-  recordPostgres(location: 'both' | 'postgres', subscribe?: (lost: () => void) => () => void): void {
+  recordPostgres(location: 'both' | 'postgres', subscribe?: (lost: (reason?: StoreLoss) => void) => () => void): void {
     const isNew = this.location === 'redis';
     this.location = location;
     if (!isNew) return;
-    this.#unsubscribe = subscribe?.(() => this.recordLoss('disconnected'));
+    this.#unsubscribe = subscribe?.((reason = 'disconnected') => this.recordLoss(reason));
   }
 
   /** Notifies the holder that a store has lost the lock. */

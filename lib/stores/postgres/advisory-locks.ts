@@ -77,8 +77,10 @@ export class AdvisoryLocks implements SessionListener {
   readonly attempts = new KeyedMutex<AttemptOutcome>((outcome) => 'row' in outcome && !outcome.row['token']);
   readonly #forceReleases = new ForceReleaseListener((lock) => {
     const held = this.held.find(lock.id.lock);
-    // The next renewal tells the holder. If the release fails, the session is lost, and the lock with it.
-    if (held === lock) this.release(held, 0).catch(() => undefined);
+    if (held !== lock) return;
+    // The release is sent later. It comes first here, because a listener of the loss may release the lock too.
+    this.release(held, 0).catch(() => undefined); // if it fails, the session is lost, and the lock with it
+    notifyLost(held, 'taken');
   });
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {

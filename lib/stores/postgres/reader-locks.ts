@@ -213,7 +213,10 @@ export class ReaderLocks implements SharedLocks, Readers {
     const [row] = await session.query(FIND_END, [lock]);
     const endedAt = Number(row?.['ended_at'] ?? 0);
     const ended = [...(this.#byLock.get(lock) ?? [])].filter((held) => held.grantedAt <= endedAt);
-    await Promise.all(ended.map((held) => this.#release(held)));
+    // The releases are sent later. They come first here, because a listener of the loss may release its lock too.
+    const releases = ended.map((held) => this.#release(held));
+    for (const held of ended) notifyLost(held, 'taken');
+    await Promise.all(releases);
   }
 
   #add(key: string, id: LockId, owner: string, ttlMs: number, grantedAt: number): HeldReader {

@@ -9,7 +9,7 @@ export interface HeldKey {
   readonly id: { readonly lock: string };
   readonly owner: string;
   lease: Deadline;
-  readonly lossListeners: Set<() => void>;
+  readonly lossListeners: Set<(reason?: 'taken') => void>;
 }
 
 /**
@@ -103,6 +103,6 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
   }
 }
 
-export function notifyLost({ lossListeners }: HeldKey): void {
-  for (const listener of [...lossListeners]) listener();
+export function notifyLost({ lossListeners }: HeldKey, reason?: 'taken'): void {
+  for (const listener of [...lossListeners]) listener(reason);
 }
