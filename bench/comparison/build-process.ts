@@ -8,6 +8,7 @@ import pg from 'pg';
 import type { TcpProxy } from '../../test/support/tcp-proxy.js';
 import { redisOptions, startApplication, type Build } from '../contenders/fenced-lock.js';
 import { behindDelay } from '../network.js';
+import { DueJobs } from './due-jobs.js';
 import type { Sample } from './figures.js';
 import { ROUND_TRIPS_MS, WORK_MS, type Callers, type Load, type Store } from './loads.js';
 
@@ -26,6 +27,7 @@ export interface SampleOrder {
 
 interface Instance {
   readonly manager: LockManager;
+  readonly options: DistributedLockModuleOptions;
   readonly hangingProxy: TcpProxy | undefined;
 }
 
@@ -59,7 +61,7 @@ async function startInstance(roundTripMs: number): Promise<Instance> {
     options = nodes.length > 0 ? { ...options, fallback: source } : { store: source };
   }
   const { manager } = await startApplication(options, build);
-  return { manager, hangingProxy: store.hasHungNode && nodes.at(-1)!.proxy };
+  return { manager, options, hangingProxy: store.hasHungNode && nodes.at(-1)!.proxy };
 }
 
 async function runLoad({ load, durationMs }: SampleOrder): Promise<Sample> {
@@ -96,10 +98,19 @@ async function runLoad({ load, durationMs }: SampleOrder): Promise<Sample> {
   return sample;
 }
 
+async function runJobs(jobs: DueJobs): Promise<Sample> {
+  requests = 0;
+  const { completed, failed, durationMs } = await jobs.untilEnded();
+  return { grants: [completed], failedCalls: failed, requests, durationMs };
+}
+
 async function takeSample(order: SampleOrder): Promise<Sample> {
+  const { areJobs, instances: callers } = order.load;
+  const jobs = areJobs && (await DueJobs.startUntilDue(build, instances[0]!.options, callers[0]!.count));
   for (const { hangingProxy } of instances) hangingProxy?.blackhole({ lane: 'requests' });
-  const sample = await runLoad(order);
+  const sample = await (jobs ? runJobs(jobs) : runLoad(order));
   for (const { hangingProxy } of instances) hangingProxy?.delayRequests(0);
+  await jobs?.close();
   await untilHealthy();
   return sample;
 }

@@ -31,7 +31,9 @@ export interface Load {
   readonly instances: readonly Callers[];
   /** Over how many keys the callers of each instance are spread. `new`: each call has a key of its own. */
   readonly keys: number | 'new';
-  readonly options: { readonly wait?: string; readonly slots?: number };
+  readonly options: { readonly wait?: string; readonly slots?: number; readonly once?: string };
+  /** Each caller is a scheduled job instead, and all are due at the same second. A sample lasts until all have run. */
+  readonly areJobs?: true;
 }
 
 /** Shorter than a sample, so that a call that starves counts as failed. */
@@ -46,4 +48,6 @@ export const LOADS: readonly Load[] = [
   { name: 'busy-and-occasional', instances: [{ count: 1 }, { count: 1, pauseMs: 300 }], keys: 1, options: WAITING },
   { name: 'slots', instances: [{ count: 6 }, { count: 6 }], keys: 1, options: { ...WAITING, slots: 3 } },
   { name: 'no-wait', instances: [IMPATIENT, IMPATIENT], keys: 1, options: {} },
+  { name: 'once-burst', instances: [{ count: 200 }], keys: 'new', options: { once: 'paid' } },
+  { name: 'due-jobs', instances: [{ count: 60 }], keys: 'new', options: {}, areJobs: true },
 ];
