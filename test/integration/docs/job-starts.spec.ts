@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
-import { Logger, type ModuleMetadata } from '@nestjs/common';
+import { Logger, type ModuleMetadata, type Type } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
@@ -52,4 +52,26 @@ it('The page on scheduled jobs shows an added interval that runs on one instance
   store.fail('acquire', 'reject');
   await jest.advanceTimersByTimeAsync(10_000);
   expect([poll.mock.calls.length, errors.mock.calls.length]).toEqual([3, 2]);
+});
+
+it('The page on scheduled jobs shows a random delay with which only one instance runs the job', async () => {
+  const { DigestService } = await snippets.claim('class DigestService').load<{ DigestService: Type }>();
+  using log = jest.spyOn(console, 'log').mockReturnValue();
+  using _random = jest.spyOn(Math, 'random').mockReturnValue(0.75);
+  jest.useFakeTimers({
+    now: new Date('2027-03-01T00:59:50Z'),
+    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
+  });
+  onTestFinished(async () => void jest.useRealTimers());
+  const store = new MemoryStore();
+  for (let instance = 0; instance < 3; instance++) {
+    const app = await (await compile(store, { providers: [DigestService] })).init();
+    onTestFinished(() => app.close());
+  }
+
+  // The delay of 45 s is longer than the ttl.
+  await jest.advanceTimersByTimeAsync(50_000);
+  expect(log).not.toHaveBeenCalled();
+  await jest.advanceTimersByTimeAsync(120_000);
+  expect(log.mock.calls).toEqual([['Sending the digest']]);
 });

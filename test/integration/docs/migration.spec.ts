@@ -1,11 +1,22 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { Logger, type Type } from '@nestjs/common';
+import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { LockManager } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { cleanup } from './cleanup.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/migration.md');
+
+interface LockService {
+  acquire(key: string): Promise<boolean>;
+  release(key: string): Promise<void>;
+}
+
+interface CronService {
+  add(name: string, cronTime: string, callback: () => Promise<void>): void;
+}
 
 describe('The page on migrating from another package', () => {
   const afterwards = cleanup();
@@ -18,6 +29,55 @@ describe('The page on migrating from another package', () => {
     afterwards(() => app.close());
     return { locks: app.get(LockManager), others: app.get(TestLocks) };
   }
+
+  it('replaces a helper with acquire and release, which never frees the lock of another holder', async () => {
+    const { LockService } = await snippets.claim('class LockService').load<{ LockService: Type<LockService> }>();
+    const { locks, others } = await start();
+    const helper = new LockService(locks);
+
+    expect(await Promise.all([helper.acquire('a'), helper.acquire('a')])).toEqual([true, false]);
+    await helper.release('a');
+    expect(await helper.acquire('a')).toBe(true);
+
+    // Until the first caller has released its lost lock, no second one of this process may take its place in the map.
+    await others.loseLock('a');
+    expect(await helper.acquire('a')).toBe(false);
+    await others.holdElsewhere('a');
+    await helper.release('a');
+    expect(await locks.isLocked('a')).toBe(true);
+    expect(await helper.acquire('a')).toBe(false);
+  });
+
+  it('starts each run of the jobs from addCronJob on one instance, and records a failure for its job', async () => {
+    const { CronService } = await snippets.claim('class CronService').load<{ CronService: Type<CronService> }>();
+    using errors = jest.spyOn(Logger, 'error').mockReturnValue();
+    jest.useFakeTimers({
+      now: new Date('2027-03-01T01:59:50Z'),
+      doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
+    });
+    afterwards(async () => void jest.useRealTimers());
+    const store = new MemoryStore();
+    const clean = jest.fn(async () => undefined);
+    const report = jest.fn(() => Promise.reject(new Error('No data')));
+    const startInstance = async (): Promise<LockManager> => {
+      const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })];
+      const app = await (await Test.createTestingModule({ imports, providers: [CronService] }).compile()).init();
+      afterwards(() => app.close());
+      app.get(CronService).add('cleanup', '* * * * *', clean);
+      app.get(CronService).add('report', '0 2 * * *', report);
+      return app.get(LockManager);
+    };
+    const locks = await startInstance();
+    await startInstance();
+
+    await jest.advanceTimersByTimeAsync(90_000);
+    expect([clean, report, errors].map(({ mock }) => mock.calls.length)).toEqual([2, 1, 1]);
+    const jobs = await locks.jobs();
+    expect(jobs.map(({ name, incomplete }) => [name, incomplete?.result]).sort()).toEqual([
+      [expect.stringContaining('cleanup'), undefined],
+      [expect.stringContaining('report'), 'failed'],
+    ]);
+  });
 
   it('replaces redlock in a transfer that locks two accounts', async () => {
     const { transfer } = await snippets.claim('function transfer').load<{

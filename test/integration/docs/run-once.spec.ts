@@ -2,6 +2,9 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { LockingTestingModule, ManualRuntime } from 'nestjs-fenced-lock/testing';
+import { createHmac } from 'node:crypto';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/run-once.md');
@@ -28,14 +31,34 @@ describe('The page on work that runs once', () => {
     expect(await instances[0]![1].isDone('prices', 'import-2026-12')).toBe(true);
   });
 
-  it('shows a webhook that is processed once for each id', async () => {
+  it('shows a webhook that is processed once for each id, for three days, and only with a signature', async () => {
     const { WebhooksController } = await snippets
       .claim('class WebhooksController')
-      .load<{ WebhooksController: Type<{ process(id: string): Promise<unknown> }> }>();
-    const [controller] = await start(WebhooksController, new MemoryStore());
-    const results = await Promise.all(['a', 'a', 'b'].map((id) => controller.process(id)));
-    expect(results).toEqual([{ processed: 'a' }, undefined, { processed: 'b' }]);
-    expect(await controller.process('b')).toBeUndefined();
+      .load<{ WebhooksController: Type }>();
+    process.env.WEBHOOK_SECRET = 'secret';
+    const clock = new ManualRuntime();
+    const module = await Test.createTestingModule({
+      imports: [LockingTestingModule.forRoot({ clock })],
+      controllers: [WebhooksController],
+    }).compile();
+    const app = module.createNestApplication({ logger: false, rawBody: true });
+    onTestFinished(() => app.close());
+    await app.listen(0, '127.0.0.1');
+    const deliver = async (id: string, secret?: string): Promise<[number, string]> => {
+      const body = JSON.stringify({ id });
+      const headers = new Headers({ 'Content-Type': 'application/json' });
+      if (secret) headers.set('X-Signature', createHmac('sha256', secret).update(body).digest('hex'));
+      const response = await fetch(`${await app.getUrl()}/webhooks/payments`, { method: 'POST', headers, body });
+      return [response.status, await response.text()];
+    };
+    const forbidden = [403, expect.any(String)];
+
+    expect(await deliver('a', 'wrong')).toEqual(forbidden);
+    expect(await deliver('a', 'secret')).toEqual([200, '{"processed":"a"}']);
+    expect(await deliver('a')).toEqual(forbidden);
+    await clock.advance(3 * 86_400_000);
+    expect(await deliver('a', 'secret')).toEqual([200, '']);
+    expect(await deliver('b', 'secret')).toEqual([200, '{"processed":"b"}']);
   });
 
   it('shows work under a lock that the application acquires itself', async () => {

@@ -1,7 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
+import { ExpressAdapter } from '@nestjs/platform-express';
+import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { MemoryStore } from 'nestjs-fenced-lock';
+import { FaultyStore, LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/semaphores.md');
@@ -44,6 +48,31 @@ describe('The page on semaphores and shared locks', () => {
     await Promise.all(Array.from({ length: 6 }, (_, index) => service.create(`${index}`, render)));
     expect([counts.length, Math.max(...counts)]).toEqual([6, 2]);
     await module.close();
+  });
+
+  it.each([ExpressAdapter, FastifyAdapter])('shows a route that responds with 429: %p', async (Adapter) => {
+    const { ExportsController } = await snippets.claim('class ExportsController').load<{ ExportsController: Type }>();
+    const store = new FaultyStore(new MemoryStore());
+    const module = await Test.createTestingModule({
+      imports: [LockingTestingModule.forRoot({ store })],
+      controllers: [ExportsController],
+    }).compile();
+    const app = module.createNestApplication(new Adapter(), { logger: false });
+    onTestFinished(() => app.close());
+    await app.listen(0, '127.0.0.1');
+    const post = async (): Promise<Response> => fetch(`${await app.getUrl()}/exports`, { method: 'POST' });
+    const locks = module.get(TestLocks);
+
+    await locks.holdElsewhere('exports');
+    const secondSlot = await locks.holdElsewhere('exports#slot-2');
+    const refused = await post();
+    expect([refused.status, refused.headers.get('Retry-After')]).toEqual([429, '5']);
+    expect(await refused.json()).toEqual({ statusCode: 429, message: 'Too Many Requests' });
+
+    await secondSlot.release();
+    expect((await post()).status).toBe(201);
+    store.fail('acquire', 'reject');
+    expect((await post()).status).toBe(503);
   });
 
   it('shows methods that read together, and one that changes their data alone', async () => {

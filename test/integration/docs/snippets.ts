@@ -43,7 +43,7 @@ export class Snippets {
     this.#folder = await mkdtemp(join(parent, `${basename(this.page, '.md')}-`));
     // Empty lines keep the line numbers of the page, so that errors point to the correct line.
     const files = new Map(
-      this.blocks.map((block) => [this.#path(block), '\n'.repeat(block.line - 1) + toJest(block.code)]),
+      this.blocks.map((block) => [this.#path(block), '\n'.repeat(block.line - 1) + toRunnable(block.code)]),
     );
     await Promise.all([...files].map(([path, text]) => writeFile(path, text)));
   }
@@ -57,11 +57,17 @@ export class Snippets {
   }
 }
 
+/** An end-to-end test of a page imports the reader's application from `../src`. The folder `shop` stands in for that. */
+function toRunnable(code: string): string {
+  return toJest(code).replaceAll("from '../src/", "from '../../integration/docs/shop/");
+}
+
 /**
  * Returns `billing.service` for a block that exports `BillingService`, because other blocks import it under the file
  * name that Nest projects use.
  */
 function nestFileName(code: string): string | undefined {
-  const [, name = '', kind = ''] = /^export class (\w+)(Service|Controller|Module) /m.exec(code) ?? [];
+  const [, name = '', kind = ''] =
+    /^export class (\w+)(Service|Controller|Module) /m.exec(code) ?? /^export class (\w+)(Guard) /m.exec(code) ?? [];
   return name === '' ? undefined : `${name.toLowerCase()}.${kind.toLowerCase()}`;
 }
