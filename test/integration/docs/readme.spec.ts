@@ -15,7 +15,7 @@ const snippets = new Snippets('README.md');
 
 it('The README names the version of the scheduler that is tested with Nest 11 under Jest', () => {
   const [major] = nest11.dependencies['@nestjs/schedule'].split('.');
-  expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`ioredis @nestjs/schedule@${major}\n`);
+  expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`\`@nestjs/schedule@${major}\``);
 });
 
 describe('the snippets of the README', () => {
