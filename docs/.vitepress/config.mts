@@ -2,7 +2,8 @@ import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { defineConfig } from 'vitepress';
 import { readContents, type Contents } from './contents.js';
-import { drawDiagrams, removeOutsideLinks, toGitHubAnchor } from './markdown.js';
+import { drawDiagrams, redirectLinks, removeOutsideLinks, toGitHubAnchor } from './markdown.js';
+import { createSidebars } from './sidebars.js';
 
 const contents = await readContents();
 
@@ -13,13 +14,14 @@ export default defineConfig({
   title: 'nestjs-fenced-lock',
   description: 'Distributed locks for NestJS: runs a method on one instance at a time.',
   head: [['link', { rel: 'icon', href: `data:image/svg+xml,${encodeURIComponent(icon)}` }]],
-  rewrites: { 'README.md': 'index.md' },
+  rewrites: { 'README.md': 'contents.md' },
   cleanUrls: true,
   cacheDir: 'node_modules/.cache/vitepress',
   markdown: {
     anchor: { slugify: toGitHubAnchor },
     config(md) {
       drawDiagrams(md);
+      redirectLinks(md);
       removeOutsideLinks(md);
     },
   },
@@ -28,8 +30,17 @@ export default defineConfig({
       { text: 'Get started', link: '/get-started' },
       { text: 'Troubleshooting', link: '/troubleshooting' },
       { text: 'API', link: '/api/index.html', target: '_blank' },
+      {
+        text: 'More',
+        items: [
+          { text: 'All pages', link: '/contents' },
+          { text: 'Changelog', link: '/changelog' },
+          { text: 'Design', link: '/design/architecture' },
+          { text: 'Reports', link: '/reports/reliability' },
+        ],
+      },
     ],
-    sidebar: contents.map(({ title, pages }) => ({ text: title, items: pages })),
+    sidebar: createSidebars(contents),
     outline: [2, 3],
     search: {
       provider: 'local',

@@ -18,6 +18,25 @@ export function drawDiagrams({ renderer }: MarkdownRenderer): void {
   };
 }
 
+/** The pages that have another path on the site than in the repository, relative to `docs`. */
+const MOVED_PAGES: Record<string, string> = { 'README.md': '/contents.md', '../CHANGELOG.md': '/changelog.md' };
+
+/** The links of the pages are written for the repository. This changes those that have another target on the site. */
+export function redirectLinks({ core }: MarkdownRenderer): void {
+  core.ruler.push('redirect-links', ({ tokens, env }) => {
+    // The text of this page comes from the root of the repository.
+    const isChangelog = env.relativePath === 'changelog.md';
+    const folder = posix.dirname(env.relativePath ?? '');
+    for (const link of tokens.flatMap(({ children }) => children ?? []).filter(({ type }) => type === 'link_open')) {
+      const target = link.attrGet('href')!;
+      const redirected = isChangelog
+        ? target.replace(/^docs\//, '/')
+        : target.replace(/^[^#]+/, (path) => MOVED_PAGES[posix.join(folder, path)] ?? path);
+      link.attrSet('href', redirected);
+    }
+  });
+}
+
 /** Files outside of `docs` are in the repository or in the package, but not on the site. Only the text of the link remains. */
 export function removeOutsideLinks({ core }: MarkdownRenderer): void {
   core.ruler.push('outside-links', ({ tokens, env }) => {

@@ -54,6 +54,7 @@ describe('The README', () => {
 it('The table of contents links to every page', () => {
   // Comments in earlier releases name these paths.
   const forwarding = ['architecture.md', 'failover-protocol.md'];
-  const linked = ['README.md', ...forwarding, ...relativeLinks(read('docs/README.md'))];
+  const onlyOnSite = ['index.md', 'changelog.md'];
+  const linked = ['README.md', ...forwarding, ...onlyOnSite, ...relativeLinks(read('docs/README.md'))];
   expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
 });
