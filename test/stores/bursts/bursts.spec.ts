@@ -223,7 +223,7 @@ describe(`${JOBS} jobs that are due at the same second, 10 ms away`, () => {
     const most = store === 'transaction' ? Infinity : 2 * MOST_ROUND_TRIPS;
     for (const { network } of instances) expect(network.roundTrips).toBeLessThanOrEqual(most);
     await instances[0]!.network.untilQuiet();
-    const sent = queries.mock.calls.flatMap(([query]) => (query as pg.QueryConfig).name ?? []);
+    const sent = queries.mock.calls.flatMap(([query]) => (query as { name?: string }).name ?? []);
     expect(sent.filter((name) => sent.filter((other) => other === name).length >= JOBS)).toEqual([]);
     const { locks } = instances[0]!;
     await eventually(async () => expect((await locks.jobs()).filter((job) => job.lastSuccess)).toHaveLength(JOBS));

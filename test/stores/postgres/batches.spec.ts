@@ -171,7 +171,7 @@ describe('One bad key in a batch', () => {
     const spy = jest.spyOn(pg.Client.prototype, 'query');
     onTestFinished(() => spy.mockRestore());
     expect((await acquireAll()).filter(({ status }) => status === 'fulfilled')).toEqual([]);
-    expect(spy.mock.calls.filter(([query]) => /acquire/.test((query as pg.QueryConfig).name ?? ''))).toHaveLength(3);
+    expect(spy.mock.calls.filter(([query]) => /acquire/.test((query as { name?: string }).name ?? ''))).toHaveLength(3);
   });
 });
 
