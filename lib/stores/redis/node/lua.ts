@@ -31,6 +31,7 @@ const QUEUE_MS = 60_000;
  *   `fenceMs` counts from 1970, because Redis is slow to format a number that a script has calculated.
  * - `position` and `secret` belong to the request `queue`. `position` is `+` to join the queue at the end and `^` to
  *   join at the front, followed by the owner whose place the attempt takes over, if any. It is empty to join no queue.
+ * - `newOwner` belongs to the request `transfer`.
  * - `now` is nil until CLOCK sets it.
  * - `retentionMs`, `quarantineMs` and `noReceivers` are constants of the node.
  *
@@ -162,13 +163,32 @@ const TRY_WRITE = `
 const FIND_MARK = `${CLOCK}
   if redis.call('GET', mark) then return { 1, now } end`;
 
+/** Each verb has a script. A release with `alwaysPublishes` has one of its own. */
+export type ScriptName = NodeVerb | 'publishingRelease';
+
+/** @param mustPublish the condition under which the release notifies subscribers, instead of the first in the queue */
+const release = (mustPublish: string): string => `
+  if redis.call('GET', lock) ~= owner then return { 0, 0 } end
+  if lockMs ~= '0' then
+    redis.call('DEL', lock)
+    redis.call('SET', lock, 'released/' .. owner, 'PX', lockMs)
+    return 0
+  end
+  local entries = redis.call('GET', queue)
+  if ${mustPublish} then
+    redis.call('DEL', lock, queue)
+    local receivers = redis.pcall('PUBLISH', queue, owner)
+    return type(receivers) == 'number' and receivers or 0
+  end${HAND_OVER}
+  return 0`;
+
 /**
  * What a node does for each request. A success returns its value alone, because a nested reply takes the client much
  * longer. Everything else returns a list of a status (0 refused, 1 found, 2 in quarantine) and a value. `isDone` and
  * `ping` also return the server's clock, so that clients can compare theirs. `ping` returns the rest of the quarantine,
  * as a negative number if it has not begun.
  */
-export const BODIES: Record<NodeVerb, string> = {
+export const BODIES: Record<ScriptName, string> = {
   acquire: `
   if not redis.call('SET', lock, owner, 'NX', 'PX', lockMs) then
     return { 0, { redis.call('GET', lock), redis.call('PTTL', lock) } }
@@ -222,29 +242,15 @@ export const BODIES: Record<NodeVerb, string> = {
   redis.call('SET', fence, token, 'PX', ${fenceLifetime('token', "fenceMs + math.max(redis.call('PTTL', lock), 0)")})
   return 0`,
 
-  // `position` is the new owner.
   transfer: `
   if redis.call('GET', lock) ~= owner then return { 0, 0 } end
   redis.call('DEL', lock)
-  redis.call('SET', lock, position, 'PX', lockMs)
+  redis.call('SET', lock, newOwner, 'PX', lockMs)
   if redis.call('PTTL', fence) < tonumber(fenceMs) then redis.call('PEXPIRE', fence, fenceMs) end
   return 0`,
 
-  // `lockMs` is `publish` for a request with `alwaysPublishes`.
-  release: `
-  if redis.call('GET', lock) ~= owner then return { 0, 0 } end
-  if lockMs ~= '0' and lockMs ~= 'publish' then
-    redis.call('DEL', lock)
-    redis.call('SET', lock, 'released/' .. owner, 'PX', lockMs)
-    return 0
-  end
-  local entries = redis.call('GET', queue)
-  if entries == '' or not entries and lockMs == 'publish' then
-    redis.call('DEL', lock, queue)
-    local receivers = redis.pcall('PUBLISH', queue, owner)
-    return type(receivers) == 'number' and receivers or 0
-  end${HAND_OVER}
-  return 0`,
+  release: release("entries == ''"),
+  publishingRelease: release("not entries or entries == ''"),
 
   undo: `
   if redis.call('GET', lock) == owner then
@@ -331,7 +337,7 @@ const REFUSE_IN_QUARANTINE = `
     return { 2, leftMs }
   end`;
 
-export const BODIES_WITH_QUARANTINE: Record<NodeVerb, string> = {
+export const BODIES_WITH_QUARANTINE: Record<ScriptName, string> = {
   ...BODIES,
   acquire: REFUSE_IN_QUARANTINE + BODIES.acquire,
   queue: REFUSE_IN_QUARANTINE + BODIES.queue,
