@@ -30,7 +30,7 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
   }
   const database = findLibrary(db).open(db);
   const outerCalls = openCalls().filter(({ transaction }) => poolOf(transaction.database) === poolOf(database));
-  if (outerCalls.length === 0) return runInTurn(database, request);
+  if (outerCalls.length === 0) return runInOrder(database, request);
 
   const joinable = outerCalls.find(
     ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
@@ -53,10 +53,10 @@ async function runBeside(outerCalls: readonly Call[], database: Database, reques
     const needsSameObject = database.exclusive !== undefined && database.exclusive === outer.database.exclusive;
     if (needsSameObject || outer.hasClaimedPartOf(request.claim)) await waitForOuter(outer);
   }
-  return runBesideOuter(outerCalls[0]!.transaction, database, (watched) => runInTurn(watched, request));
+  return runBesideOuter(outerCalls[0]!.transaction, database, (watched) => runInOrder(watched, request));
 }
 
-function runInTurn(database: Database, request: Request): Promise<unknown> {
+function runInOrder(database: Database, request: Request): Promise<unknown> {
   const { exclusive } = database;
   if (!exclusive) return runNew(database, request);
   const result = Promise.resolve(lastTransactions.get(exclusive)).then(() => runNew(database, request));

@@ -44,7 +44,7 @@ export class GuardedNode {
   }
 
   /** Whether a comparison with the other instances has nothing to decide. */
-  get isSettled(): boolean {
+  get needsNoComparison(): boolean {
     return this.isTrusted || (this.node.isDown === true && !this.#registered);
   }
 

@@ -17,8 +17,8 @@ export interface Place {
   entry: QueueEntry;
   /** The path of the node before it, or of the lock, whose end wakes the attempt. */
   watched?: string | undefined;
-  /** How often in a row the key was free, although it was the turn of another process. */
-  missedTurns: number;
+  /** How often in a row the key was free, although another process was first in the queue. */
+  missedChances: number;
 }
 
 /**
@@ -43,7 +43,7 @@ export class WaitQueue {
       if (previous) this.leave(key, previousOwner!);
       return undefined;
     }
-    const place = previous ?? { key, name: waiterName(this.random.id(), atFront), owner, entry, missedTurns: 0 };
+    const place = previous ?? { key, name: waiterName(this.random.id(), atFront), owner, entry, missedChances: 0 };
     place.owner = owner;
     place.entry = entry;
     if (previous) this.#places.delete(placeId(key, previousOwner!));
@@ -54,7 +54,7 @@ export class WaitQueue {
   /** Whether no process is before this place, except for dead ones. */
   isTurnOf(place: Place, { waiters }: KeyNode): boolean {
     const position = waiters.findIndex((name) => name.startsWith(place.name));
-    return (position < 0 ? waiters.length : position) <= place.missedTurns;
+    return (position < 0 ? waiters.length : position) <= place.missedChances;
   }
 
   /** Must be called before `wait`. Returns false if the session has no room for the node of this place. */
@@ -72,7 +72,7 @@ export class WaitQueue {
       await this.session.request(create(`${key}/${name}`, '', 'ephemeral sequential', this.access));
       return false;
     }
-    place.missedTurns = isFree ? place.missedTurns + 1 : 0;
+    place.missedChances = isFree ? place.missedChances + 1 : 0;
     const previous = position > 0 ? waiters[position - 1] : locks[0];
     const watched = previous === undefined ? undefined : `${key}/${previous}`;
     if (watched === undefined || watched === place.watched) return true;

@@ -54,7 +54,7 @@ type Refusal = AcquireResult & { readonly acquired: false };
 const FOLDERS: readonly Folder[] = ['keys', 'done', 'logs'];
 /** The node that says when the next cleanup is due. */
 const CLEANUP = 'cleanup';
-/** How long a process may take to lock a free key when it is its turn. Then the next one tries. */
+/** How long a process may take to lock a free key when it is first in the queue. Then the next one tries. */
 const TURN_MS = 100;
 const MAX_RELEASED = 1000;
 /** How many nodes are read at the same time. */
