@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { defineConfig } from 'vitepress';
 import { readContents, type Contents } from './contents.js';
 import { drawDiagrams, redirectLinks, removeOutsideLinks, toGitHubAnchor } from './markdown.js';
+import { SEARCH_OPTIONS } from './search.js';
 import { createSidebars } from './sidebars.js';
 
 const contents = await readContents();
@@ -42,13 +43,7 @@ export default defineConfig({
     ],
     sidebar: createSidebars(contents),
     outline: [2, 3],
-    search: {
-      provider: 'local',
-      options: {
-        // Users paste log lines. The other pages contain the same words more often.
-        miniSearch: { searchOptions: { boostDocument: (id: string) => (id.startsWith('/troubleshooting') ? 4 : 1) } },
-      },
-    },
+    search: { provider: 'local', options: { miniSearch: { searchOptions: SEARCH_OPTIONS } } },
   },
   // Only the build creates these files, so the server of `npm run docs` does not have them.
   async buildEnd({ outDir, srcDir }) {

@@ -1,19 +1,59 @@
-import { expect, it } from '@jest/globals';
-import { existsSync, readFileSync } from 'node:fs';
+import { beforeAll, describe, expect, it } from '@jest/globals';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { runInNewContext } from 'node:vm';
 import { readContents } from '../../../docs/.vitepress/contents.js';
+import { SEARCH_OPTIONS } from '../../../docs/.vitepress/search.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
-it('The documentation site builds, with HTML and Markdown for each page of llms.txt', async () => {
-  await runCommand('npm', ['run', 'predocs'], root);
-  // Fails if a page links to another one that does not exist.
-  await runCommand('npm', ['run', 'build', '--prefix', 'docs'], root);
+interface SearchIndex {
+  search(query: string): { id: string }[];
+}
 
-  const site = join(root, 'docs/.vitepress/dist');
-  const list = readFileSync(join(site, 'llms.txt'), 'utf8');
-  const pages = (await readContents()).flatMap((chapter) => chapter.pages.map(({ link }) => link.slice(1)));
-  expect(pages).toContain('get-started');
-  expect(pages.filter((page) => !list.includes(`(${page}.md)`))).toEqual([]);
-  const files = pages.flatMap((page) => [`${page}.html`, `${page}.md`]);
-  expect(files.filter((file) => !existsSync(join(site, file)))).toEqual([]);
+const site = join(root, 'docs/.vitepress/dist');
+
+describe('The documentation site', () => {
+  let index: SearchIndex;
+
+  beforeAll(async () => {
+    await runCommand('npm', ['run', 'predocs'], root);
+    // Fails if a page links to another one that does not exist.
+    await runCommand('npm', ['run', 'build', '--prefix', 'docs'], root);
+    index = loadSearchIndex();
+  });
+
+  it('has HTML and Markdown for each page of llms.txt', async () => {
+    const list = readFileSync(join(site, 'llms.txt'), 'utf8');
+    const pages = (await readContents()).flatMap((chapter) => chapter.pages.map(({ link }) => link.slice(1)));
+    expect(pages).toContain('get-started');
+    expect(pages.filter((page) => !list.includes(`(${page}.md)`))).toEqual([]);
+    const files = pages.flatMap((page) => [`${page}.html`, `${page}.md`]);
+    expect(files.filter((file) => !existsSync(join(site, file)))).toEqual([]);
+  });
+
+  it('has the changelog, to which the steps of an upgrade lead', () => {
+    expect(readFileSync(join(site, 'upgrading.html'), 'utf8')).toContain('<a href="/changelog">changelog</a>');
+    expect(readFileSync(join(site, 'changelog.html'), 'utf8')).toContain('Check when you upgrade');
+  });
+
+  it.each(['429', 'webhook', 'password', 'watch', 'timeout', 'outbox'])(
+    'leads the search for "%s" with a section that has the word in its heading',
+    (word) => {
+      const [, anchor] = index.search(word)[0]!.id.split('#');
+      expect(anchor).toContain(word);
+    },
+  );
 });
+
+/** Loads the index that the search box of the site downloads. Its file is a module that exports one string. */
+function loadSearchIndex(): SearchIndex {
+  const folder = join(site, 'assets/chunks');
+  const file = readdirSync(folder).find((name) => name.startsWith('@localSearchIndex'))!;
+  const script = readFileSync(join(folder, file), 'utf8').replace(/export\s*\{(\w+) as default\};?\s*$/, '$1');
+  const MiniSearch = createRequire(join(root, 'docs/package.json'))('minisearch') as {
+    loadJSON(json: string, options: object): SearchIndex;
+  };
+  const options = { fields: ['title', 'titles', 'text'], searchOptions: SEARCH_OPTIONS };
+  return MiniSearch.loadJSON(runInNewContext(script) as string, options);
+}
