@@ -55,7 +55,7 @@ const FOLDERS: readonly Folder[] = ['keys', 'done', 'logs'];
 /** The node that says when the next cleanup is due. */
 const CLEANUP = 'cleanup';
 /** How long a process may take to lock a free key when it is first in the queue. Then the next one tries. */
-const TURN_MS = 100;
+const FIRST_IN_QUEUE_MS = 100;
 const MAX_RELEASED = 1000;
 /** How many nodes are read at the same time. */
 const BATCH = 500;
@@ -153,7 +153,9 @@ export class ZooKeeperStore implements LockStore {
     if (place && (refusal || !this.#queue.isTurnOf(place, found))) {
       if (this.#queue.reserve(place)) {
         const isQueued = await this.#queue.wait(place, found, !refusal);
-        return isQueued ? { ...(refusal ?? { acquired: false, retryAfterMs: TURN_MS }), queued: true } : undefined;
+        return isQueued
+          ? { ...(refusal ?? { acquired: false, retryAfterMs: FIRST_IN_QUEUE_MS }), queued: true }
+          : undefined;
       }
       // The call waits outside of the queue, and asks again after a pause.
       this.#queue.forget(node, owner);
