@@ -27,6 +27,14 @@ describe('the tarball', () => {
     expect(files).toEqual(expect.arrayContaining(REQUIRED_FILES.map((file) => `package/${file}`)));
   });
 
+  it('has only ASCII in its code, which takes half the memory of other text', async () => {
+    const files = (await runCommand('tar', ['-tzf', packedTarball()], root)).trim().split('\n');
+    const modules = files.filter((file) => /^package\/dist\/esm\/.+\.js$/.test(file));
+    const code = await runCommand('tar', ['-xzOf', packedTarball(), ...modules], root);
+    expect(code).toContain('class LockManager');
+    expect(code.match(/\P{ASCII}/gu)).toBeNull();
+  });
+
   it('has no problem that publint finds', () => runTool('publint/src/cli.js', 'run', packedTarball(), '--strict'));
 
   it('has types that match its code under every module resolution', () =>
