@@ -1,11 +1,13 @@
 import { openServerQueue } from './contenders/bare-handoff.js';
-import { openBareRedis } from './contenders/bare-redis.js';
+import { openBareRedis, openBareScripts } from './contenders/bare-redis.js';
 import type { Contender } from './contenders/contender.js';
 import { openAcquire, openDecorated, openOnPostgres, openOtherBuild } from './contenders/fenced-lock.js';
 import { MAIN_PEERS, PEERS } from './contenders/peers.js';
 
 /** The baseline of most scenarios. */
 export const BARE_REDIS: Contender = { id: 'bare Redis', open: openBareRedis };
+
+export const BARE_SCRIPTS: Contender = { id: 'bare scripts', open: openBareScripts };
 
 export const FENCED_LOCK: Contender = { id: 'fenced-lock', open: openAcquire };
 
@@ -47,7 +49,16 @@ function withPolling(peer: Contender, pollMs: number | 'default'): Contender {
 
 /** Finds a contender in a worker process, which receives only ids. */
 export function findContender(id: string): Contender {
-  const all = [BARE_REDIS, FENCED_LOCK, DECORATED, OTHER_BUILD, ON_POSTGRES, ...PEERS, ...HANDOFF_CONTENDERS];
+  const all = [
+    BARE_REDIS,
+    BARE_SCRIPTS,
+    FENCED_LOCK,
+    DECORATED,
+    OTHER_BUILD,
+    ON_POSTGRES,
+    ...PEERS,
+    ...HANDOFF_CONTENDERS,
+  ];
   const contender = all.find((candidate) => candidate.id === id);
   if (!contender) throw new Error(`there is no contender with the id ${id}`);
   return contender;

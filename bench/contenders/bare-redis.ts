@@ -4,6 +4,8 @@
  */
 import { createHash, randomUUID } from 'node:crypto';
 import type { Redis } from 'ioredis';
+import { LockScripts, type ScriptCall } from '../../lib/stores/redis/node/lock-scripts.js';
+import { FENCE_RETENTION_MS } from '../../lib/stores/redis/node/lua.js';
 import { connectAll } from './connections.js';
 import { TTL_MS, type LockClient, type OpenClient } from './contender.js';
 
@@ -31,14 +33,32 @@ export const openBareRedis: OpenClient = async ({ urls }) => {
       close: () => client.disconnect(),
     };
   });
-  return bareLock(await Promise.all(nodes));
+  return bareLock('plain commands', await Promise.all(nodes));
 };
 
-function bareLock(nodes: readonly BareNode[]): LockClient {
+/** The scripts of this package, without its client. The difference from the plain commands is the cost of the token. */
+export const openBareScripts: OpenClient = async ({ urls }) => {
+  const scripts = new LockScripts(0, FENCE_RETENTION_MS);
+  const nodes = (await connectAll(urls)).map(async (client): Promise<BareNode> => {
+    await loadScripts(client, ...scripts.texts);
+    // A refusal is a list.
+    const send = async ({ sha, keyCount, args }: ScriptCall): Promise<boolean> =>
+      !Array.isArray(await client.evalsha(sha, keyCount, ...args));
+    return {
+      acquire: (key, owner) =>
+        send(scripts.buildCall({ verb: 'acquire', key, owner, ttlMs: TTL_MS, minToken: Date.now() * 1000 })),
+      release: (key, owner) => send(scripts.buildCall({ verb: 'release', key, owner, ttlMs: 0, minToken: 0 })),
+      close: () => client.disconnect(),
+    };
+  });
+  return bareLock('the scripts of nestjs-fenced-lock on a bare client', await Promise.all(nodes));
+};
+
+function bareLock(name: string, nodes: readonly BareNode[]): LockClient {
   const acquire = onMajority(nodes.map((node) => node.acquire));
   const release = onMajority(nodes.map((node) => node.release));
   return {
-    name: 'plain commands',
+    name,
     role: 'limit',
     async lock(key, work) {
       const owner = randomUUID();

@@ -1,4 +1,4 @@
-import { BARE_REDIS, DECORATED, FENCED_LOCK } from '../contenders.js';
+import { BARE_REDIS, BARE_SCRIPTS, DECORATED, FENCED_LOCK } from '../contenders.js';
 import type { ClientOptions, Contender } from '../contenders/contender.js';
 import { FASTEST_PEERS, MAIN_PEERS, PEERS } from '../contenders/peers.js';
 import { measure, type Benchmark, type Comparison } from '../measure.js';
@@ -14,9 +14,11 @@ const OWN_CONTENDERS = [BARE_REDIS, FENCED_LOCK, DECORATED];
 const STEADY_CONTENDERS = [...OWN_CONTENDERS, ...MAIN_PEERS, ...FASTEST_PEERS];
 
 export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, [...OWN_CONTENDERS, ...PEERS], ONE_AT_A_TIME, {
+  return lockFreeKeys(settings, [BARE_REDIS, BARE_SCRIPTS, FENCED_LOCK, DECORATED, ...PEERS], ONE_AT_A_TIME, {
     title: 'One free lock',
-    about: 'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner.',
+    about:
+      'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner. ' +
+      'The scripts on a bare client show what the fencing token itself costs.',
     rounds: 40,
   });
 }
