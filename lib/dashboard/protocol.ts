@@ -41,6 +41,8 @@ export interface Update {
   /** With `fields=changes`, these two replace `jobs` once the viewer has the list. */
   readonly changedJobs?: readonly JobRow[];
   readonly removedJobs?: readonly string[];
+  /** A job is late if its `nextAt` is before this time. A later run may have started since the jobs were last read. */
+  readonly jobsLateBefore?: number;
   readonly statistics?: Statistics;
 }
 

@@ -3,7 +3,7 @@ import { PAGE_FIELDS_QUERY, type JobRequest, type LockRow } from '../protocol.js
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
-import { formatEnd, formatProcess } from './format.js';
+import { formatLossReason, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
 import { JobDialog } from './job-dialog.js';
 import { JobsCard } from './jobs-card.js';
@@ -72,7 +72,12 @@ export function App({ path }: { readonly path: string }) {
       <PageHeader state={state} connection={connection} seenAt={seenAt} />
       <main>
         <Tiles state={state} seenAt={seenAt} lossCount={losses.length} />
-        <JobsCard jobs={state.jobs} now={now} onRequest={state.server?.release ? setJobRequest : undefined} />
+        <JobsCard
+          jobs={state.jobs}
+          now={now}
+          lateBefore={state.jobsLateBefore}
+          onRequest={state.server?.release ? setJobRequest : undefined}
+        />
         <div class="columns">
           <LocksCard
             state={state}
@@ -160,7 +165,7 @@ function useLossAnnouncements(
   useEffect(() => {
     if (!isLoaded) return;
     if (latest && announcedAt.current !== undefined && latest.to > announcedAt.current) {
-      announce(`Lost: ${latest.key}, held by ${formatProcess(latest)}, ${formatEnd(latest)}.`);
+      announce(`${formatProcess(latest)} has lost the lock ${latest.key}: ${formatLossReason(latest)}.`);
     }
     announcedAt.current = latest?.to ?? 0;
   }, [latest, isLoaded]);

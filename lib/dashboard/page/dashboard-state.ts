@@ -10,6 +10,7 @@ export interface DashboardState {
   /** The last response times of each server of the store. Undefined where it did not respond. */
   readonly latencies: ReadonlyMap<string, readonly (number | undefined)[]>;
   readonly jobs: readonly JobRow[];
+  readonly jobsLateBefore: number;
   readonly server: ServerInfo | undefined;
   readonly health: Update['health'];
   readonly statistics: Statistics | undefined;
@@ -27,6 +28,7 @@ export const INITIAL_STATE: DashboardState = {
   pastHolds: new Map(),
   latencies: new Map(),
   jobs: [],
+  jobsLateBefore: 0,
   server: undefined,
   health: undefined,
   statistics: undefined,
@@ -46,7 +48,7 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
   for (const key of update.removed) locks.delete(key);
   for (const lock of update.changed) locks.set(lock.key, lock);
   const { health = state.health, server = state.server, statistics = state.statistics } = update;
-  const { truncated, readAt, readError, jobsError } = update;
+  const { truncated, readAt, readError, jobsError, jobsLateBefore = 0 } = update;
   return {
     locks,
     server,
@@ -56,6 +58,7 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
     readAt,
     readError,
     jobsError,
+    jobsLateBefore,
     jobs: update.jobs ?? updateJobs(state.jobs, update),
     pastHolds: updatePastHolds(state.pastHolds, update),
     latencies: update.health ? addLatencies(state.latencies, update.health) : state.latencies,

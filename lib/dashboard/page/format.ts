@@ -6,6 +6,13 @@ export function formatDistance(time: number, now: number): string {
   return time > now ? `in ${formatSpacedDuration(time - now)}` : `${formatSpacedDuration(now - time)} ago`;
 }
 
+/** @param lateBefore the jobs are read only every few seconds, so a run after this time may have started already */
+export function formatNextRun(nextAt: number | undefined, now: number, lateBefore: number): string {
+  if (nextAt === undefined) return 'no next run';
+  if (nextAt > now) return `next run ${formatDistance(nextAt, now)}`;
+  return nextAt < lateBefore ? `was due ${formatDistance(nextAt, now)}` : 'due now';
+}
+
 export function formatLatency(ms: number): string {
   return ms < 10 ? `${ms.toFixed(1)} ms` : `${Math.round(ms)} ms`;
 }
@@ -51,4 +58,10 @@ const LOSS_REASONS: Readonly<Record<NonNullable<PastHold['reason']>, string>> = 
 /** Says how and why a hold ended. */
 export function formatEnd({ end, reason }: Pick<PastHold, 'end' | 'reason'>): string {
   return end === 'lost' && reason ? `lost: ${LOSS_REASONS[reason]}` : ENDS[end];
+}
+
+/** Says why a lock was lost, for a text that already calls it lost. */
+export function formatLossReason({ end, reason }: Pick<PastHold, 'end' | 'reason'>): string {
+  if (end === 'expired') return LOSS_REASONS.expired;
+  return reason ? LOSS_REASONS[reason] : 'the reason is unknown';
 }

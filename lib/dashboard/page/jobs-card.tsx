@@ -2,7 +2,7 @@ import type { ComponentChild } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
-import { formatCount, formatDateTime, formatDistance, formatProcess } from './format.js';
+import { formatCount, formatDateTime, formatDistance, formatNextRun, formatProcess } from './format.js';
 import { hasProblem, problemOf } from './job-problem.js';
 import './jobs-card.css';
 
@@ -12,12 +12,14 @@ const MAX_JOBS = 5;
 export interface JobsCardProps {
   readonly jobs: readonly JobRow[];
   readonly now: number;
+  /** A job is late if its next run is before this time. */
+  readonly lateBefore: number;
   /** Undefined if this dashboard changes nothing. */
   readonly onRequest: ((request: JobRequest) => void) | undefined;
 }
 
 /** The scheduled jobs of all instances, with their last runs. Jobs with a problem come first. */
-export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
+export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
   const [showsAll, setShowsAll] = useState(false);
   if (jobs.length === 0) return null;
   const problems = jobs.filter(hasProblem);
@@ -45,7 +47,7 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
           </tr>
         </thead>
         {shown.map((job) => (
-          <JobItem key={job.name} job={job} now={now} onRequest={onRequest} />
+          <JobItem key={job.name} job={job} now={now} lateBefore={lateBefore} onRequest={onRequest} />
         ))}
       </table>
       {sorted.length > shown.length && (
@@ -57,7 +59,7 @@ export function JobsCard({ jobs, now, onRequest }: JobsCardProps) {
   );
 }
 
-function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
+function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
   const { name, schedule, paused, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
@@ -85,9 +87,7 @@ function JobItem({ job, now, onRequest }: Omit<JobsCardProps, 'jobs'> & { readon
           </span>
         </td>
         <td>
-          {nextAt === undefined
-            ? 'no next run'
-            : `${nextAt > now ? 'next run' : 'was due'} ${formatDistance(nextAt, now)}`}
+          {formatNextRun(nextAt, now, lateBefore)}
           {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
         </td>
       </tr>

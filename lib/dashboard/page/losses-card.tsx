@@ -1,7 +1,7 @@
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import { semaphoreOf } from '../../common/lock-key.js';
 import { holdId, type PastHold } from '../protocol.js';
-import { formatEnd, formatProcess, formatTime } from './format.js';
+import { formatLossReason, formatProcess, formatTime } from './format.js';
 import './losses-card.css';
 
 const MAX_LOSSES = 20;
@@ -27,7 +27,7 @@ export function LossesCard({ losses, onOpen }: LossesCardProps) {
                 {key}
               </button>
               <span>
-                {formatTime(to)} {formatProcess(hold)}: {formatEnd(hold)}
+                {formatTime(to)} {formatProcess(hold)}: {formatLossReason(hold)}
                 {from !== undefined && `, held for ${formatSpacedDuration(to - from)}`}
               </span>
             </li>

@@ -74,7 +74,12 @@ describe('The dashboard in a browser', () => {
       expect(new Set([well, amber, red]).size).toBe(3);
 
       await dashboard.gone('job:report');
-      await dashboard.page.locator('.loss', { hasText: 'job:report' }).filter({ hasText: 'expired' }).waitFor();
+      await dashboard.page
+        .locator('.loss', { hasText: 'job:report' })
+        .filter({ hasText: 'not renewed in time' })
+        .waitFor();
+      const announcement = `${c.holder} has lost the lock job:report: not renewed in time.`;
+      await dashboard.page.locator('#live', { hasText: announcement }).waitFor({ state: 'attached' });
       await dashboard.detail.locator('.hold.expired').waitFor({ state: 'attached' });
       await dashboard.detail.locator('#detail-past .bad', { hasText: c.holder }).waitFor();
       expect(await dashboard.row('job:calm').getAttribute('class')).toContain('well');

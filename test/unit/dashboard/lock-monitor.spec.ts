@@ -239,7 +239,11 @@ describe('LockMonitor', () => {
     const runs = [{ result: 'done', startedAt: at, pod: 'pod', pid: 7 }];
     const job = { name: 'Jobs.report', schedule: '* * * * *', nextAt: at + 60_000, lastSuccess: at, runs, missed: [] };
     expect(sent()).toEqual([job]);
-    await world.runtime.advance(80_000);
+    await world.runtime.advance(17_000);
+    // The run was due 8 s ago, but the last read came too early to see it.
+    expect(viewer.updates.at(-1)!.jobsLateBefore).toBeLessThan(job.nextAt);
+    await world.runtime.advance(63_000);
+    expect(viewer.updates.at(-1)!.jobsLateBefore).toBeGreaterThan(job.nextAt);
     const incomplete = {
       result: 'missed',
       isUnattended: true,
