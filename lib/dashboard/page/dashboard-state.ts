@@ -60,7 +60,7 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
     jobsError,
     jobsLateBefore,
     jobs: update.jobs ?? updateJobs(state.jobs, update),
-    pastHolds: updatePastHolds(state.pastHolds, update),
+    pastHolds: updatePastHolds(state, update),
     latencies: update.health ? addLatencies(state.latencies, update.health) : state.latencies,
     clockOffsetMs: update.now - localNow,
   };
@@ -73,15 +73,17 @@ function updateJobs(known: readonly JobRow[], { changedJobs, removedJobs = [] }:
   return [...jobs.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
 }
 
-function updatePastHolds(known: DashboardState['pastHolds'], { pastHolds, changed }: Update): Map<string, PastHold> {
-  const holds = new Map(known);
+function updatePastHolds(known: DashboardState, { pastHolds, changed }: Update): Map<string, PastHold> {
+  const holds = new Map(known.pastHolds);
   for (const hold of pastHolds) {
     holds.delete(holdId(hold)); // A corrected hold becomes the latest one.
     holds.set(holdId(hold), hold);
     if (holds.size > MAX_PAST_HOLDS) holds.delete(holds.keys().next().value!);
   }
-  // A list can miss a lock. Then its hold has not ended.
-  for (const { key, token, since } of changed) holds.delete(holdId({ key, token, from: since }));
+  // A list can miss a lock. Then its hold has not ended. But a key that was listed can be in a hand-off, and then still
+  // has the token of the hold that has ended.
+  const appeared = changed.filter(({ key }) => !known.locks.has(key));
+  for (const { key, token, since } of appeared) holds.delete(holdId({ key, token, from: since }));
   return holds;
 }
 

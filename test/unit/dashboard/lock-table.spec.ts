@@ -235,6 +235,12 @@ describe('LockTable', () => {
     expect(table.changesSince(undefined).changed[0]!.holderId).not.toBe(holderId);
   });
 
+  it('ends a hold when the key is handed over, and still has its token', () => {
+    read(0, [lock('a')]);
+    read(1000, [lock('a', { owner: 'waiter' })]);
+    expect(ends()).toEqual(['a ended']);
+  });
+
   it('reports a hold as expired if its lease was not renewed, with the time of its expiry', () => {
     read(0, [lock('a'), lock('b')]);
     read(29_000, [lock('a', { remainingMs: 1000 }), lock('b')]);

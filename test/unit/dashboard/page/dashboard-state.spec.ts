@@ -40,6 +40,12 @@ function apply(update: Partial<Update>): void {
 }
 
 describe('applyUpdate', () => {
+  it('keeps a past hold when its key is handed over, and still has its token', () => {
+    apply({ full: true, changed: [lock('a')] });
+    apply({ changed: [lock('a', { holderId: 'waiter' })], pastHolds: [hold()] });
+    expect(tokensOf('a')).toEqual(['1 ended']);
+  });
+
   it('changes single locks, or replaces all of them', () => {
     apply({ full: true, changed: [lock('a'), lock('b')] });
     apply({ changed: [lock('b', { waiters: 2 }), lock('c')], removed: ['a'] });
