@@ -6,8 +6,8 @@ import { freePort } from './free-port.mjs';
 import { removeFolder, startServer } from './server-process.mjs';
 
 /**
- * Starts a redis-server without persistence on a free loopback port. `kill` ends it like a crash. `restart` starts it
- * again on the same port, without data.
+ * Starts a redis-server that saves each write, on a free loopback port. `kill` ends it like a crash. `restart` starts it
+ * again on the same port, with its data.
  * @returns {Promise<{ url: string, kill(): Promise<void>, restart(): Promise<void>, stop(): Promise<void> }>}
  */
 export async function startRedis() {
@@ -15,7 +15,8 @@ export async function startRedis() {
   if (command === undefined) throw new Error('redis-server was not found: run `node scripts/setup.mjs`');
   const port = await freePort();
   const folder = await mkdtemp(join(tmpdir(), 'redis-'));
-  const args = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no', '--dir', folder];
+  const persistence = ['--save', '', '--appendonly', 'yes', '--appendfsync', 'always', '--dir', folder];
+  const args = ['--port', `${port}`, '--bind', '127.0.0.1', ...persistence];
   const launch = () => startServer({ command, args, folder, readyWhen: 'Ready to accept connections' });
   let server = launch();
   let stopped = false;

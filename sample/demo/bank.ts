@@ -14,6 +14,7 @@ export interface BankRequest {
   /** The name of the instance that sent the request. */
   readonly instance: string;
   readonly customer?: string;
+  readonly amount?: number;
   readonly idempotencyKey?: string;
   readonly token?: number | undefined;
 }
@@ -87,8 +88,8 @@ export class BankClient extends BankService {
     super();
   }
 
-  override async charge(customer: string, _amount: number, { signal, ...options }: ChargeOptions = {}): Promise<void> {
-    await this.send({ operation: 'charge', customer, ...options }, signal);
+  override async charge(customer: string, amount: number, { signal, ...options }: ChargeOptions = {}): Promise<void> {
+    await this.send({ operation: 'charge', customer, amount, ...options }, signal);
   }
 
   override async checkForFraud(): Promise<void> {

@@ -6,6 +6,7 @@ const MAX_RUNS = 500;
 interface Charge {
   readonly instance: string;
   readonly customer?: string;
+  readonly amount?: number;
   readonly idempotencyKey?: string;
 }
 
@@ -18,12 +19,22 @@ export function scheduledTimeOf({ idempotencyKey }: Charge): number | undefined 
 /** The billing runs as the bank sees them. It ignores a second charge with the same idempotency key. */
 export class BillingLedger {
   private readonly runs = new Map<number, Charge[]>();
+  private readonly cardBalances = new Map<string, number>();
 
   add(charge: Charge): void {
     const scheduledAt = scheduledTimeOf(charge);
     if (scheduledAt === undefined) return;
-    this.runs.set(scheduledAt, [...(this.runs.get(scheduledAt) ?? []), charge]);
+    const { customer = '', amount = 0, idempotencyKey } = charge;
+    const earlier = this.runs.get(scheduledAt) ?? [];
+    const isRepeat = earlier.some((each) => each.idempotencyKey === idempotencyKey);
+    if (!isRepeat) this.cardBalances.set(customer, this.cardBalanceOf(customer) - amount);
+    this.runs.set(scheduledAt, [...earlier, charge]);
     if (this.runs.size > MAX_RUNS) this.runs.delete(Math.min(...this.runs.keys()));
+  }
+
+  /** Begins at 0, and falls with each charge that the bank accepts. */
+  cardBalanceOf(account: string): number {
+    return this.cardBalances.get(account) ?? 0;
   }
 
   /** Returns the account of each charge that the bank has accepted for this time. */

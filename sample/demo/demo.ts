@@ -66,10 +66,9 @@ export class Demo {
   }
 
   private get scenarios(): readonly Scenario[] {
-    const scenarios = [tickets(), transfers, frozenInstance()];
+    const scenarios = [tickets(), transfers, frozenInstance(), billing];
     if (this.ownRedis.length > 0) scenarios.push(redisOutage(this.ownRedis));
     else if (this.settings.redisNodes.length > 0) scenarios.push(() => this.skipRedisOutage());
-    scenarios.push(billing);
     if (!this.settings.breakLock) scenarios.push(interruptedBilling);
     return scenarios;
   }
@@ -98,8 +97,8 @@ export class Demo {
       await bank.close();
     });
 
-    const locks =
-      redisNodes.length > 0 ? `three processes, Redlock over ${hosts(redisNodes)}` : 'one process, memory store';
+    const isOneProcess = redisNodes.length === 0;
+    const locks = isOneProcess ? 'one process, memory store' : `three processes, Redlock over ${hosts(redisNodes)}`;
     const databaseName = databaseUrl ? `PostgreSQL at ${hosts([databaseUrl])}` : 'PGlite';
     report.heading(
       'Three instances of a ticket shop',
@@ -121,6 +120,7 @@ export class Demo {
     report.note(`Every lock, live: ${instances[0].url}/locks`);
     return {
       instances,
+      isOneProcess,
       database,
       bank,
       report,

@@ -7,11 +7,11 @@ export interface LocalServer {
 export interface LocalRedis extends LocalServer {
   /** Ends the server like a crash. */
   kill(): Promise<void>;
-  /** Starts it again on the same port, without data. */
+  /** Starts it again on the same port, with its data. */
   restart(): Promise<void>;
 }
 
-/** Starts independent Redis servers without persistence. */
+/** Starts independent Redis servers that save each write. */
 export async function startRedisServers(count: number): Promise<LocalRedis[]> {
   await ensureInstalled('redis', 'REDIS_NODES=redis://…,redis://…,redis://…');
   const { startRedis } = await importScript<{ startRedis: () => Promise<LocalRedis> }>('redis-process.mjs');

@@ -61,7 +61,7 @@ export async function loadPageScenarios(redis: readonly LocalRedis[]): Promise<P
       id: 'outage',
       title: 'Redis fails and returns',
       explanation:
-        'Three more instances move their locks to PostgreSQL and back. The first three have no fallback, so their billing waits.',
+        'Three more instances move their locks to PostgreSQL and back. The first three have no fallback: their leader loses its lock, and their billing waits until Redis returns with its data. Then it catches up.',
       unavailable: redis.length > 0 ? undefined : 'To run this scenario, start the demo with: npm start -- --redis',
       variants: [{ label: 'With a fallback', scenario: redisOutage(redis) }],
       source: await readExcerpt('sample/demo/instance-process.ts', {

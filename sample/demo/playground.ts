@@ -20,16 +20,18 @@ export class Playground {
   ) {}
 
   async readState(): Promise<DemoState> {
-    const { database, bank, instances } = this.context;
+    const { database, bank, instances, isOneProcess } = this.context;
     const tickets = await database.query<Ticket>('SELECT id, buyer FROM tickets ORDER BY id');
     const accounts = await database.query<Account>('SELECT id, balance FROM accounts ORDER BY id');
     const shown = [...this.started.values()].filter((each) => instances.includes(each) || each.state !== 'stopped');
     const dashboardHost = instances.find(({ state }) => state === 'running') ?? instances[0];
     return {
       dashboardUrl: `${dashboardHost.url}/locks`,
+      isOneProcess,
       instances: shown.map(({ name, url, state }) => ({ name, url, state })),
       tickets: tickets.rows,
       accounts: accounts.rows,
+      cardBalances: Object.fromEntries(accounts.rows.map(({ id }) => [id, bank.ledger.cardBalanceOf(id)])),
       billingRuns: bank.ledger.lastRuns(BILLING_RUNS),
       scenarios: this.scenarios.map((scenario) => this.stateOf(scenario)),
     };

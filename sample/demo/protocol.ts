@@ -1,9 +1,13 @@
 /** What the demo sends to its page. */
 export interface DemoState {
   readonly dashboardUrl: string;
+  /** The instances share one process and a memory store. Otherwise, each is a process, and they use Redis. */
+  readonly isOneProcess: boolean;
   readonly instances: readonly { readonly name: string; readonly url: string; readonly state: InstanceState }[];
   readonly tickets: readonly Ticket[];
   readonly accounts: readonly Account[];
+  /** The balance of each account's card, which the bank keeps. */
+  readonly cardBalances: Readonly<Record<string, number>>;
   readonly billingRuns: readonly BillingRun[];
   readonly scenarios: readonly ScenarioState[];
 }

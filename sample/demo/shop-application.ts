@@ -12,6 +12,7 @@ import { BillingService } from '../shop/billing.service.js';
 import { BankClient } from './bank.js';
 import type { Database } from './database.js';
 import { DemoController, LocalhostGuard } from './demo.controller.js';
+import { withHostName } from './host-name.js';
 import { refuseOtherSites } from './other-sites.js';
 import { UnprotectedController } from './unprotected.controller.js';
 
@@ -40,7 +41,11 @@ export interface ShopOptions {
  * Starts the shop as it is, with other settings for its locks and database, the bank of the demo, and a faster
  * schedule.
  */
-export async function startShop(options: ShopOptions): Promise<INestApplication> {
+export function startShop(options: ShopOptions): Promise<INestApplication> {
+  return withHostName(options.name, () => startApplication(options));
+}
+
+async function startApplication(options: ShopOptions): Promise<INestApplication> {
   const { name, locks, database, bankUrl, pageUrl, port, onLog } = options;
   const imports = Reflect.getMetadata('imports', AppModule) as DynamicModule[];
   const lockModule = imports.find(({ module }) => module === DistributedLockModule)!;
@@ -63,7 +68,7 @@ export async function startShop(options: ShopOptions): Promise<INestApplication>
   app.use(refuseOtherSites);
   app.use((request: IncomingMessage, response: ServerResponse, next: () => void) => {
     if (request.url === '/') response.writeHead(302, { Location: pageUrl }).end();
-    else currentInstance.run(name, next);
+    else withHostName(name, () => currentInstance.run(name, next));
   });
   await app.init();
   await app.listen(port, '127.0.0.1').catch(() => app.listen(0, '127.0.0.1'));

@@ -17,10 +17,10 @@ export class BillingService {
 
   /**
    * The schedule starts this job on every instance, and the lock lets one of them run it. `catchUp` completes each
-   * month that was interrupted or missed.
+   * month that was interrupted or missed. The bank charges the fee to the card of each account.
    */
   @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
-  @WithLock('job:billing', { ttl: 30, autoRenew: true, catchUp: { within: '90d', times: 'all' } })
+  @WithLock('job:billing', { catchUp: { within: '90d', times: 'all' } })
   async bill(
     @ScheduledTime() month?: Date,
     @CurrentLock() lock?: Lock,

@@ -1,4 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { BillingLedger } from '../../sample/demo/billing-ledger.js';
 import { billing } from '../../sample/demo/scenarios/billing.js';
 import { BILLING_INTERVAL_MS } from '../../sample/demo/shop-application.js';
 import { onTestFinished } from '../support/on-test-finished.js';
@@ -22,6 +23,16 @@ async function resultsOf(runs: string[][]): Promise<string[]> {
   onTestFinished(() => jest.restoreAllMocks());
   return (await checks).filter(({ passed }) => !passed).map(({ result }) => result);
 }
+
+describe('The bank of the sample', () => {
+  it('takes the fee from a card once for each run', () => {
+    const ledger = new BillingLedger();
+    for (const month of ['2030-01', '2030-01', '2030-02'])
+      ledger.add({ instance: 'shop-1', customer: 'a', amount: 10, idempotencyKey: `a ${month}` });
+
+    expect([ledger.cardBalanceOf('a'), ledger.cardBalanceOf('b')]).toEqual([-20, 0]);
+  });
+});
 
 describe('The billing check of the sample', () => {
   it.each([

@@ -101,6 +101,8 @@ describe('The shop', () => {
 describe('The page of the demo', () => {
   it('shows the shop, and links to the dashboard', async () => {
     await card('Balances').getByRole('row', { name: 'Together 3000 €' }).waitFor();
+    await page.getByText('the three instances share one process and a memory store').waitFor();
+    expect(await card('Balances').innerText()).toMatch(/a\s+100 €\s+-\d+0 €/);
     expect(await card('Instances').getByRole('rowheader').allInnerTexts()).toEqual(['shop-1', 'shop-2', 'shop-3']);
     expect(await card('Last billing runs').innerText()).toMatch(/shop-\d\s+a, b, c/);
     expect(await card('Redis fails and returns').innerText()).toContain('npm start -- --redis');
@@ -108,6 +110,13 @@ describe('The page of the demo', () => {
 
     const [dashboard] = await Promise.all([page.context().waitForEvent('page'), page.getByRole('link').click()]);
     await dashboard.getByText('live', { exact: true }).waitFor();
+    await dashboard.getByText(/^served by shop-1 /).waitFor();
+    await dashboard.getByRole('button', { name: 'BillingService.bill' }).click();
+    await dashboard
+      .locator('.job-details')
+      .getByText(/^shop-\d \(\d+\)$/)
+      .first()
+      .waitFor();
     await dashboard.close();
   });
 
@@ -145,6 +154,8 @@ describe('The page of the demo', () => {
 
     expect(await contrastFaults(page)).toEqual([]);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+    const button = (await card(BUYERS).getByRole('button').boundingBox())!;
+    expect(button.y + Number(await page.evaluate('scrollY'))).toBeLessThan(500);
     expect(faults.list).toEqual([]);
   });
 

@@ -15,6 +15,7 @@ import { IS_THOROUGH } from '../support/thorough.mjs';
 /** How long a test waits for a line of the demo. */
 const LIMIT_MS = 600_000;
 const PAUSE_MS = 4500;
+const RELEASE_MS = 500;
 
 const CHECKS = [
   '12 buyers at once',
@@ -36,6 +37,7 @@ const OUTAGE_CHECKS = [
   "most holders at once +1 of the long job's lock, 1 of the short jobs' lock",
   'fencing tokens +increased with each of \\d+ locks',
   'longest time without a new lock +\\d+\\.\\d s when Redis failed, \\d+\\.\\d s when it came back',
+  'billing caught up +(\\d+) of \\1 scheduled runs completed',
 ];
 
 interface Run extends Exit {
@@ -100,6 +102,8 @@ describe('the demo of the sample', () => {
     // These variables describe a database of the user, and not the one that the demo starts.
     const child = await start(['--redis', '--once'], { PGSSLMODE: 'require', PGREPLICATION: 'true' });
     await child.waitForOutput(/Billing every [^]*Billed 3 accounts/, LIMIT_MS);
+    // The run releases its lock meanwhile. If that expired in the pause, `catchUp` would rightly repeat the run.
+    await sleep(RELEASE_MS);
     // The demo and its instances, which are in its process group, sleep through two scheduled times.
     process.kill(-child.pid, 'SIGSTOP');
     await sleep(PAUSE_MS);
@@ -107,6 +111,7 @@ describe('the demo of the sample', () => {
     const once = await end(child);
 
     expectSuccess(once, [...CHECKS, ...OUTAGE_CHECKS]);
+    expect(once.output).not.toMatch(/longer than the quarantine|has given up/);
     expect(once.output).toMatch(/SIGSTOP to process \d+/);
     expect(once.output).toMatch(/^Every lock, live: http:\/\/127\.0\.0\.1:\d+\/locks$/m);
     expect(once.output).toMatch(

@@ -49,6 +49,7 @@ export function App(): VNode {
       )}
       {state && (
         <main>
+          <Setup isOneProcess={state.isOneProcess} />
           <ShopCards state={state} />
           {state.scenarios.map((scenario) => (
             <ScenarioCard
@@ -61,6 +62,16 @@ export function App(): VNode {
         </main>
       )}
     </>
+  );
+}
+
+function Setup({ isOneProcess }: { readonly isOneProcess: boolean }): VNode {
+  if (!isOneProcess) return <p>Each instance is a process of its own, and their locks are in Redis.</p>;
+  return (
+    <p>
+      Here, the three instances share one process and a memory store. For three processes with Redis, run{' '}
+      <code class="command">npm start -- --redis</code>.
+    </p>
   );
 }
 

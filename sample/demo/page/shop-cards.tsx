@@ -2,10 +2,11 @@ import type { ComponentChild, VNode } from 'preact';
 import type { DemoState } from '../protocol.js';
 
 export function ShopCards({ state }: { readonly state: DemoState }): VNode {
-  const { instances, tickets, accounts, billingRuns } = state;
+  const { instances, tickets, accounts, cardBalances, billingRuns } = state;
   const sold = tickets.filter(({ buyer }) => buyer !== null);
   const free = tickets.filter(({ buyer }) => buyer === null).map(({ id }) => id);
   const total = accounts.reduce((sum, { balance }) => sum + balance, 0);
+  const totalOfCards = Object.values(cardBalances).reduce((sum, balance) => sum + balance, 0);
   return (
     <div class="cards shop">
       <TableCard
@@ -27,12 +28,15 @@ export function ShopCards({ state }: { readonly state: DemoState }): VNode {
       />
       <TableCard
         title="Balances"
-        columns={['Account', 'Balance']}
-        rows={[...accounts.map(({ id, balance }) => [id, `${balance} €`]), ['Together', `${total} €`]]}
+        columns={['Account', 'In the shop', 'On its card']}
+        rows={[
+          ...accounts.map(({ id, balance }) => [id, `${balance} €`, `${cardBalances[id]} €`]),
+          ['Together', `${total} €`, `${totalOfCards} €`],
+        ]}
       />
       <TableCard
         title="Last billing runs"
-        columns={['Time (UTC)', 'Run by', 'Charged']}
+        columns={['Time (UTC)', 'Run by', 'Cards charged']}
         rows={billingRuns.map((run) => [
           new Date(run.scheduledAt).toISOString().slice(11, 19),
           run.instances.join(', '),

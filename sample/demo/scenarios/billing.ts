@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises';
-import { scheduledTimeOf } from '../billing-ledger.js';
+import { scheduledTimeOf, type BillingLedger } from '../billing-ledger.js';
 import type { Check } from '../protocol.js';
 import { BILLING_INTERVAL_MS } from '../shop-application.js';
 import { post, waitUntil, type ScenarioContext } from './scenario.js';
@@ -37,6 +37,17 @@ export async function billing({ instances, bank, report, signal }: ScenarioConte
   // A second run of the last time would charge now.
   await setTimeout(BILLING_INTERVAL_MS / 2, undefined, { signal });
   return Array.from({ length: RUNS }, (_, run) => checkRun(timeOfRun(run), charges));
+}
+
+/** Waits until the bank has the charges of every run that was due between `since` and now. */
+export async function checkCaughtUp(ledger: BillingLedger, since: number, signal: AbortSignal): Promise<Check> {
+  const first = Math.ceil(since / BILLING_INTERVAL_MS) * BILLING_INTERVAL_MS;
+  const count = Math.ceil((Date.now() - first) / BILLING_INTERVAL_MS);
+  const times = Array.from({ length: count }, (_, run) => first + run * BILLING_INTERVAL_MS);
+  const countCompleted = (): number =>
+    times.filter((time) => ledger.chargedFor(time).length === ACCOUNTS.length).length;
+  const passed = await waitUntil(() => countCompleted() === count, signal);
+  return { name: 'billing caught up', result: `${countCompleted()} of ${count} scheduled runs completed`, passed };
 }
 
 /** Returns how often each account was charged for this scheduled time. */

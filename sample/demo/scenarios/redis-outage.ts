@@ -5,9 +5,11 @@ import type { Instance, Instances } from '../instances.js';
 import type { LocalRedis } from '../local-servers.js';
 import type { Check } from '../protocol.js';
 import type { ScenarioReport } from '../report.js';
+import { checkCaughtUp } from './billing.js';
 import { post, waitUntil, type Reply, type Scenario } from './scenario.js';
 
 export const OUTAGE_TITLE = 'All Redis servers fail and come back';
+const NOT_CAUGHT_UP = 'The billing has not caught up. If you have paused the job, resume it in the dashboard.';
 const JOBS_PER_STEP = 10;
 const SHORT_JOB_MS = 30;
 const REQUEST_INTERVAL_MS = 100;
@@ -17,7 +19,10 @@ const OUTCOMES: Record<number, string> = {
   503: '503, no instance can get the lock now',
 };
 
-/** One long job holds its lock all the time, while short jobs take and release another one. */
+/**
+ * One long job holds its lock all the time, while short jobs take and release another one. The billing must have been
+ * started: it has no fallback, and so has to catch up afterwards.
+ */
 export const redisOutage =
   (redis: readonly LocalRedis[]): Scenario =>
   async ({ startInstances, waitUntilReady, bank, report, signal: interrupted }) => {
@@ -25,7 +30,9 @@ export const redisOutage =
       OUTAGE_TITLE,
       'Three more instances with forRoot({ nodes, fallback: postgres(…) }): locks move to PostgreSQL and back.',
     );
+    const startedAt = Date.now();
     const failover = new FailoverHistory(report);
+    report.startTimeline();
     report.event('demo', 'starts three more instances, which have a fallback');
     const instances = await startInstances(['shop-4', 'shop-5', 'shop-6'], (change) => failover.add(change));
     // The nodes begin with a quarantine for this namespace, in which PostgreSQL grants the locks.
@@ -50,7 +57,7 @@ export const redisOutage =
         .catch(() => false);
       interrupted.throwIfAborted();
 
-      report.event('redis', 'all servers started again, without data');
+      report.event('redis', 'all servers started again, with their data');
       const restartedAt = performance.now();
       await Promise.all(redis.map((server) => server.restart()));
       if (failover.state === undefined) return;
@@ -69,8 +76,10 @@ export const redisOutage =
     };
     await jobs.runDuring(failAndReturn).finally(() => Promise.all(instances.map((instance) => instance.close())));
     await waitUntilReady();
-    report.summary(jobs.summary());
-    return [failover.check(), ...jobs.checks(), ...interruptions];
+    const billing = await checkCaughtUp(bank.ledger, startedAt, interrupted);
+    report.event('demo', `billing: ${billing.result}`);
+    report.summary(billing.passed ? jobs.summary() : NOT_CAUGHT_UP);
+    return [failover.check(), ...jobs.checks(), ...interruptions, billing];
   };
 
 /**

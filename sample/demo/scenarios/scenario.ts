@@ -8,6 +8,8 @@ import type { ScenarioReport } from '../report.js';
 
 export interface ScenarioContext {
   readonly instances: Instances;
+  /** Whether the instances share this process and a memory store. */
+  readonly isOneProcess: boolean;
   readonly database: Database;
   readonly bank: BankServer;
   readonly report: ScenarioReport;
