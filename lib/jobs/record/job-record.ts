@@ -1,6 +1,6 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import type { Ledger } from './ledger.js';
+import type { Ledger, Span } from './ledger.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
@@ -20,6 +20,8 @@ export interface RecordedSchedule {
   readonly zone?: string | undefined;
   /** When it was registered, or switched on again. */
   readonly since: number;
+  /** When it was registered for a job that seemed new. This copy knows nothing about earlier times. */
+  readonly knownSince?: number | undefined;
   /** When an instance has last confirmed it. 0 if its next time can't be trusted. */
   readonly seenAt: number;
   /** The first time that the record does not cover yet. Undefined while the job is off, and for a date. */
@@ -186,7 +188,11 @@ export function findSuspensions(record: JobRecord, { since }: RecordedSchedule):
   return pausesOf(record).filter(({ until = Infinity }) => since < until);
 }
 
-export function pausesOf({ pause }: JobRecord): PausedTime[] {
+export function pausedSpansOf(record: JobRecord): Span[] {
+  return pausesOf(record).map(({ since, until = Infinity }) => ({ first: since, last: until - 1 }));
+}
+
+function pausesOf({ pause }: JobRecord): PausedTime[] {
   if (!pause) return [];
   return pause.earlierSince === undefined ? [pause] : [{ since: pause.earlierSince, until: pause.earlierUntil }, pause];
 }

@@ -71,8 +71,11 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   // Another instance can have switched the job off, while this one has had it on all the time.
   const stored = findSchedule(record, own);
   const from = stored?.isOff ? Math.max(since, stored.since) : now;
+  const knownSince = seemsNew(record) ? now : undefined;
   const registered =
-    stored && !stored.isOff ? withReturn(record, own, now) : confirmed(record, own, now, newSchedule(own, from, now));
+    stored && !stored.isOff
+      ? withReturn(record, own, now)
+      : confirmed(record, own, now, { ...newSchedule(own, from, now), knownSince });
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
@@ -131,9 +134,15 @@ export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now
     schedule: scheduleIdOf(schedule),
     executions: 0,
     catchUpUntil: job.catchUpMs && time + job.catchUpMs,
-    // A run can come before the first check, and then registers its schedule itself.
-    backlog: job.catchUpRules?.isForAllTimes ? (findSchedule(record, own)?.since ?? now) : undefined,
+    backlog: job.catchUpRules?.isForAllTimes ? findBacklog(record, own, now) : undefined,
   };
+}
+
+function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number {
+  // An instance that has started in an outage has no record yet. Its ticks form one backlog, which needs only two entries.
+  const known = record.schedules.length === 0 ? record.times[0]?.backlog : findSchedule(record, own)?.since;
+  // A run can come before the first check, and then registers its schedule itself.
+  return known ?? now;
 }
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
@@ -157,8 +166,11 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   const stored = found && !found.isOff ? found : newSchedule(own, now, now);
   const isPresent = time <= now + CLOCK_TOLERANCE_MS;
   const next = isPresent ? own.schedule.timeAfter?.(time) : undefined;
+  // The first run can be for a time before the registration.
+  const isFirst = seemsNew(before) || (stored.knownSince === stored.since && (stored.lastRun ?? 0) < stored.since);
+  const knownSince = isFirst ? Math.min(time, stored.since) : stored.knownSince;
   const schedule = isPresent
-    ? { ...stored, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
+    ? { ...stored, knownSince, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
     : stored;
   return withEntry(confirmed(before, own, now, schedule), entry, now);
 }
@@ -286,6 +298,11 @@ export function emptied(record: JobRecord): JobRecord {
 /** A schedule is not registered if the store has lost it, or if only a wrong clock has confirmed it. */
 function findSchedule({ schedules }: JobRecord, { schedule }: ScheduledJob): RecordedSchedule | undefined {
   return schedules.find((each) => isSameSchedule(each, schedule) && each.seenAt > 0);
+}
+
+/** The store may have lost the job, or may have answered with only a part of its data. */
+function seemsNew({ schedules }: JobRecord): boolean {
+  return schedules.every(({ seenAt }) => seenAt === 0);
 }
 
 function newSchedule({ schedule }: ScheduledJob, from: number, now: number): RecordedSchedule {

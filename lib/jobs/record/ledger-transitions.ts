@@ -1,7 +1,7 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import { withResolvedRun } from './abandoned-run.js';
-import { pausesOf, type JobRecord } from './job-record.js';
+import { pausedSpansOf, type JobRecord } from './job-record.js';
 import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
 import { merge } from './record-merge.js';
 import { findTimeAfter } from './replaced-schedules.js';
@@ -24,7 +24,7 @@ export function opened(
   now: number,
 ): JobRecord {
   const { open = [], closed = [] } = record.ledger ?? {};
-  const pauses = pausesOf(record).map(({ since, until = Infinity }) => ({ first: since, last: until - 1 }));
+  const pauses = pausedSpansOf(record);
   const added = spans.flatMap((span) => {
     if (span.count !== undefined) return span;
     const timeAfter = own && findTimeAfter(record, own, span.schedule);

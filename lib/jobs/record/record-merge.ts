@@ -1,3 +1,4 @@
+import { inRegisteredBacklog, joinRegistrations, toMissedSpans, type Gap } from './earlier-registration.js';
 import {
   CLOCK_TOLERANCE_MS,
   findTime,
@@ -45,6 +46,17 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const times = all.flatMap((part) => part.times ?? []);
   const requests = all.flatMap((part) => part.requests ?? []);
   const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
+  const registrations = groupBy(
+    schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
+    ({ text, zone }) => `${text}\n${zone}`,
+  ).map(mergeCopiesOfSchedule);
+  const gaps = registrations.flatMap(({ gap }) => gap ?? []);
+  // A later registration can't have reported the entries of an earlier one, so they enter the ledger when they are dropped.
+  const isUnreported = (time: number): boolean =>
+    gaps.some(
+      ({ until }) => all.every(({ settledBefore: limit = 0 }) => limit <= time || limit >= until) && time < until,
+    );
+  const current = withFewSchedules(registrations.map(({ schedule }) => schedule));
   const merged: JobRecord = {
     label: {
       ...label,
@@ -53,11 +65,11 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
       variant: record.label.variant,
       hasChangingKey,
     },
-    schedules: mergeSchedules(schedules.filter(({ seenAt }) => seenAt >= forgottenAt)),
+    schedules: current,
     times: mergeTimes(
-      times.filter(({ time, at }) => time >= settledBefore && at >= forgottenAt),
+      times.filter(({ time, at }) => (time >= settledBefore || isUnreported(time)) && at >= forgottenAt),
       hasChangingKey,
-    ),
+    ).map((entry) => inRegisteredBacklog(entry, current)),
     settledBefore,
     forgottenAt,
     success: latestFact('success'),
@@ -69,15 +81,23 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     obstacle: latestFact('obstacle'),
   };
   const ledgers = all.flatMap((part) => part.ledger ?? []);
-  return compact(merged, ledgers, now);
+  const missed = gaps.flatMap((gap) => toMissedSpans(merged, gap));
+  return compact(merged, missed.length > 0 ? [...ledgers, { open: missed, closed: [] }] : ledgers, now);
 }
 
-function mergeSchedules(copies: readonly RecordedSchedule[]): RecordedSchedule[] {
-  const schedules = groupBy(copies, ({ text, zone }) => `${text}\n${zone}`).map((same) => ({
-    ...highest(same, ({ seenAt }) => [seenAt])!,
-    lastRun: Math.max(...same.map(({ lastRun = 0 }) => lastRun)) || undefined,
-  }));
-  schedules.sort((one, other) => other.seenAt - one.seenAt || compareFields(one, other));
+function mergeCopiesOfSchedule(copies: readonly RecordedSchedule[]): { schedule: RecordedSchedule; gap?: Gap } {
+  const latestOf = (some: readonly RecordedSchedule[]): RecordedSchedule | undefined =>
+    highest(some, ({ seenAt, knownSince = Infinity }) => [seenAt, -knownSince]);
+  const lastRun = Math.max(...copies.map((copy) => copy.lastRun ?? 0)) || undefined;
+  // Only the first registration sets this field, and earlier releases drop it.
+  const knownSince = latestOf(copies.filter((copy) => copy.knownSince !== undefined))?.knownSince;
+  const latest = { ...latestOf(copies)!, lastRun, knownSince };
+  const earlier = latestOf(copies.filter(({ since, seenAt }) => seenAt > 0 && since < (knownSince ?? 0)));
+  return earlier && earlier.since < latest.since ? joinRegistrations(earlier, latest) : { schedule: latest };
+}
+
+function withFewSchedules(all: readonly RecordedSchedule[]): RecordedSchedule[] {
+  const schedules = all.toSorted((one, other) => other.seenAt - one.seenAt || compareFields(one, other));
   // Short-lived schedules, such as those of canaries, must not push out the schedule that does the work.
   const working = highest(schedules, ({ lastRun = 0, seenAt }) => [lastRun, seenAt]);
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);

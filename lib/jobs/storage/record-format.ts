@@ -125,6 +125,7 @@ const ITEMS = {
     catchesUpAll: isFlag,
     isInterval: isFlag,
     returnedAt: optional(isTime),
+    knownSince: optional(isTime),
   } satisfies Fields<RecordedSchedule>,
   open: {
     first: isTime,

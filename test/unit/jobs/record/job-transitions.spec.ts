@@ -132,7 +132,7 @@ describe('An instance that has the job', () => {
   it('registers it with the time at which it is overdue', () => {
     const { label, schedules } = observed(EMPTY, OWN, ON, NOW);
     expect(schedules).toEqual([
-      schedule({ since: NOW, seenAt: NOW, nextAt: T + DAY, overdueAt: T + 2 * DAY + MINUTE }),
+      schedule({ since: NOW, knownSince: NOW, seenAt: NOW, nextAt: T + DAY, overdueAt: T + 2 * DAY + MINUTE }),
     ]);
     expect(label).toMatchObject({ name: JOB.name, key: JOB.key, at: NOW });
   });

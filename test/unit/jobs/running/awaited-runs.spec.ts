@@ -100,6 +100,26 @@ describe('If the scheduler waits for a run in a shutdown', () => {
     expect(steps).toEqual(['b', 'c', 'a']);
   });
 
+  it('a loop that catches the error of a stopped lock around its call is repeated', async () => {
+    const start = async (slowTenant?: string) => {
+      const bill = (tenant: string) => void steps.push(tenant);
+      const Tenants = jobClass('Tenants.bill', [WithLock('tenant:{0}', { oncePerTick: true, catchUp: '1d' })], bill);
+      const exportAndBill = (tenant: string) =>
+        instance.app.get(LockManager).withLock(`export:${tenant}`, async (lock) => {
+          if (tenant === slowTenant) await sleep(20_000);
+          lock.assertHeld();
+          await instance.app.get(Tenants).bill(tenant);
+        });
+      const Tasks = jobClass('Tasks.tick', [cron], async () => {
+        for (const tenant of 'abc') await Promise.allSettled([exportAndBill(tenant)]);
+      });
+      const instance = await world.start([Tenants, Tasks]);
+      return instance;
+    };
+    await deploy(await start('b'), start);
+    expect(steps.toSorted()).toEqual(['a', 'b', 'c']);
+  });
+
   it('a loop makes all of its calls', async () => {
     await deploy(await startLoop(work), () => startLoop(() => work('new')));
     expect(steps.join()).toBe('a starts,a ends,b starts,b ends,c starts,c ends');

@@ -1,0 +1,51 @@
+import { pausedSpansOf, scheduleIdOf, type JobRecord, type RecordedSchedule } from './job-record.js';
+import { subtract, type OpenSpan } from './ledger.js';
+import type { TimeEntry } from './time-entry.js';
+
+/*
+ * A store can answer with only a part of its data, as Redis does while its fallback is away. An instance then takes a job
+ * for new, and registers it a second time. When both copies meet, the later one must not hide what the earlier one owes:
+ * - If the later one has started nothing, the earlier registration continues, and its missed times are caught up.
+ * - Otherwise, they would start after a later time. So with `times: 'all'`, they are given up, which reports them.
+ */
+
+/** The times that the later registration of a schedule has passed over. */
+export interface Gap {
+  readonly earlier: RecordedSchedule;
+  /** The later registration covers the times from this one on. */
+  readonly until: number;
+}
+
+/** Returns the schedule that continues two registrations, of which `later` has not known `earlier`. */
+export function joinRegistrations(
+  earlier: RecordedSchedule,
+  later: RecordedSchedule,
+): { schedule: RecordedSchedule; gap?: Gap } {
+  const { since, nextAt, overdueAt, returnedAt, knownSince = since } = earlier;
+  const until = later.knownSince!;
+  // A pause or a switch moves `since` on, and the times before it must not start.
+  const isUnused = later.since === until && (later.lastRun ?? 0) < until;
+  if (isUnused && !earlier.isOff) return { schedule: { ...later, since, nextAt, overdueAt, returnedAt, knownSince } };
+  return { schedule: { ...later, knownSince }, gap: { earlier, until } };
+}
+
+/**
+ * An instance that has not seen a registration, as after a start in an outage, begins a backlog of its own for its ticks.
+ * Such an entry must join the registered backlog, or it would hide the times before it.
+ */
+export function inRegisteredBacklog(entry: TimeEntry, schedules: readonly RecordedSchedule[]): TimeEntry {
+  const { executions, backlog } = entry;
+  if (executions > 0 || backlog === undefined) return entry;
+  const registered = schedules.find(
+    (each) => each.since < backlog && each.nextAt !== undefined && scheduleIdOf(each) === entry.schedule,
+  );
+  return registered ? { ...entry, backlog: registered.since } : entry;
+}
+
+/** Returns the times of the gap that have no entry. An instance that has the job counts them. */
+export function toMissedSpans(record: JobRecord, { earlier, until }: Gap): OpenSpan[] {
+  const { catchesUpAll, nextAt: first = Infinity } = earlier;
+  if (!catchesUpAll || first >= until) return [];
+  const span = { first, last: until - 1, schedule: scheduleIdOf(earlier), result: 'missed', executions: 0 } as const;
+  return subtract(span, pausedSpansOf(record));
+}
