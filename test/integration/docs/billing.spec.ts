@@ -52,6 +52,13 @@ describe('The page on billing', () => {
     expect((await database.pool.query('SELECT FROM invoices')).rowCount).toBe(3);
   });
 
+  it.each(['docs/billing.md', 'docs/tenant-jobs.md'])(
+    'gives the job in %s `catchUp`, without which no alert is critical',
+    (page) => {
+      expect(/@WithLock\('job:bill.*/.exec(new Snippets(page).text)![0]).toContain('catchUp');
+    },
+  );
+
   const [, hasEnded] = /add `(AND first_day.*?)`/.exec(snippets.text)!;
 
   it.each([
