@@ -34,7 +34,8 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
   nestjs-fenced-lock release <key> [--yes] [--json]
-  nestjs-fenced-lock jobs [<name>] [--json] [--check | --retry [--at <time>] | --resolve | --forget | --pause | --resume]
+  nestjs-fenced-lock jobs [<name>] [--json] [--check | --forget | --pause | --resume]
+  nestjs-fenced-lock jobs <name> [--json] (--retry | --resolve) [--at <time>]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
   nestjs-fenced-lock --version
 
@@ -64,6 +65,7 @@ Options of jobs:
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
+                         With --resolve: resolve only this time, or those in <first>/<last>.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
                          If the report names a range of runs, this resolves all of them.
   --forget               remove this job from the list until it runs again.
@@ -123,6 +125,8 @@ export interface CliArguments {
   readonly retry: boolean;
   /** For `--retry`: the scheduled time. */
   readonly at: Date | undefined;
+  /** The last time, if `--at` has a range. */
+  readonly until: Date | undefined;
   readonly resolve: boolean;
   readonly pause: boolean;
   readonly resume: boolean;
@@ -203,7 +207,11 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
   if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
   if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
-  if (values.at !== undefined && !values.retry) throw new UsageError('--at requires --retry');
+  if (values.at !== undefined && !values.retry && !values.resolve)
+    throw new UsageError('--at requires --retry or --resolve');
+  const [at, until, ...further] = values.at?.split('/').map(parseTime) ?? [];
+  if (until && values.retry) throw new UsageError('--retry starts one run, so give --at one time');
+  if (further.length > 0 || (until && until < at!)) throw new UsageError('give a range as --at <first>/<last>');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
   }
@@ -236,7 +244,8 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     yes: values.yes ?? false,
     check: values.check ?? false,
     retry: values.retry ?? false,
-    at: values.at === undefined ? undefined : parseTime(values.at),
+    at,
+    until,
     resolve: values.resolve ?? false,
     forget: values.forget ?? false,
     pause: values.pause ?? false,

@@ -4,9 +4,8 @@ import {
   describeOtherGivenUpRuns,
   explainIncomplete,
   explainOverdue,
-  isUnattended,
 } from '../jobs/reporting/job-messages.js';
-import type { JobStatus } from '../jobs/reporting/job-status.js';
+import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import type { JobRow } from './protocol.js';
 

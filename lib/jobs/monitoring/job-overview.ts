@@ -1,20 +1,25 @@
 import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../../common/errors.js';
 import type { JobInspector } from './job-inspector.js';
-import { JOB_KINDS } from '../job-kind.js';
 import type { JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
 import {
   canRetry,
+  decidingEntry,
+  findRetry,
   lastExecutionOf,
   latestEntry,
+  owedEntries,
+  spanOf,
   toIncompleteRun,
   type IncompleteRun,
 } from '../planning/incomplete-run.js';
-import { CLOCK_TOLERANCE_MS, findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
+import { findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
-import { findDisplacedRequest, findRequest, requested, requestEnded } from '../record/requested-runs.js';
+import { contains, overlaps, spanAt, type Span } from '../record/ledger.js';
+import { isSuperseded } from '../record/renamed-loops.js';
+import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
 import {
   describeFullRequests,
@@ -83,12 +88,20 @@ export class JobOverview {
   async forget(name: string): Promise<boolean> {
     const job = await this.#find(name);
     if (!job) return false;
-    const { label } = job.record;
-    const { id, variant } = label;
-    const at = Math.max(job.events.at(-1)?.at ?? 0, this.history.now);
-    await this.history.append(label.name, 'forgotten', { at, schedule: '', id, variant, recorded: true });
-    this.records.change(label, forgotten);
-    await this.#save(job);
+    // The former names of a renamed loop would come back as overdue jobs without their successor.
+    const former = [...this.#states].filter(
+      ([id, { record }]) =>
+        record.label.id === job.record.label.id &&
+        record.schedules.length > 0 &&
+        !this.#listed.some((each) => each.id === id),
+    );
+    for (const { record, events } of [...former.map(([, state]) => state), job]) {
+      const { id, variant, name: log } = record.label;
+      const at = Math.max(events.at(-1)?.at ?? 0, this.history.now);
+      await this.history.append(log, 'forgotten', { at, schedule: '', id, variant, recorded: true });
+      this.records.change(record.label, forgotten);
+      await this.#save({ record });
+    }
     return true;
   }
 
@@ -118,15 +131,34 @@ export class JobOverview {
     const job = await this.#find(name);
     if (Number.isNaN(time))
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
+    const record = job && (await this.#decideOnLatest(job, 'retry', scheduledAt));
+    if (record) return record;
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
-    if (!job) return undefined;
-    return (await this.#decideOnLatest(job, 'retry', scheduledAt)) ?? this.#requestEarlier(job, scheduledAt);
+    return job && this.#requestEarlier(job, scheduledAt);
   }
 
-  #decideOnGivenUp(job: ListedJob, kind: Decision['kind'], { scheduledAt, range }: IncompleteRun): Promise<JobRecord> {
-    const span = { first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) };
-    if (kind === 'resolved') return this.#change(job, (record, now) => spanResolved(record, span, now));
+  /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */
+  async resolve(name: string, span: Span): Promise<JobRecord | undefined> {
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const { record, status, now } = job;
+    const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvablePart(run, span) ?? []);
+    const requests = (record.requests ?? []).filter(
+      (request) => isOpenRequest(request) && request.state !== 'running' && contains(span, spanAt(request.time)),
+    );
+    const time = findTimeToResolve(record, span, now);
+    const decidedRecord = time === undefined ? undefined : await this.#decideOnTime(job, 'resolved', time);
+    if (givenUp.length + requests.length === 0) return decidedRecord;
+    return this.#change(job, (current, at) => {
+      const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
+      return givenUp.reduce((each, part) => spanResolved(each, part, at), ended);
+    });
+  }
+
+  #decideOnGivenUp(job: ListedJob, kind: Decision['kind'], run: IncompleteRun): Promise<JobRecord> {
+    const { scheduledAt, range } = run;
+    if (kind === 'resolved') return this.#change(job, (record, now) => spanResolved(record, spanOf(run), now));
     if (range?.includesCompleted) throw new LockOptionsError('retry of job', job.status.name, SUMMARY_RETRY);
     if (range && !range.count) throw new LockOptionsError('retry of job', job.status.name, UNCOUNTED_RETRY);
     return this.#requestEarlier(job, scheduledAt);
@@ -160,13 +192,19 @@ export class JobOverview {
     kind: Decision['kind'],
     expected: Date | undefined,
   ): Promise<JobRecord | undefined> {
+    const time = latestEntry({ ...job.record, decision: undefined }, job.now)?.time;
+    return time === undefined || time !== Number(expected ?? time) ? undefined : this.#decideOnTime(job, kind, time);
+  }
+
+  /** The record must have an entry for this time. */
+  async #decideOnTime(job: ListedJob, kind: Decision['kind'], time: number): Promise<JobRecord | undefined> {
     // A run that was resolved by mistake can still be repeated.
     const undecided = { ...job.record, decision: undefined };
-    const entry = latestEntry(undecided, job.now);
-    const incomplete = entry && toIncompleteRun(undecided, entry, job.now);
-    if (!incomplete || entry.time !== Number(expected ?? entry.time)) return undefined;
+    const entry = decidingEntry(owedEntries(undecided, job.now), time);
+    const incomplete = toIncompleteRun(undecided, entry, job.now);
+    if (!incomplete) return undefined;
     if (kind === 'retry' && incomplete.resolveOnly) throw toRefusedRetry(job);
-    const [{ time }, afterToken] = [entry, lastExecutionOf(job.record, entry)];
+    const afterToken = lastExecutionOf(job.record, entry);
     const last = job.events.at(-1);
     if (last) {
       const {
@@ -194,7 +232,7 @@ export class JobOverview {
     return record;
   }
 
-  async #save({ record }: ListedJob): Promise<void> {
+  async #save({ record }: Pick<ListedJob, 'record'>): Promise<void> {
     await this.records.save(record.label);
     // Without this, the change is only visible in a minute.
     this.#validUntil = Number.NEGATIVE_INFINITY;
@@ -203,7 +241,7 @@ export class JobOverview {
   #list(): readonly ListedJob[] {
     const registered = [...this.#states].filter(([, { record }]) => record.schedules.length > 0);
     const records = registered.map(([, { record }]) => record);
-    const jobs = registered.filter(([, { record }]) => hasUnfinishedRuns(record) || !hasSuccessor(record, records));
+    const jobs = registered.filter(([, { record }]) => !isSuperseded(record, records));
     const names = toUniqueNames(jobs.map(([, { record }]) => record));
     const before = new Map(this.#listed.map((job) => [job.id, job]));
     const listed = jobs.map(([id, state], index) => {
@@ -222,23 +260,20 @@ function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
   return new LockOptionsError('retry of job', status.name, describeRefusedRetry(attention));
 }
 
-/** The times after the last run of a renamed job look missed, but its successor has had them. */
-function hasUnfinishedRuns({ ledger, schedules: [current] }: JobRecord): boolean {
-  return ledger?.open.some(({ first }) => first < (current!.nextAt ?? Infinity)) ?? false;
+/** A range that includes completed runs can be resolved only as a whole. */
+function findResolvablePart(run: IncompleteRun, span: Span): Span | undefined {
+  const open = spanOf(run);
+  if (run.range?.includesCompleted ? !contains(span, open) : !overlaps(span, open)) return undefined;
+  return { first: Math.max(open.first, span.first), last: Math.min(open.last, span.last) };
 }
 
-/** Whether the cron job of a loop was renamed: a new one with the same schedule has run at the next time of the old one. */
-function hasSuccessor({ label, schedules: [current], times }: JobRecord, others: readonly JobRecord[]): boolean {
-  const { text, nextAt = Infinity } = current!;
-  if (!JOB_KINDS[label.kind].isLoop || times.some(({ time, executions }) => executions > 0 && time >= nextAt))
-    return false;
-  return others.some(
-    ({ label: { id, variant }, schedules: [other] }) =>
-      id === label.id &&
-      variant !== label.variant &&
-      other!.text === text &&
-      other!.since > current!.seenAt &&
-      other!.since >= nextAt - CLOCK_TOLERANCE_MS &&
-      (other!.lastRun ?? 0) >= nextAt,
-  );
+/** Returns the time in the span that needs a decision in the record: the latest one, or one that `catchUp` would start. */
+function findTimeToResolve(record: JobRecord, span: Span, now: number): number | undefined {
+  const latest = latestEntry({ ...record, decision: undefined }, now);
+  if (latest && contains(span, spanAt(latest.time))) return latest.time;
+  // The record has room for one decision, so a span of several times must not take it for an arbitrary one.
+  if (!record.schedules[0]!.catchesUpAll || span.first < span.last) return undefined;
+  return owedEntries(record, now).find(
+    (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',
+  )?.time;
 }

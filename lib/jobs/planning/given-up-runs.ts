@@ -22,9 +22,9 @@ import {
  * @param own undefined if this instance does not have the job
  */
 export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined, now: number): JobRecord {
-  const spans = record.schedules[0]?.catchesUpAll
-    ? [...findSpansOfEntries(record, now), ...findLeftSpan(record, own, now)]
-    : [];
+  // A job that is off has no `catchUp`, so nothing starts the backlog that it has left.
+  const { catchesUpAll, isOff } = record.schedules[0] ?? {};
+  const spans = catchesUpAll || isOff ? [...findSpansOfEntries(record, now), ...findLeftSpan(record, own, now)] : [];
   const next = opened(record, spans, own, now);
   const complete = opened(next, findAbandonedSpan(next), own, now);
   return own && complete.ledger ? withTidyLedger(complete, own, now) : complete;
@@ -70,7 +70,7 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
     const spans = isGivenUp ? [toOpenSpan(entry)] : [];
     const next = entries[index + 1];
     // The times between two entries get their turn only while the later one waits for its own.
-    if (owesEachTime && next && enclosesBacklog(entry, next) && !isWaiting(next))
+    if (owesEachTime && next && enclosesBacklog(entry, next) && (!isWaiting(next) || record.schedules[0]!.isOff))
       spans.push(toMissedSpan(entry.time + 1, Math.min(next.time - 1, now), entry.schedule));
     return spans;
   });
@@ -78,8 +78,8 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
 
 /** An instance starts only the times of its own schedule, so those that the previous schedule has missed get no run. */
 function findLeftSpan(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
-  const left = own && findLeftTime(record, own, now);
-  return left?.schedule.catchesUpAll ? [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))] : [];
+  const left = own && !record.schedules[0]!.isOff && findLeftTime(record, own, now);
+  return left && left.schedule.catchesUpAll ? [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))] : [];
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */

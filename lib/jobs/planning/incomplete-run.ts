@@ -11,6 +11,7 @@ import {
   type JobRecord,
   type Obstacle,
 } from '../record/job-record.js';
+import type { Span } from '../record/ledger.js';
 import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
 import { isOpenRequest } from '../record/requested-runs.js';
 import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEntry } from '../record/time-entry.js';
@@ -72,6 +73,10 @@ export interface IncompleteRun {
    * `oncePerTick: false`. A loop can be retried only for its latest time, and within its `catchUp`.
    */
   readonly resolveOnly?: true;
+}
+
+export function spanOf({ scheduledAt, range }: IncompleteRun): Span {
+  return { first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) };
 }
 
 /**

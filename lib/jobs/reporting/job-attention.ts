@@ -1,10 +1,11 @@
 import { JOB_KINDS } from '../job-kind.js';
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
+import { CHECK_ROUND_MS } from '../planning/job-planner.js';
 import { isPaused, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
-import { overdueTimeOf, type JobStatus } from './job-status.js';
+import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
 
 /** The facts that decide the alerts and the advice for a job, as one instance knows them. */
 export interface Attention {
@@ -36,20 +37,21 @@ export interface Attention {
 
 export type WatchedJob = JobStatus & Attention;
 
-export function toAttention(
-  record: JobRecord,
-  { overdue, incomplete, givenUp, paused, runs }: JobStatus,
-  hasJob: boolean,
-  now: number,
-): Attention {
+export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolean, now: number): Attention {
+  const { overdue, incomplete, givenUp, paused, runs } = status;
   const latest = latestEntry(record, now);
   const [time, retryAt = 0] = [latest?.time ?? now, latest && retryTimeOf(latest)];
   const frequent = runsAgainSoon(record, time);
   // An instance without the job relies on a repeat only shortly after another instance has planned it.
   const isRepeated = incomplete?.retry !== undefined && (hasJob || now < retryAt + OVERDUE_GRACE_MS);
   // No later run replaces one that an operator has asked for.
+  const isReplaced = frequent && !incomplete?.requested;
+  // Each instance that has the job moves its next time on, also while a long run makes it skip that time.
+  const isUnchecked = Number(status.nextAt ?? Infinity) + CHECK_ROUND_MS < now;
+  // With `times: 'all'`, the next run replaces nothing. It only shows that an instance is there to start the missed ones.
+  const lacksInstance = record.schedules[0]!.catchesUpAll === true && (isUnattended(status) || isUnchecked);
   const healsItself =
-    (frequent && !incomplete?.requested) || isRepeated || incomplete?.retry === 'delayed' || incomplete?.harmless;
+    (isReplaced && !lacksInstance) || isRepeated || incomplete?.retry === 'delayed' || incomplete?.harmless;
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
   const { isLoop } = JOB_KINDS[record.label.kind];
   const openTime = Number(incomplete?.scheduledAt);

@@ -8,7 +8,7 @@ import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { Attention } from './job-attention.js';
-import type { JobRun, JobStatus } from './job-status.js';
+import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
 
 /* The reports about jobs in the log, on the command line and on the dashboard. */
@@ -25,12 +25,16 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   if (job.paused && !job.givenUp) return undefined;
   if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
   if (!job.incomplete) return undefined;
-  const time = formatTime(job.incomplete.scheduledAt);
+  const time = describeFirstTime(job.incomplete);
   return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */
-export function describeOtherGivenUpRuns({ name, incomplete, givenUp = [] }: JobStatus): string | undefined {
+export function describeOtherGivenUpRuns({
+  name,
+  incomplete,
+  givenUp = [],
+}: Pick<JobStatus, 'name' | 'incomplete' | 'givenUp'>): string | undefined {
   const others = givenUp.filter(
     (run) => Number(run.scheduledAt) !== Number(incomplete?.scheduledAt) || (run.range && !incomplete?.range),
   );
@@ -39,10 +43,21 @@ export function describeOtherGivenUpRuns({ name, incomplete, givenUp = [] }: Job
 }
 
 /** Returns the scheduled time of a run, or the number and both ends of several. */
-export function describeRuns({ scheduledAt, range }: IncompleteRun): string {
+export function describeRuns(run: IncompleteRun): string {
+  const { scheduledAt, range } = run;
   if (!range) return formatTime(scheduledAt);
   const { last, count = 'the', hasMore } = range;
+  if (beginsAfterClosedRun(run)) return `the runs after ${formatTime(scheduledAt)} until ${formatTime(last)}`;
   return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(scheduledAt)} to ${formatTime(last)}`;
+}
+
+function describeFirstTime(run: IncompleteRun): string {
+  return `${beginsAfterClosedRun(run) ? 'the scheduled time after ' : ''}${formatTime(run.scheduledAt)}`;
+}
+
+/** The rest of a range begins 1 ms after the run that has left it, until an instance finds the next scheduled time. */
+function beginsAfterClosedRun({ scheduledAt, range }: IncompleteRun): boolean {
+  return range !== undefined && range.count === undefined && scheduledAt.getUTCMilliseconds() === 1;
 }
 
 /** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
@@ -54,11 +69,6 @@ export function describeHangingRun({ name, hanging, runs }: JobStatus): string |
     `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
     `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. Find out what it waits for. ${HANGING_ADVICE}`
   );
-}
-
-/** Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. */
-export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
-  return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
 }
 
 const OBSTACLES = {
@@ -101,12 +111,16 @@ function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
 
 /** Returns sentences that each begin with a space. */
 function adviseOnIncomplete(job: ReportedJob, flags: string): string {
-  const { retry, blockedBy, requested, resolveOnly, harmless, range } = job.incomplete!;
+  const { retry, blockedBy, requested, resolveOnly, harmless, range, scheduledAt } = job.incomplete!;
+  // By the time somebody reads this, other runs can be open, and a range can have grown. So each command names its times.
+  const first = scheduledAt.toISOString();
+  const retryFlags = `--retry --at ${beginsAfterClosedRun(job.incomplete!) ? '<time>' : first}`;
+  const resolveFlags = `--resolve --at ${range ? `${first}/${range.last.toISOString()}` : first}`;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
   if (retry === 'delayed') return '';
   if (harmless && !job.overdue) return ' That run has succeeded since, so nothing has to be done.';
-  if (blockedBy) return ` To give this run up, run \`${command} --resolve\`.`;
+  if (blockedBy) return ` To give this run up, run \`${command} ${resolveFlags}\`.`;
   if (isUnattended(job))
     return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
   if (retry && job.hasJob) return '';
@@ -116,12 +130,12 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (job.isFrequent && !job.overdue && !requested && !job.givenUp) return ' The job runs again within minutes.';
   const isOff = job.nextAt === undefined && !job.paused;
   if (range && !resolveOnly && !isOff)
-    return ` Check what was done. Then run \`${command} --retry\` to start the first of them, or \`--resolve\` to mark all of them as resolved.`;
+    return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
   const action =
     resolveOnly || isOff
-      ? `do the rest in another way, and run \`${command} --resolve\``
-      : `run \`${command} --retry\` to ${effect}, or \`--resolve\` if nothing is left to do`;
+      ? `do the rest in another way, and run \`${command} ${resolveFlags}\``
+      : `run \`${command} ${retryFlags}\` to ${effect}, or \`${resolveFlags}\` if nothing is left to do`;
   return ` Check what was done. Then ${action}.`;
 }
 
@@ -203,7 +217,7 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
   const { lastSuccess, incomplete, runs } = job;
   const summary = `no run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}.`;
   if (!incomplete || runs[0]?.result === 'running') return `${summary} ${describeLastRun(job, flags)}`;
-  const run = `The run for ${formatTime(incomplete.scheduledAt)} is not completed`;
+  const run = `The run for ${describeFirstTime(incomplete)} is not completed`;
   return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
@@ -319,7 +333,7 @@ export interface GivenUpTimes {
 export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, last: number, flags: string): string {
   const times = formatRange(first, last);
   return (
-    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, and times whose work another schedule may have done. ` +
+    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, times from before the lock store lost its data or the job was turned off, and times whose work another schedule may have done. ` +
     `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times. ` +
     `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
   );
@@ -348,6 +362,19 @@ export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flag
   return (
     `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
     `If the work of such a time is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}.`
+  );
+}
+
+/** For an operator who is about to release the key of a run that `catchUp` repeats. */
+export function describeRepeatAfterRelease({ name, paused }: JobStatus, time: Date, flags: string): string {
+  const command = commandFor(name, flags);
+  const resolve = `\`${command} --resolve --at ${time.toISOString()}\``;
+  const subject = `This key belongs to the run of ${name} for ${formatTime(time)}.`;
+  if (paused)
+    return `${subject} After the release, run ${resolve}, or \`catchUp\` can start it again when you resume the job.`;
+  return (
+    `${subject} After a release, \`catchUp\` can start it again within seconds, while the first attempt is still working. ` +
+    `To stop the run for good, run \`${command} --pause\` before the release. After it, run ${resolve}, and then \`--resume\`.`
   );
 }
 
@@ -382,7 +409,7 @@ export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, 
   return (
     `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
     'If both times stand for the same period, its work is done twice. ' +
-    `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\`, and \`--resume\` after the second time.`
+    `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\` before the second time, and \`--resume\` after it. A later pause would drop other runs.`
   );
 }
 

@@ -164,6 +164,11 @@ export function findRecentProblem({ record, events, now }: JobState, runs = runs
   return withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record);
 }
 
+/** Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. */
+export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
+  return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
+}
+
 /** The last success decides, or a later change of the schedule. Infinity if the job is off or paused, or has a date. */
 export function overdueTimeOf(record: JobRecord): number {
   const {

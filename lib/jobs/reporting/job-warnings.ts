@@ -1,7 +1,15 @@
-import { isFrequent, QUIET_MS } from '../job-periods.js';
+import { isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
-import { canRetry, type IncompleteRun } from '../planning/incomplete-run.js';
-import { isPaused, isSameSchedule, scheduleIdOf, type JobRecord, type ScheduleName } from '../record/job-record.js';
+import { canRetry, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { CHECK_ROUND_MS } from '../planning/job-planner.js';
+import {
+  hasCommonTimes,
+  isPaused,
+  isSameSchedule,
+  scheduleIdOf,
+  type JobRecord,
+  type ScheduleName,
+} from '../record/job-record.js';
 import { describeDifference, findLeftTime } from '../record/replaced-schedules.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
@@ -17,8 +25,8 @@ import {
   describeRecovery,
   describeTwoSchedules,
   describeZones,
-  isUnattended,
 } from './job-messages.js';
+import { isUnattended } from './job-status.js';
 
 /** A record has fewer times than this. */
 const REMEMBERED_TIMES = 20;
@@ -62,6 +70,8 @@ interface Logged {
   hasLeftTimes: boolean;
   /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
   lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
+  /** For a frequent job: while another schedule keeps getting runs, the time from which on such a run is reported. */
+  otherRunsReportedFrom: number;
   /** The last report for each scheduled time. */
   readonly times: Map<number, TimeReport>;
   /** The last time without a run that was named as given up. */
@@ -123,15 +133,26 @@ export class JobWarnings {
     const others = record.schedules.filter((each) => describeDifference(each, own));
     const otherTime = Math.max(0, ...others.map(({ lastRun = 0 }) => lastRun));
     const previous = logged.lastCheck && isSameSchedule(logged.lastCheck.own, own) ? logged.lastCheck : undefined;
-    logged.lastCheck = { own, otherTime };
+    // With many schedules, the record can drop the one that had the last run.
+    logged.lastCheck = { own, otherTime: Math.max(otherTime, previous?.otherTime ?? 0) };
     const other = others.find(({ lastRun }) => lastRun === otherTime);
     const ownTime = record.schedules.find((each) => isSameSchedule(each, own))?.nextAt;
-    if (!other || ownTime === undefined || ownTime <= otherTime || isPaused(record)) return;
+    const previousTime = previous?.otherTime ?? 0;
+    if (!other || ownTime === undefined || otherTime <= previousTime || isPaused(record)) return;
     const followingTime = own.timeAfter!(ownTime);
-    if (otherTime <= (previous?.otherTime ?? 0) || isFrequent(ownTime, followingTime)) return;
     const { log, warnings } = this.context;
     const { name } = record.label;
     const run = { time: otherTime, schedule: describeDifference(other, own)!, ownSchedule: own.text };
+    if (isFrequent(ownTime, followingTime)) {
+      // Each deployment that changes the schedule causes a few such runs, so only a longer series of them is reported.
+      const isNewSeries = otherTime - previousTime > followingTime - ownTime + 2 * CHECK_ROUND_MS;
+      if (isNewSeries) logged.otherRunsReportedFrom = ownTime + LONGEST_DEPLOYMENT_MS;
+      if (otherTime <= logged.otherRunsReportedFrom || !hasCommonTimes(record, other) || other.text === own.text)
+        return;
+      logged.otherRunsReportedFrom = otherTime + QUIET_MS;
+      return log.warn(describeTwoSchedules(name, run));
+    }
+    if (ownTime <= otherTime) return;
     const isClose = ownTime - otherTime < (followingTime - ownTime) / 2;
     if (isClose) log.warn(describeCloseRuns(name, run, ownTime, warnings.commandFlags));
     // Two names of a zone can have the same times. If they don't, `compareZones` warns.
@@ -165,7 +186,7 @@ export class JobWarnings {
     const logged = this.#loggedOf(id);
     const missed = (job.givenUp ?? [])
       .filter(isWithoutRun)
-      .map(({ scheduledAt, range }) => ({ first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) }))
+      .map(spanOf)
       .filter(({ last }) => last > logged.givenUpUntil && last !== Number(recent?.scheduledAt))
       // While nothing runs, a range grows with each scheduled time. It is named again when a run has followed.
       .filter(({ first, last }) => first > logged.givenUpUntil || last < (record.schedules[0]!.lastRun ?? 0));
@@ -239,6 +260,7 @@ export class JobWarnings {
       hasZones: false,
       hasLeftTimes: false,
       lastCheck: undefined,
+      otherRunsReportedFrom: Infinity,
       times: new Map(),
       givenUpUntil: 0,
       kinds: new Map(),

@@ -1,6 +1,14 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { Cron } from '@nestjs/schedule';
-import { LockManager, MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { Cron, SchedulerRegistry } from '@nestjs/schedule';
+import {
+  LockManager,
+  MemoryStore,
+  ScheduledTime,
+  WithLock,
+  type LockStore,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
+import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
@@ -11,7 +19,7 @@ const world = setUpApplications();
 const NAME = 'Billing.bill';
 const MINUTE_MS = 60_000;
 const all = (within: `${number}s` | '1d' = '1d') => ({ catchUp: { within, times: 'all' } }) as const;
-let store: MemoryStore;
+let store: MemoryStore & LockStore;
 let billed: number[];
 let failing: number[];
 
@@ -23,13 +31,13 @@ const passUntil = (minute: number) => pass(Number(at(minute)) - Date.now());
 const operator = () => new LockManager(store);
 const status = async () => (await operator().jobs())[0]!;
 
-function start(options: WithLockDecoratorOptions = all(), schedule = '* * * * *') {
+function start(options: WithLockDecoratorOptions = all(), schedule = '* * * * *', ownStore: LockStore = store) {
   const bill = (time: Date) => {
     if (failing.includes(minuteOf(time))) throw new RangeError();
     billed.push(minuteOf(time));
   };
   const Billing = jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]);
-  return world.start(Billing, { store });
+  return world.start(Billing, { store: ownStore });
 }
 
 /** Runs the job for minute 0, and then has no instance until this minute. */
@@ -175,6 +183,108 @@ describe("With `times: 'all'`", () => {
     await passUntil(3.5);
     expect(await operator().resolveJob(NAME, at(2))).toBe(true);
     expect(await givenUp()).toEqual([0]);
+  });
+});
+
+describe('The command in a report', () => {
+  const follow = (report: string) => command(.../--resolve --at [\w:./-]+/.exec(report)![0].split(' '));
+
+  it('resolves its own run, although the report has moved on to other ones', async () => {
+    failing = [5];
+    await stayAway(4.5, all('90s'));
+    await start(all('90s'));
+    await passUntil(5.5);
+    const { text: report } = await command();
+    await passUntil(6.5);
+    expect(await givenUp()).toEqual(['1 to 3: 3', 5]);
+    expect((await follow(report)).text).toMatch(/^Resolved: 2030-01-01 03:05:00 UTC. These runs .*: 3 runs from/);
+    expect(await givenUp()).toEqual(['1 to 3: 3']);
+  });
+
+  it('resolves no run that has joined its range since', async () => {
+    failing = [0, 1, 2, 3, 4, 5, 6];
+    await start();
+    await passUntil(8.5);
+    expect(await givenUp()).toEqual(['0 to 6: 7']);
+    const { text: report } = await command();
+    expect(report).toContain(`--resolve --at ${at(0).toISOString()}/${at(6).toISOString()}`);
+    // The report as it was while the range had one run less.
+    await follow(report.replace(`/${at(6).toISOString()}`, `/${at(5).toISOString()}`));
+    await pass(70_000);
+    expect(await givenUp()).toEqual([6]);
+  });
+
+  it('resolves no later failure of a job without `catchUp`', async () => {
+    failing = [0, 1];
+    await start({});
+    await passUntil(0.5);
+    const { text: report } = await command();
+    await passUntil(1.5);
+    expect(await follow(report)).toEqual({ code: 1, text: expect.stringContaining('Nothing was resolved') });
+    expect((await status()).incomplete?.scheduledAt).toEqual(at(1));
+  });
+
+  it('resolves one run of a range, which the answer then does not list', async () => {
+    await stayAway(6.5, all('120s'));
+    const instance = await start(all('120s'));
+    await pass(10_000);
+    await instance.stop();
+    const rest = 'the runs after 2030-01-01 03:01:00 UTC until 2030-01-01 03:04:00 UTC.';
+    expect((await command('--resolve', '--at', at(1).toISOString())).text).toContain(`resolved: ${rest}`);
+    expect((await command()).text).toContain('is completed for the scheduled time after 2030-01-01 03:01:00 UTC');
+    await start(all('120s'));
+    await pass(5000);
+    expect(await givenUp()).toEqual(['2 to 4: 3']);
+  });
+});
+
+describe("With `times: 'all'`, no run is lost", () => {
+  /** Starts an instance on an empty store, and gives that store the logs of the present one at this minute. */
+  async function startWithPartialStore(untilMinute: number) {
+    const logs = await store.readLogs();
+    store = new ArchivingStore();
+    await start();
+    await passUntil(untilMinute);
+    for (const [log, entries] of logs) await store.logArchive!.replace(log, [], entries, 86_400_000);
+  }
+
+  it('if an instance has taken the job for new, and has not run it yet', async () => {
+    await stayAway(3.2);
+    await startWithPartialStore(3.5);
+    await passUntil(4.5);
+    expect([billed, await givenUp()]).toEqual([[0, 1, 2, 3, 4], []]);
+  });
+
+  it('if an instance has taken the job for new, and has run it', async () => {
+    await stayAway(3.2);
+    await startWithPartialStore(5.5);
+    expect((await command('--check')).code).toBe(1);
+    await passUntil(7.5);
+    expect([billed, await givenUp()]).toEqual([[0, 4, 5, 6, 7], ['1 to 3: 3']]);
+  });
+
+  it('if instances start during an outage', async () => {
+    await stayAway(3.5);
+    const unavailable = new FaultyStore(store);
+    for (const method of ['acquire', 'readLogs'] as const) unavailable.fail(method, 'reject');
+    await Promise.all([start(all(), undefined, unavailable), start(all(), undefined, unavailable)]);
+    await passUntil(18.5);
+    unavailable.heal();
+    await passUntil(20.5);
+    expect(billed).toEqual(Array.from({ length: 21 }, (_, minute) => minute));
+  });
+
+  it('if the job is turned off while runs wait', async () => {
+    await stayAway(3.5);
+    const { app } = await start();
+    void app.get(SchedulerRegistry).getCronJobs().values().next().value!.stop();
+    await passUntil(4.5);
+    expect([billed, (await command('--check')).code]).toEqual([[0], 1]);
+  });
+
+  it('if no instance has a frequent job', async () => {
+    await stayAway(1.5);
+    expect([(await status()).overdue, (await command('--check')).code]).toEqual([false, 1]);
   });
 });
 

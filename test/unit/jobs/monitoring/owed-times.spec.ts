@@ -285,7 +285,9 @@ describe('A request for an earlier time', () => {
     ['--retry --at 2029-12-01', 'with its zone'],
     ['--retry --at 2029-12-01T03:00', 'with its zone'],
     ['--retry --at 2029-02-30T03:00Z', 'with its zone'],
-    ['--resolve --at 2029-12-01T03:00Z', 'requires --retry'],
+    ['--pause --at 2029-12-01T03:00Z', 'requires --retry or --resolve'],
+    ['--retry --at 2029-12-01T03:00Z/2029-12-02T03:00Z', 'one time'],
+    ['--resolve --at 2029-12-02T03:00Z/2029-12-01T03:00Z', '<first>/<last>'],
   ])('is refused by the command line as %s', (flags, message) => {
     expect(() => parseArguments(['jobs', NAME, ...flags.split(' ')])).toThrow(message);
   });

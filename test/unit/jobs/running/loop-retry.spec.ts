@@ -28,7 +28,7 @@ describe('A retry of a loop', () => {
     const [{ health }] = [await startLoop(), await startLoop()];
     await pass(40_000);
     expect([tenants.done.length, tenants.started.length]).toEqual([116, 150]);
-    expect(await command()).toMatch(/More calls can be incomplete.* --retry` to repeat the unfinished calls/);
+    expect(await command()).toMatch(/More calls can be incomplete.* --retry --at \S+` to repeat the unfinished calls/);
     const { runs, advisedAction } = toJobRow((await world.operator.recentJobs())[0]!, '');
     expect([advisedAction, runs.filter(({ result }) => result === 'failed')[0]!.key]).toEqual(['retry', 'tenant:132']);
 
@@ -54,7 +54,7 @@ describe('A retry of a loop', () => {
     tenants.broken = new Set([7]);
     world.lines.length = 0;
     await retry();
-    expect(world.lines).toEqual([expect.stringMatching(/"tenant:7" has failed.*--retry`/)]);
+    expect(world.lines).toEqual([expect.stringMatching(/"tenant:7" has failed.*--retry --at/)]);
     tenants.broken.clear();
     await retry();
     expect([tenants.done.toSorted(), await incomplete()]).toEqual([range(10), undefined]);
@@ -88,7 +88,7 @@ describe('A retry of a loop', () => {
     await startLoop();
     await pass(15_000);
     expect(tenants.started).toEqual([0, 1, 2, 3, 4, 5, 6, 6, 7]);
-    expect(await command()).toMatch(/"tenant:1" has failed(?!.*tenant:).*--retry`/);
+    expect(await command()).toMatch(/"tenant:1" has failed(?!.*tenant:).*--retry --at/);
   });
 
   it('is continued if its last call loses its lock', async () => {
@@ -132,7 +132,7 @@ describe('A retry of a loop', () => {
     tenants.hanging.clear();
     await startLoop(options);
     await pass(45_000);
-    expect(await command()).toContain('--retry` to repeat the unfinished calls');
+    expect(await command()).toMatch(/--retry --at \S+` to repeat the unfinished calls/);
     await retry();
     expect([tenants.done.toSorted(), await incomplete()]).toEqual([range(10), undefined]);
   });

@@ -86,9 +86,10 @@ export async function run(...words: string[]): Promise<string> {
 
 /** Lets a shell split the first command of a report into arguments, and runs it with one of the suggested flags. */
 export async function follow(report: string, flag: string): Promise<void> {
-  const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*?) --\w+`/.exec(report)!;
+  const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*?) --\w+( --at \S+)?`/.exec(report)!;
   expect(report).toContain(flag);
-  const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command} ${flag}`], { encoding: 'utf8' });
+  const [flags] = new RegExp(`${flag}( --at [\\w:./-]+)?`).exec(report)!;
+  const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command} ${flags}`], { encoding: 'utf8' });
   await run(...words.split('\0').slice(0, -1));
 }
 
@@ -115,5 +116,4 @@ export async function stopAll(...instances: Instance[]): Promise<void> {
 }
 
 /** Runs the command with `--at` that a report suggests. */
-export const followAt = (report: string): Promise<void> =>
-  follow(report.replace(/ --retry (--at \S+)`/, ' $1 --retry`'), '--retry');
+export const followAt = (report: string): Promise<void> => follow(report, '--retry');

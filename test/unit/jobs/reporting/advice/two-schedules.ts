@@ -156,7 +156,7 @@ export function twoSchedules(): void {
       expect(world.lines).toEqual([]);
     });
 
-    it('for a frequent job', async () => {
+    it('for a frequent job, during a deployment', async () => {
       await startWith('*/10 * * * *');
       await startWith('5-59/10 * * * *');
       await passUntil(12 * MINUTE);

@@ -1,0 +1,38 @@
+import { JOB_KINDS } from '../job-kind.js';
+import { CLOCK_TOLERANCE_MS, isInPause, isSettled, type JobRecord } from './job-record.js';
+
+/**
+ * Whether this is the former record of a loop whose cron job was renamed, and has nothing left to report. The times after
+ * its last run look missed, but its successor has had them.
+ */
+export function isSuperseded(record: JobRecord, all: readonly JobRecord[]): boolean {
+  const { label, times, schedules } = record;
+  const { nextAt = Infinity } = schedules[0]!;
+  if (!JOB_KINDS[label.kind].isLoop || times.some(({ time, executions }) => executions > 0 && time >= nextAt))
+    return false;
+  return !hasOpenRunBefore(record, nextAt) && all.some((other) => isSuccessor(other, record));
+}
+
+/** With `times: 'all'`, no run of the successor covers an earlier one. */
+function hasOpenRunBefore(record: JobRecord, nextAt: number): boolean {
+  if (record.ledger?.open.some(({ first }) => first < nextAt)) return true;
+  const earlier = record.times.filter(({ time }) => time < nextAt && !isInPause(record, time));
+  return record.schedules[0]!.catchesUpAll === true && earlier.some((entry) => !isSettled(record, entry));
+}
+
+/** Whether a new cron job with the same schedule has called the same method since the next time of the old one. */
+function isSuccessor({ label, schedules }: JobRecord, old: JobRecord): boolean {
+  const { text, seenAt, nextAt = Infinity, catchesUpAll } = old.schedules[0]!;
+  const schedule = schedules[0]!;
+  // Earlier releases store only when the first call was made.
+  const { since, lastRun = 0, knownSince = since - CLOCK_TOLERANCE_MS } = schedule;
+  return (
+    label.id === old.label.id &&
+    label.variant !== old.label.variant &&
+    schedule.text === text &&
+    since > seenAt &&
+    since >= nextAt - CLOCK_TOLERANCE_MS &&
+    lastRun >= nextAt &&
+    (!catchesUpAll || knownSince <= nextAt)
+  );
+}
