@@ -1,6 +1,7 @@
 /**
  * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does that the tests detect.
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
+ * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  */
 import { parseArgs } from 'node:util';
@@ -13,6 +14,7 @@ Error.stackTraceLimit = 0;
 const { values } = parseArgs({
   options: {
     runs: { type: 'string' },
+    seeds: { type: 'string' },
     seed: { type: 'string', default: '1' },
     scenario: { type: 'string', default: '' },
     trace: { type: 'boolean', default: false },
@@ -36,7 +38,8 @@ async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
 async function check({ campaign: name, scenario, isMutation, runs: usualRuns, simulate }: Entry): Promise<boolean> {
   const startedAt = performance.now();
   // A year of jobs takes as long as a thousand other runs.
-  const result = await campaign(simulate, seed, Math.ceil(Number(values.runs ?? 2000) / (name === 'jobs' ? 1000 : 1)));
+  const share = Math.ceil(Number(values.runs ?? 2000) / (name === 'jobs' ? 1000 : 1));
+  const result = await campaign(simulate, seed, Number(values.seeds ?? share));
   const { runs, grants, failed } = result;
   const perMinute = Math.round((runs.length / (performance.now() - startedAt)) * 60_000);
   console.log(

@@ -9,6 +9,7 @@ export class Account {
   readonly resolved = new Set<number>();
   /** A fault can have kept these completed runs from recording their end, so they may be reported. */
   readonly doubtful = new Set<number>();
+  /** Includes the times in which the job was off. */
   readonly pauses: { since: number; until: number }[] = [];
 
   constructor(

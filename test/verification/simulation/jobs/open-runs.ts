@@ -1,31 +1,39 @@
 import { setImmediate } from 'node:timers/promises';
 import { formatTime } from '../../../../lib/common/errors.js';
 import { toCatchUp } from '../../../../lib/jobs/catch-up.options.js';
-import { findSchedulerScope, runScheduledCode, runWithTick } from '../../../../lib/jobs/job.js';
-import type { Job, JobTrigger, Tick } from '../../../../lib/jobs/job.js';
+import { currentTick, findSchedulerScope, runScheduledCode, runWithTick } from '../../../../lib/jobs/job.js';
+import type { Job, JobTrigger, Switch, Tick } from '../../../../lib/jobs/job.js';
 import type { JobStatus } from '../../../../lib/jobs/reporting/job-status.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
+import { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import type { LockStore } from '../../../../lib/stores/lock-store.js';
-import type { LogArchive } from '../../../../lib/stores/support/shared-logs.js';
-import { ArchivingStore } from '../../../support/archiving-store.js';
+import { hostWith } from '../../../unit/locks/shutdown/hosts.js';
 import type { RunResult, Trace } from '../campaign.js';
 import { Prng } from '../prng.js';
 import { SimulatedProcess } from '../simulated-process.js';
 import { EPOCH_MS, Timeline } from '../timeline.js';
 import { Account, findDifference } from './account.js';
 import { findPromisedRanges } from './promised-starts.js';
-import { EPISODES, STORE_METHODS, type Episode, type OpenRunScenario } from './scenarios.js';
+import { EPISODES, type Episode, type OpenRunScenario } from './scenarios.js';
+import { SimulatedStore } from './simulated-store.js';
 
 const WITHIN_PERIODS = 8;
+const TENANTS = ['a', 'b', 'c', 'd'];
 /** After this time without a fault, each attempt has been made, and each instance has read all jobs. */
 const CALM_MS = 150_000;
+
+/** In these episodes, a run can complete its work without recording that. */
+const UNRECORDED_ENDS: readonly Episode[] = ['outage', 'partial answers', 'restart in an outage'];
 
 /** `usage` has `times: 'all'`. */
 type Key = 'usage' | 'sync' | 'report';
 interface Instance {
   readonly process: SimulatedProcess;
   readonly locks: LockManager;
+  /** Whether its scheduler starts the jobs. */
+  switch: Switch;
+  /** The ticks that its scheduler waits for in a shutdown. */
+  readonly awaitedTicks: Set<Promise<unknown>>;
 }
 
 /**
@@ -39,10 +47,14 @@ class OpenRunSimulation {
   readonly #server: SimulatedProcess;
   readonly #instances = new Set<Instance>();
   readonly #accounts: Record<Key, Account>;
+  /** By the scheduled time and the tenant. */
+  readonly #billed = new Set<string>();
   #promised: ReturnType<typeof findPromisedRanges> = [];
-  #store: ArchivingStore;
+  readonly #store: SimulatedStore;
   #episode: Episode | undefined;
-  #isDown = false;
+  #isOn = true;
+  /** Each rename gives the class of a method, or the cron job of a loop, the next number. */
+  #renames = 0;
   /** What happens to the runs of `usage`, and with which probability. */
   #defect: { readonly kind: 'error' | 'crash' | 'slow'; readonly chance: number } | undefined;
   #latestStart = 0;
@@ -54,7 +66,7 @@ class OpenRunSimulation {
     private readonly trace?: Trace,
   ) {
     this.#server = new SimulatedProcess('store', 1, this.#timeline, prng);
-    this.#store = new ArchivingStore(this.#server);
+    this.#store = new SimulatedStore(this.#server, prng, scenario.rewrite);
     const open = (): Account => new Account(this.#timeAfter(EPOCH_MS), scenario.periodMs);
     this.#accounts = { usage: open(), sync: open(), report: open() };
   }
@@ -64,7 +76,7 @@ class OpenRunSimulation {
     await this.#calmDown();
     for (let count = 0; count < this.scenario.episodes && this.violations.length === 0; count++) {
       const since = this.#timeAfter(this.#now);
-      const episode = (this.#episode = this.scenario.episode ?? this.prng.pick(EPISODES));
+      const episode = (this.#episode = this.prng.pick<Episode>(this.scenario.faults ?? EPISODES));
       this.#log(`an episode with: ${episode}`);
       this.#promised = [];
       await this.#play(episode);
@@ -72,6 +84,7 @@ class OpenRunSimulation {
       await this.#calmDown();
       this.#episode = undefined;
       if (episode === 'downtime') await this.#auditDowntime(since);
+      if (episode === 'rename' && this.scenario.isLoop) await this.#auditFormerLoop();
       await this.#audit();
       for (let actions = this.prng.below(6); actions > 0; actions--) await this.#operate();
       await this.#calmDown();
@@ -110,13 +123,87 @@ class OpenRunSimulation {
         return this.#pauseWithBacklog();
       case 'outage':
         await this.#passPeriods(0, 1);
-        this.#isDown = true;
+        this.#store.state = 'down';
         await this.#passPeriods(1, 12);
-        this.#isDown = false;
+        this.#store.state = 'up';
         return;
       case 'data loss':
-        this.#store = new ArchivingStore(this.#server);
+        return this.#store.loseData();
+      case 'partial answers':
+        return this.#restartDuring(prng.pick(['partial', 'partial without locks'] as const));
+      case 'restart in an outage':
+        return this.#restartDuring('down');
+      case 'rename':
+        await this.#leaveWork();
+        return this.#stayAway(async () => {
+          this.#renames++;
+          await this.#passPeriods(0, prng.pick([0.2, 3]));
+        });
+      case 'off':
+        return this.#turnOff();
+      case 'deploy in a run':
+        await this.#advance(this.#timeAfter(this.#now) - this.#now + prng.between(0, 5000));
+        return this.#stayAway(() => this.#advance(prng.between(0, 10_000)));
     }
+  }
+
+  /** Ends at any moment of a run or of a backlog, or with nothing to do. */
+  async #leaveWork(): Promise<void> {
+    const { prng } = this;
+    const work = prng.pick(['none', 'run', 'backlog']);
+    if (work === 'run') await this.#advance(this.#timeAfter(this.#now) - this.#now + prng.between(0, 2500));
+    if (work !== 'backlog') return;
+    await this.#stayAway(() => this.#passPeriods(2, 7));
+    await this.#advance(prng.between(500, 4000));
+  }
+
+  /** The new instances have never seen the record, and the old ones may or may not have noticed the fault. */
+  async #restartDuring(state: SimulatedStore['state']): Promise<void> {
+    const { prng } = this;
+    await this.#leaveWork();
+    this.#store.state = state;
+    this.#log(`the store is ${state}`);
+    if (prng.chance(0.5)) await this.#passPeriods(0, 3);
+    if (prng.chance(0.8)) await this.#stayAway(() => this.#passPeriods(0, 6));
+    await this.#passPeriods(0, prng.pick([0.5, 3, 16]));
+    this.#store.state = 'up';
+    this.#log('the store is up');
+  }
+
+  /** The check must not pass while the job is off and has left runs. */
+  async #turnOff(): Promise<void> {
+    await this.#leaveWork();
+    const off = { since: Infinity, until: Infinity };
+    this.#accounts.usage.pauses.push(off);
+    off.since = await this.#switch(false);
+    await this.#calmDown();
+    await this.#audit();
+    await this.#passPeriods(0, 10);
+    off.until = await this.#switch(true);
+  }
+
+  /** Switches by a deployment or in the scheduler, and returns when. Instances can't agree on a time close to that. */
+  async #switch(isOn: boolean): Promise<number> {
+    const leaveScheduledTime = async (): Promise<void> => {
+      const next = this.#timeAfter(this.#now - 5000);
+      if (next < this.#now + 5000) await this.#advance(next + 5000 - this.#now);
+    };
+    if (this.prng.chance(0.5)) {
+      await this.#stayAway(async () => {
+        await this.#passPeriods(0, 4);
+        await leaveScheduledTime();
+        this.#isOn = isOn;
+      });
+    } else {
+      await leaveScheduledTime();
+      this.#isOn = isOn;
+      for (const instance of this.#instances) {
+        instance.switch = { isOn, since: instance.process.clock.wall() };
+        instance.locks.scheduledJobs.schedulerChanged();
+      }
+    }
+    this.#log(`the job is ${isOn ? 'on' : 'off'}`);
+    return this.#now;
   }
 
   /** A pause begins while missed times wait, and can end just before a scheduled time. */
@@ -125,12 +212,12 @@ class OpenRunSimulation {
       await this.#stayAway(() => this.#passPeriods(0, 5));
       await this.#advance(this.prng.between(0, 6000));
       const pause = { since: Math.round(this.#now), until: Infinity };
-      await this.#operator.pauseJob('Jobs.usage');
+      await this.#operator.pauseJob(this.#nameOf('usage'));
       this.#accounts.usage.pauses.push(pause);
       this.#log('the operator pauses the job');
       await this.#passPeriods(0, 4);
       if (this.prng.chance(0.5)) await this.#advance(this.#timeAfter(this.#now + 500) - 500 - this.#now);
-      await this.#operator.resumeJob('Jobs.usage');
+      await this.#operator.resumeJob(this.#nameOf('usage'));
       pause.until = Math.round(this.#now);
       this.#log('the operator resumes the job');
       await this.#advance(this.prng.between(0, 6000));
@@ -138,19 +225,32 @@ class OpenRunSimulation {
   }
 
   async #stayAway(wait: () => Promise<void>): Promise<void> {
-    for (const { locks, process } of this.#instances) void locks.shutdown(3000).then(() => (process.alive = false));
+    for (const instance of this.#instances) void this.#stop(instance);
     this.#instances.clear();
     await wait();
     this.#startAll();
   }
 
+  async #stop({ locks, process, awaitedTicks }: Instance): Promise<void> {
+    if (awaitedTicks.size > 0) await Promise.all([locks.context.shutdown.begin(3000), ...awaitedTicks]);
+    await locks.shutdown(3000);
+    process.alive = false;
+  }
+
   /** Like the command line, it remembers nothing. */
   get #operator(): LockManager {
-    return new LockManager(this.#store, {}, this.#server);
+    return new LockManager(this.#store.direct, {}, this.#server);
   }
 
   async #statusOf(key: Key): Promise<JobStatus> {
-    return (await this.#operator.jobs()).find(({ name }) => name === `Jobs.${key}`)!;
+    const jobs = await this.#operator.jobs();
+    const status = jobs.find(({ name }) => name === this.#nameOf(key));
+    if (!status) this.violations.push(`job is not listed under its name: ${jobs.map(({ name }) => name).join()}`);
+    return status ?? jobs[0]!;
+  }
+
+  #nameOf(key: Key): string {
+    return `Jobs${this.scenario.isLoop ? '' : this.#renames || ''}.${key}`;
   }
 
   async #operate(): Promise<void> {
@@ -177,8 +277,23 @@ class OpenRunSimulation {
     const managers = [this.#operator, ...[...this.#instances].map(({ locks }) => locks)];
     const reports = Promise.all(managers.map((locks) => locks.health()));
     await this.#advance(2000);
-    const isHealthy = (await reports).map(({ incompleteJobs }) => !incompleteJobs?.includes('Jobs.usage'));
+    const isHealthy = (await reports).map(({ incompleteJobs }) => !incompleteJobs?.includes(this.#nameOf('usage')));
     this.violations.push(...this.#accounts.usage.compareOpenRuns(await this.#statusOf('usage'), isHealthy, this.#now));
+  }
+
+  /** No instance completes the runs of a loop under its former name, so they must fail the check until it is removed. */
+  async #auditFormerLoop(): Promise<void> {
+    const { usage } = this.#accounts;
+    const open = usage.openAt(this.#now);
+    const former = (await this.#operator.recentJobs()).find(({ name }) => name.endsWith(`(usage${this.#renames - 1})`));
+    if (open.length > 0 && !former?.needsAction)
+      this.violations.push('check passes with an open run of a renamed loop');
+    if (!former) return;
+    if (open.length === 0 && usage.doubtful.size === 0)
+      this.violations.push('renamed loop is listed without an open run');
+    await this.#operator.forgetJob(former.name);
+    for (const time of open) usage.resolved.add(time);
+    await this.#calmDown();
   }
 
   async #auditDowntime(since: number): Promise<void> {
@@ -193,7 +308,7 @@ class OpenRunSimulation {
     if (!this.#keys.includes('report')) return;
     const { report } = this.#accounts;
     const at = new Date(this.prng.pick(report.openAt(this.#now).filter((time) => time >= since)));
-    await this.#operator.retryJob('Jobs.report', { at });
+    await this.#operator.retryJob(this.#nameOf('report'), { at });
     await this.#calmDown();
     this.violations.push(...report.compareMissedTimes(await this.#statusOf('report'), since, this.#now));
   }
@@ -214,15 +329,24 @@ class OpenRunSimulation {
       this.#promised.push(...findPromisedRanges(line, this.#now));
       this.#log(`${process.name}: ${line}`);
     };
-    const locks = new LockManager(this.#connect(process), { defaults: { ttl: 10 }, log: { warn } }, process);
-    const instance = { process, locks };
+    const locks = new LockManager(this.#store.connect(process), { defaults: { ttl: 10 }, log: { warn } }, process);
+    const instance = {
+      process,
+      locks,
+      switch: { isOn: this.#isOn, since: process.clock.wall() },
+      awaitedTicks: new Set<Promise<unknown>>(),
+    };
+    if (this.scenario.hasCalls)
+      locks.context.shutdown.attach(hostWith({ findAwaitedWork: () => currentTick.getStore()?.tick.awaited }));
     this.#instances.add(instance);
     this.#log(`${process.name} starts`);
     const scheduled = this.#keys.map((key) => this.#schedule(instance, key));
     const jobs = scheduled
       .filter(({ job }) => job.kind === 'cron')
       .map(({ job, trigger }) => ({ describe: () => job, trigger, hasOwnZone: true }));
-    const host = { jobs, findCaller: () => scheduled[0]!.trigger, isReady: () => true };
+    const findCaller = (name: string): JobTrigger | undefined =>
+      scheduled.find(({ job }) => job.variant === name)?.trigger;
+    const host = { jobs, findCaller, isReady: () => true };
     locks.scheduledJobs.start(host, { warn, error: warn, debug: () => undefined });
   }
 
@@ -233,32 +357,43 @@ class OpenRunSimulation {
       sync: toCatchUp(within),
       report: { catchUpMs: undefined },
     }[key];
-    const description = { method: `Jobs.${key}`, keys: [key], givenName: undefined, schedule: undefined };
+    const description = { method: this.#nameOf(key), keys: [key], givenName: undefined, schedule: undefined };
     const job = { ...scheduledJobs.identify(description), ...catchUp };
     if (key !== 'usage' || !this.scenario.isLoop) return { ...job, key, kind: 'cron' };
     scheduledJobs.addCalledMethod({ ...job, kind: 'called' });
-    return { ...job, key, kind: 'called', variant: key };
+    return { ...job, key, kind: 'called', variant: `${key}${this.#renames}` };
   }
 
   #schedule(instance: Instance, key: Key): { job: Job; trigger: JobTrigger } {
     const { process, locks } = instance;
     const schedule = { text: 'regular', zone: 'UTC', timeAfter: this.#timeAfter };
     const job = this.#describe(locks, key);
-    const fire = (tick: Tick): Promise<unknown> =>
-      runWithTick({ ...tick, caller: key }, () => {
-        const work = (lock: Lock): Promise<void> => this.#work(instance, key, tick, lock);
+    const { hasCalls } = this.scenario;
+    const start = (tick: Tick): Promise<unknown> =>
+      runWithTick({ ...tick, caller: job.variant }, () => {
+        const work = (lock: Lock): Promise<void> =>
+          hasCalls ? this.#billTenants(instance, tick.time!) : this.#work(instance, key, tick, lock);
         const ended = runScheduledCode(() => locks.scheduledJobs.run(job, tick, [key], locks.context.defaults, work));
         locks.scheduledJobs.ticked(findSchedulerScope()!);
         return ended;
       });
+    const fire = (tick: Tick): Promise<unknown> => {
+      if (!hasCalls) return start(tick);
+      let isOpen = true;
+      const ended = start({ ...tick, awaited: new AwaitedWork('job', () => isOpen) }).finally(() => {
+        isOpen = false;
+        instance.awaitedTicks.delete(ended);
+      });
+      instance.awaitedTicks.add(ended);
+      return ended;
+    };
     const plan = (time: number): unknown =>
       process.timers.start(() => {
         plan(this.#timeAfter(time));
-        void fire({ time, nextTime: this.#timeAfter(time), schedule });
+        if (instance.switch.isOn) void fire({ time, nextTime: this.#timeAfter(time), schedule });
       }, time - process.clock.wall());
     plan(this.#timeAfter(process.clock.wall()));
-    const state = { isOn: true, since: process.clock.wall() };
-    return { job, trigger: { fire, schedule: () => schedule, switch: () => state } };
+    return { job, trigger: { fire, schedule: () => schedule, switch: () => instance.switch } };
   }
 
   async #work(instance: Instance, key: Key, tick: Tick, { signal }: Lock): Promise<void> {
@@ -267,6 +402,8 @@ class OpenRunSimulation {
     this.grants++;
     this.#log(`${instance.process.name} starts ${key} for ${formatTime(new Date(time))}: ${defect || 'works'}`);
     if (key === 'usage' && tick.repeat?.reason !== 'requested') this.#checkOrder(time);
+    if (this.#episode === 'off' && account.isPaused(time))
+      this.violations.push('run started for a time while the job was off');
     account.started.add(time);
     const durationMs = defect === 'slow' ? this.prng.between(1, 11) * this.scenario.periodMs : 1000;
     await new Promise<void>((resolve) => instance.process.timers.start(resolve, durationMs));
@@ -274,7 +411,24 @@ class OpenRunSimulation {
     if (defect === 'error') throw new RangeError();
     if (defect === 'crash') await new Promise(() => this.#crash(instance));
     account.completed.add(time);
-    if (this.#episode === 'outage') account.doubtful.add(time);
+    if (this.#episode && UNRECORDED_ENDS.includes(this.#episode)) account.doubtful.add(time);
+  }
+
+  /** Never looks at the lock of the run, so only the calls notice a shutdown. */
+  async #billTenants({ locks, process }: Instance, time: number): Promise<void> {
+    this.grants++;
+    this.#log(`${process.name} starts usage for ${formatTime(new Date(time))}`);
+    for (const tenant of TENANTS) {
+      const bill = async (lock: Lock): Promise<void> => {
+        await new Promise<void>((resolve) => process.timers.start(resolve, this.prng.between(500, 3000)));
+        lock.assertHeld();
+        this.#billed.add(`${time} ${tenant}`);
+      };
+      await locks
+        .withLock(`tenant:${tenant}`, { once: String(time), wait: '15s' }, bill)
+        .catch((error: Error) => this.#log(`${process.name} has not billed ${tenant}: ${error.name}`));
+    }
+    if (TENANTS.every((tenant) => this.#billed.has(`${time} ${tenant}`))) this.#accounts.usage.completed.add(time);
   }
 
   #checkOrder(time: number): void {
@@ -285,28 +439,6 @@ class OpenRunSimulation {
   #crash(instance: Instance): void {
     instance.process.alive = false;
     if (this.#instances.delete(instance)) this.#timeline.schedule(3000, () => this.#start());
-  }
-
-  #connect(process: SimulatedProcess): LockStore {
-    const send = async <T>(request: () => Promise<T>): Promise<T> => {
-      const wasDown = this.#isDown;
-      const result = wasDown ? undefined : await request();
-      await new Promise<void>((resolve) => process.timers.start(resolve, this.prng.between(1, 30)));
-      if (wasDown || this.#isDown) throw new Error('not connected');
-      return result as T;
-    };
-    const methods = STORE_METHODS.map((method) => [
-      method,
-      (...args: unknown[]) => send(() => Reflect.apply(this.#store[method], this.#store, args)),
-    ]);
-    const { rewrite = (entry: string) => entry } = this.scenario;
-    const logArchive: LogArchive = {
-      replace: (log, removed, added, ms) =>
-        send(() => this.#store.logArchive.replace(log, removed, added.map(rewrite), ms)),
-      add: (log, entries, ms) => send(() => this.#store.logArchive.add(log, entries.map(rewrite), ms)),
-      read: (queries) => send(() => this.#store.logArchive.read(queries)),
-    };
-    return { ...Object.fromEntries(methods), logArchive, clockCorrection: () => -process.skewMs };
   }
 
   /** Ends between two scheduled times. */

@@ -66,7 +66,9 @@ export const STORE_METHODS = [
   'readLogs',
 ] as const;
 export const EPISODES = ['error', 'crash', 'slow', 'downtime', 'restarts', 'pauses', 'outage', 'data loss'] as const;
-export type Episode = (typeof EPISODES)[number];
+/** These have scenarios of their own. */
+const FURTHER_EPISODES = ['partial answers', 'restart in an outage', 'rename', 'off'] as const;
+export type Episode = (typeof EPISODES)[number] | (typeof FURTHER_EPISODES)[number] | 'deploy in a run';
 
 /** A job with `times: 'all'`, whose reports are compared with the simulation's own list of open runs. */
 export interface OpenRunScenario {
@@ -75,32 +77,52 @@ export interface OpenRunScenario {
   readonly rewrite?: (entry: string) => string;
   readonly periodMs: number;
   readonly episodes: number;
-  /** The fault of each episode. Default: a random one. */
-  readonly episode?: Episode;
+  /** The faults of which each episode has one. Default: `EPISODES`. */
+  readonly faults?: readonly Episode[];
   /** A job without a lock calls the method, which has `oncePerTick`. */
   readonly isLoop?: true;
+  /** The scheduler waits for each run, which bills tenants under their own locks, and catches their errors. */
+  readonly hasCalls?: true;
   /** `sync` catches up only its latest time, and `report` has no `catchUp`. */
   readonly otherJobs?: readonly ('sync' | 'report')[];
 }
 
 const FREQUENT = { periodMs: 60_000, episodes: 8 };
-const DOWNTIMES = { periodMs: 60_000, episodes: 3, episode: 'downtime' } as const;
+const DOWNTIMES = { periodMs: 60_000, episodes: 3, faults: ['downtime'] } as const;
+const SHORT = { periodMs: 60_000, episodes: 3 };
 
 export const OPEN_RUN_SCENARIOS: readonly OpenRunScenario[] = [
   { name: 'open runs of a frequent job', ...FREQUENT },
   { name: 'open runs of a frequent loop', ...FREQUENT, isLoop: true },
-  { name: 'open runs around pauses', ...FREQUENT, episodes: 4, episode: 'pauses' },
-  { name: 'open runs of a rare job that fails', periodMs: 960_000, episodes: 1, episode: 'error' },
+  { name: 'open runs around pauses', ...FREQUENT, episodes: 4, faults: ['pauses'] },
+  { name: 'open runs of a rare job that fails', periodMs: 960_000, episodes: 1, faults: ['error'] },
   { name: 'open runs and promises after downtimes', ...DOWNTIMES, otherJobs: ['sync'] },
   { name: 'open runs and missed times after downtimes', ...DOWNTIMES, otherJobs: ['report'] },
+  { name: 'open runs of a job, with partial answers', ...SHORT, faults: ['partial answers'] },
+  { name: 'open runs of a job, with restarts in outages', ...SHORT, faults: ['restart in an outage'] },
+  { name: 'open runs of a job that is renamed or turned off', ...SHORT, faults: ['rename', 'off'] },
+  { name: 'open runs of a job with calls inside', ...SHORT, hasCalls: true, faults: ['deploy in a run'] },
+  { name: 'open runs of a loop that is renamed', ...SHORT, isLoop: true, faults: ['rename'] },
+  {
+    name: 'open runs of a loop, with partial answers, restarts and switches',
+    ...SHORT,
+    isLoop: true,
+    faults: FURTHER_EPISODES,
+  },
 ];
 
 export const OPEN_RUN_MUTATIONS: readonly OpenRunScenario[] = [
   {
     name: 'open runs, the ledger is not stored',
     ...FREQUENT,
-    episode: 'error',
+    faults: ['error'],
     rewrite: (entry) => entry.replaceAll('"open"', '"unknown"'),
+  },
+  {
+    name: 'open runs, a second registration looks like the only one',
+    ...SHORT,
+    faults: ['partial answers'],
+    rewrite: (entry) => entry.replace(/(\["schedule",[^\]]*),null,\d+\]/, '$1]'),
   },
   {
     name: 'open runs, a retry looks like a scheduled run',
