@@ -28,6 +28,6 @@ describe('Simulation of jobs that keeps its own list of open runs, with an opera
   });
 
   it.each(OPEN_RUN_MUTATIONS)('detects the mutation: $name', async ({ name }) => {
-    expect((await call('run', name, 1, 1)).failed).not.toEqual([]);
+    expect((await call('run', name, 1, 2, 1)).failed).not.toEqual([]);
   });
 });

@@ -411,6 +411,8 @@ class OpenRunSimulation {
     if (defect === 'error') throw new RangeError();
     if (defect === 'crash') await new Promise(() => this.#crash(instance));
     account.completed.add(time);
+    // The other instance waits for the call of a loop only until the next time, and can then give its run up.
+    if (defect === 'slow' && this.scenario.isLoop) account.doubtful.add(time);
     if (this.#episode && UNRECORDED_ENDS.includes(this.#episode)) account.doubtful.add(time);
   }
 
