@@ -34,6 +34,16 @@ async function beginFailover(store: PostgresStore): Promise<void> {
 }
 
 describe('Calls that share a query', () => {
+  it('use an index even if their plan was made for a small table', async () => {
+    const [store, clients] = await lab.openWatched();
+    const keys = keysOf('planned', 3);
+    await each(keys, (key) => store.rememberDone(key, 'work', TTL_MS));
+    await lab.rows('analyze distributed_lock_done');
+    await each(keys, (key) => store.isDone(key, 'work'));
+    const { rows } = await clients.at(-1)!.query(`explain execute lock_is_done_many('{1,2,3}', '{a,b,c}')`);
+    expect(JSON.stringify(rows)).toMatch(/Index Scan using distributed_lock_done/);
+  });
+
   it('each get the answer for their own key and owner', async () => {
     const store = await lab.open();
     const keys = keysOf('own', 12);

@@ -17,6 +17,13 @@ const CREATE_TABLES_LIMIT_MS = 10_000;
 /** Error codes that another attempt doesn't change, such as a wrong password, unlike "too many clients". */
 const PERMANENT_ERROR = /^(28|3D|3F|42)/;
 
+/**
+ * A prepared statement keeps its plan. One that was made while a table was small would read the whole table for each
+ * call of a burst that fills it. Where no index helps, the first setting raises the estimated cost so much that the
+ * server would compile the statement.
+ */
+const PREFER_INDEXES = 'set enable_seqscan = off; set jit = off';
+
 const SERVER_INFO: SessionStatement = {
   scope: 'session',
   text: (names) => {
@@ -63,7 +70,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;
       const limits = `${setIdleLimit(holdsLocks.idleLimitMs)}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
-      await session.query({ scope: 'session', text: `${isolation}; ${limits}` });
+      await session.query({ scope: 'session', text: `${isolation}; ${limits}; ${PREFER_INDEXES}` });
     }
     if (info['tables'] !== 't') {
       if (!createTables) throw tablesNotFound(name, namespace);
