@@ -12,8 +12,8 @@ export interface NodeFailure {
   readonly untilMs?: number;
   /** The failure lasts until someone fixes its cause, such as a wrong password or a full memory. */
   readonly permanent?: true;
-  /** @internal The node responds, but this process has not sent the request, because its connection is too busy. */
-  readonly isOverloaded?: boolean;
+  /** @internal The node responds, but this process has not sent the request. Its earlier ones need about this long. */
+  readonly backlogMs?: number;
 }
 
 /** The base class of all errors of this module. Their `code` is stable. */
@@ -161,9 +161,13 @@ export function isPermanent({ causes }: LockUnavailableError): boolean {
   return causes.length > 0 && causes.every(({ permanent }) => permanent);
 }
 
-/** Whether the store responds, and only this process has too many requests for it. */
+/** If the store responds, and only this process has too many requests for it: how long those need, in ms. */
+export function backlogMsOf(error: unknown): number | undefined {
+  return error instanceof LockUnavailableError ? error.causes[0]?.backlogMs : undefined;
+}
+
 export function isOverload(error: unknown): boolean {
-  return error instanceof LockUnavailableError && error.causes.some(({ isOverloaded }) => isOverloaded);
+  return backlogMsOf(error) !== undefined;
 }
 
 /** Whether the store has failed in a way that can end by itself. */

@@ -66,7 +66,7 @@ export class JobOutages {
 }
 
 /** Returns the error code of the server, such as `LOADING`. All connection errors count as one reason. */
-function reasonOf({ reason, isOverloaded }: NodeFailure): string {
-  if (isOverloaded) return OVERLOAD;
+function reasonOf({ reason, backlogMs }: NodeFailure): string {
+  if (backlogMs !== undefined) return OVERLOAD;
   return /^(?:not connected \()?([A-Z]+) /.exec(reason)?.[1] ?? NO_RESPONSE;
 }

@@ -1,6 +1,6 @@
 import { Backoff } from '../../common/backoff.js';
 import { monotonicEnd, now, validityMs, type Timestamp } from '../../common/deadline.js';
-import { isPermanent, LockBusyError, toUnavailableError, type LockError } from '../../common/errors.js';
+import { backlogMsOf, isPermanent, LockBusyError, toUnavailableError, type LockError } from '../../common/errors.js';
 import { allTrue, pause } from '../../common/promises.js';
 import { type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../stores/lock-store.js';
@@ -35,6 +35,8 @@ export interface FailedAttempt {
   readonly queued?: boolean | undefined;
   /** Whether readers have the key. They let a waiting exclusive call in only while it keeps asking. */
   readonly shared?: true | undefined;
+  /** Set if the connection is overloaded: how long the requests before the attempt need. */
+  readonly backlogMs?: number | undefined;
   /** The keys that the caller keeps while it waits for the others. */
   readonly reserved?: readonly KeyGrant[];
   /** Creates the error for a caller that waits no longer. */
@@ -327,6 +329,7 @@ function unavailable(key: string, cause: unknown): FailedAttempt {
     busyKey: key,
     retryAfterMs: undefined,
     kind: isPermanent(error) ? 'permanent' : 'unavailable',
+    backlogMs: backlogMsOf(error),
     error: () => error,
   };
 }

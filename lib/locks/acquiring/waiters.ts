@@ -442,7 +442,9 @@ class Waiter implements WaitingCall, NextCall {
     }
   }
 
-  #pauseMsAfter({ kind, retryAfterMs, shared }: FailedAttempt): number {
+  #pauseMsAfter({ kind, retryAfterMs, shared, backlogMs }: FailedAttempt): number {
+    // Thousands of refused calls that try again sooner would take the CPU from those that were accepted.
+    if (backlogMs !== undefined) return backlogMs * (0.5 + this.waiters.runtime.random.fraction());
     // An early retry could take the key from the process whose turn is next.
     if (kind === 'busy' && this.waiters.turns.find(this.key)?.othersComeFirst) return this.#queueCheckMs();
     if (!this.#isInStoreQueue) return BACKOFF.pauseMs(this.#failures++, this.waiters.runtime.random);

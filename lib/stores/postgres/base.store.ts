@@ -6,7 +6,7 @@ import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { CallStatement } from './session/statement.js';
 import { RAISE_FENCE } from './sql/lock-statements.js';
-import { IS_DONE, MARK_DONE } from './sql/mark-statements.js';
+import { IS_DONE, IS_DONE_UNDER_LOCK, MARK_DONE } from './sql/mark-statements.js';
 
 /** The methods of a PostgreSQL store that don't depend on whether a session or a transaction holds its locks. */
 export abstract class BasePostgresStore {
@@ -19,7 +19,7 @@ export abstract class BasePostgresStore {
   protected abstract get connection(): ReconnectingSession;
 
   /** @internal */
-  protected abstract get held(): Pick<HeldKeys, 'onLoss'>;
+  protected abstract get held(): Pick<HeldKeys, 'find' | 'onLoss'>;
 
   /**
    * Returns the lock if this owner holds it.
@@ -61,7 +61,8 @@ export abstract class BasePostgresStore {
   /** Returns whether this work is marked as done. */
   async isDone(key: string, work: string): Promise<boolean> {
     const { lock } = this.connection.idOf(key);
-    const read = (): Promise<readonly Row[]> => this.query(key, IS_DONE, [lock, Buffer.from(work)]);
+    const statement = this.held.find(lock) ? IS_DONE_UNDER_LOCK : IS_DONE;
+    const read = (): Promise<readonly Row[]> => this.query(key, statement, [lock, Buffer.from(work)]);
     return (await this.connection.acrossReconnect(read)).length > 0;
   }
 

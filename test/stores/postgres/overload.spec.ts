@@ -85,7 +85,7 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     expect(order).toEqual(['a', 'released', 'b', 'c', 'd']);
   });
 
-  it('rejects attempts that would wait longer than `timeout`, and keeps its locks and its writes to logs', async () => {
+  it('rejects attempts that would wait longer than `timeout`, and completes the work that has begun', async () => {
     const { proxy, store } = await openThroughProxy({ timeout: '2s' });
     await store.acquire('held', 'o', TTL_MS);
     const log = await lab.logFromNow();
@@ -100,8 +100,9 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     );
     expect(isOverload(refused)).toBe(true);
     const recorded = store.appendToLog('history', 'done', TTL_MS);
+    const checked = store.isDone('held', 'work');
     await proxy.pass();
-    await Promise.all([...waiting, recorded]);
+    await Promise.all([...waiting, recorded, checked]);
     expect(await store.acquire('late', 'o', TTL_MS)).toMatchObject({ acquired: true });
     expect(await store.renew('held', 'o', TTL_MS)).toBe(true);
     expect(log()).not.toContain('lock_undo'); // nothing was sent, so there is nothing to undo

@@ -151,7 +151,7 @@ export class ReconnectingSession {
     if (tableRemedy !== undefined) {
       return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
     }
-    const causes = [{ node: this.name, reason, ...(error instanceof OverloadError && { isOverloaded: true }) }];
+    const causes = [{ node: this.name, reason, ...(error instanceof OverloadError && { backlogMs: error.ms }) }];
     if (isLockTimeout(error)) {
       const message =
         `Lock ${quote(key)} is unavailable: ${this.name}: ${reason}. Another session has locked a table of this ` +

@@ -40,7 +40,10 @@ interface CurrentQuery {
 
 /** The statement was not sent, because other requests of this process occupy the connection. */
 export class OverloadError extends NotSentError {
-  constructor(event: 'would wait' | 'waited', ms: number) {
+  constructor(
+    event: 'would wait' | 'waited',
+    readonly ms: number,
+  ) {
     super(
       `this process sends more requests than its connection can carry, so this one ${event} for ${Math.ceil(ms)} ms`,
     );

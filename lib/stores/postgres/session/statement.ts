@@ -13,7 +13,7 @@ interface Traits {
   /**
    * - `urgent`: renewals depend on it. It is sent first, because each other statement may wait for a locked table.
    * - `low`: no held lock depends on it. It is sent last, or refused if it would wait for longer than `timeoutMs`.
-   * - `background`: it records what has happened, so it is sent last too, but is never refused.
+   * - `background`: it completes work that has begun, so it is sent last too, but is never refused.
    */
   readonly priority?: 'urgent' | 'low' | 'background';
   /** Whether it takes or frees an entry in the lock table of the server. It has taken one if it returns `token` or `locked`. */

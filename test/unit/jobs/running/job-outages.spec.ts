@@ -31,7 +31,7 @@ afterEach(() => void jest.restoreAllMocks());
 
 describe('JobOutages', () => {
   it('does not call an overloaded connection a store without a response, and logs an outage after it', () => {
-    leaveOut({ reason: 'this process sends more requests than its connection can carry', isOverloaded: true });
+    leaveOut({ reason: 'this process sends more requests than its connection can carry', backlogMs: 3000 });
     leaveOut('no answer within 50 ms');
     expect(levels).toEqual(['error', 'error']);
     expect(lines.map((line) => line.includes('until the store responds again'))).toEqual([false, true]);

@@ -42,7 +42,7 @@ describe('A shutdown with keys under minHold', () => {
 
 it('sends no report because the connection to PostgreSQL is overloaded', async () => {
   const { store, postgres } = await FailoverSetup.start();
-  const overload = new LockUnavailableError('k', [{ node: 'postgres', reason: 'too busy', isOverloaded: true }]);
+  const overload = new LockUnavailableError('k', [{ node: 'postgres', reason: 'too busy', backlogMs: 3000 }]);
   jest.spyOn(postgres, 'isDone').mockRejectedValue(overload);
   const reports = postgres.reports.length;
   await expect(store.isDone!('k', 'work')).rejects.toBe(overload);
