@@ -8,7 +8,7 @@ import type { OwnJobs } from '../own-jobs.js';
 import { withGivenUpRuns } from '../planning/given-up-runs.js';
 import { owedEntries } from '../planning/incomplete-run.js';
 import { findHoldings, IDLE_CHECK_MS, URGENT_CHECK_MS, type Holding } from '../planning/job-planner.js';
-import { isSettled, type JobRecord } from '../record/job-record.js';
+import { isDoneOrResolved, type JobRecord } from '../record/job-record.js';
 import { lost, marked, observed, presumed, startAwaited } from '../record/job-transitions.js';
 import { findRequests, requestEnded } from '../record/requested-runs.js';
 import {
@@ -139,7 +139,9 @@ export class JobInspector {
     }
     this.records.change(label, () => this.#observed(job));
     const view = this.view(job);
-    const unsettled = owedEntries(view, now).filter((entry) => entry.state !== 'running' && !isSettled(view, entry));
+    const unsettled = owedEntries(view, now).filter(
+      (entry) => entry.state !== 'running' && !isDoneOrResolved(view, entry),
+    );
     // The keys are read first, because a run writes its mark before it releases its key.
     await Promise.all(
       unsettled.filter((entry) => entry.type === 'unstarted').map((entry) => this.#awaitStart(job, entry)),

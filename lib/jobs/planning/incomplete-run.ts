@@ -5,7 +5,7 @@ import {
   findTime,
   hasCommonTimes,
   isInPause,
-  isSettled,
+  isDoneOrResolved,
   scheduleIdOf,
   START_GRACE_MS,
   type JobRecord,
@@ -107,7 +107,7 @@ export function latestEntry(record: JobRecord, now: number): TimeEntry | undefin
     (entry) => entry && decidingEntry(entries, entry.time),
   );
   const hasProblem = (entry: TimeEntry | undefined): boolean =>
-    entry !== undefined && entry.state !== 'running' && !isSettled(record, entry);
+    entry !== undefined && entry.state !== 'running' && !isDoneOrResolved(record, entry);
   return !hasProblem(present) && hasProblem(last) ? last : (present ?? last);
 }
 
@@ -190,7 +190,7 @@ export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
 }
 
 function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean {
-  if (entry.state === 'running' || isSettled(record, entry)) return false;
+  if (entry.state === 'running' || isDoneOrResolved(record, entry)) return false;
   // An instance that waits for the store has not started the run, so its time stays visible.
   const isDelayed = entry.type === 'unstarted' || (entry.type === 'method' && entry.state === 'lost');
   return isDelayed || now >= (entry.aliveUntil ?? 0);

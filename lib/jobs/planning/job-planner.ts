@@ -7,7 +7,7 @@ import {
   hasCommonTimes,
   isInPause,
   isPaused,
-  isSettled,
+  isDoneOrResolved,
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
@@ -138,7 +138,7 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   if (!found) return reason === undefined || reason === 'decorator';
   const entry = asLost(found);
   const retry = findRetry(record, entry, now);
-  if (reason === 'decorator') return !isSettled(record, entry);
+  if (reason === 'decorator') return !isDoneOrResolved(record, entry);
   if (!toIncompleteRun(record, entry, now)) return false;
   // A run for a later time may have covered the work, for example in another time zone.
   if (reason === 'catchUp' && !isInBacklog(record, entry) && latestEntry(record, now)?.time !== tick.time) return false;
@@ -156,7 +156,8 @@ function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry
 /** Returns the oldest entry that `catchUp` repeats. Without a backlog, it repeats only the latest time. */
 function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
   const latestTime = latestEntry(record, now)?.time;
-  // A time that has joined a backlog has no tick left to wait for. In its grace period, a later one would overtake it.
+  // The grace period leaves a due time to the scheduler. But the scheduler has already fired for a time in a backlog,
+  // so waiting would only let a later time start first.
   const graceMs = record.schedules[0]?.catchesUpAll ? 0 : START_GRACE_MS;
   return owedEntries(record, now, graceMs).find(
     (entry) => (entry.time === latestTime || isInBacklog(record, entry)) && findRetry(record, entry, now) === 'catchUp',
@@ -259,7 +260,7 @@ function isBeingRepaired({ ledger, requests = [] }: JobRecord, now: number): boo
 function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): boolean {
   const isRepeatable = JOB_KINDS[record.label.kind].hasOneRun || canRetryLoop(record, latest.time, now);
   if (!isRepeatable || latest.state === 'done' || latest.state === 'running') return false;
-  if (!isSettled(record, latest)) return true;
+  if (!isDoneOrResolved(record, latest)) return true;
   const { nextAt = Infinity } = record.schedules[0]!;
   return Math.min(now - record.decision!.at, nextAt - now) < RECONSIDER_MS;
 }

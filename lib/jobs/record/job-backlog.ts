@@ -1,6 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
-import { isSameSchedule, isSettled, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
@@ -42,7 +42,7 @@ export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: nu
   for (const [index, last] of entries.entries()) {
     const previous = entries[index - 1];
     if (!previous || previous.backlog !== last.backlog || !isWaiting(last)) continue;
-    if (isWaiting(previous) && !isSettled(record, previous)) continue;
+    if (isWaiting(previous) && !isDoneOrResolved(record, previous)) continue;
     const time = timeAfter(previous.time);
     if (time >= last.time) continue;
     const catchUpUntil = last.catchUpUntil! - last.time + time;

@@ -166,7 +166,7 @@ export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSch
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
 
-export function isSettled({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
+export function isDoneOrResolved({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
   return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
 }
 

@@ -1,4 +1,4 @@
-import { isInPause, isSettled, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isInPause, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
 import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
 import { findOtherInCharge } from './replaced-schedules.js';
 import type { TimeEntry } from './time-entry.js';
@@ -42,7 +42,7 @@ function findDroppedSpans(record: JobRecord, keptFrom: number, now: number): Ope
     executions > 0 || schedule === scheduleIdOf(findOtherInCharge(record, now) ?? record.schedules[0]!);
   return record.times
     .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined && isOwed(entry))
-    .filter((entry) => !isSettled(record, entry) && !isInPause(record, entry.time))
+    .filter((entry) => !isDoneOrResolved(record, entry) && !isInPause(record, entry.time))
     .map((entry) => {
       const next = record.times.find(({ time }) => time > entry.time);
       const standsForMore = entry.executions === 0 && next !== undefined && enclosesBacklog(entry, next);

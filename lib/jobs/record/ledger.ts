@@ -87,7 +87,10 @@ function withoutOverlaps(spans: readonly OpenSpan[]): OpenSpan[] {
   return kept.sort(compareSpans);
 }
 
-/** Of two spans with the same beginning, the one that says more comes first. */
+/**
+ * Sorts spans by their beginning, and then the longer and more detailed one first, because a merge keeps the first of
+ * overlapping spans. It compares every field, so that all instances get the same result.
+ */
 function compareSpans(one: OpenSpan, other: OpenSpan): number {
   return (
     one.first - other.first ||

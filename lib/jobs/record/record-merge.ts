@@ -2,7 +2,7 @@ import { inRegisteredBacklog, joinRegistrations, toMissedSpans, type Gap } from 
 import {
   CLOCK_TOLERANCE_MS,
   findTime,
-  isSettled,
+  isDoneOrResolved,
   MOST_REQUESTS,
   REQUEST_STATES,
   type JobRecord,
@@ -136,7 +136,7 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], now: number): Jo
   );
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ executions }) => executions > 0);
-  const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isSettled(record, entry));
+  const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isDoneOrResolved(record, entry));
   const mostTimes = record.schedules[0]?.catchesUpAll ? MOST_PAST_TIMES_WITH_BACKLOG : MOST_PAST_TIMES;
   const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, mostTimes));
   const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
@@ -165,7 +165,7 @@ function withoutInnerMisses(record: JobRecord, entries: readonly TimeEntry[]): T
       other?.executions === 0 &&
       other.schedule === entry.schedule &&
       other.backlog === entry.backlog &&
-      (entry.backlog === undefined || (isWaiting(other) === isWaiting(entry) && !isSettled(record, other)));
+      (entry.backlog === undefined || (isWaiting(other) === isWaiting(entry) && !isDoneOrResolved(record, other)));
     return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
   });
 }

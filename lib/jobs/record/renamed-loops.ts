@@ -1,5 +1,5 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CLOCK_TOLERANCE_MS, isInPause, isSettled, type JobRecord } from './job-record.js';
+import { CLOCK_TOLERANCE_MS, isInPause, isDoneOrResolved, type JobRecord } from './job-record.js';
 
 /**
  * Whether this is the former record of a loop whose cron job was renamed, and has nothing left to report. The times after
@@ -17,7 +17,7 @@ export function isSuperseded(record: JobRecord, all: readonly JobRecord[]): bool
 function hasOpenRunBefore(record: JobRecord, nextAt: number): boolean {
   if (record.ledger?.open.some(({ first }) => first < nextAt)) return true;
   const earlier = record.times.filter(({ time }) => time < nextAt && !isInPause(record, time));
-  return record.schedules[0]!.catchesUpAll === true && earlier.some((entry) => !isSettled(record, entry));
+  return record.schedules[0]!.catchesUpAll === true && earlier.some((entry) => !isDoneOrResolved(record, entry));
 }
 
 /** Whether a new cron job with the same schedule has called the same method since the next time of the old one. */

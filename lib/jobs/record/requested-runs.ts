@@ -20,8 +20,8 @@ export function requestEnded(
   now: number,
 ): JobRecord {
   const next = withRequest(record, { ...request, state, key: undefined, holder: undefined }, now);
-  const isSettled = state === 'done' || state === 'resolved';
-  return isSettled && record.abandoned?.time === request.time ? withResolvedRun(next, now) : next;
+  const isDoneOrResolved = state === 'done' || state === 'resolved';
+  return isDoneOrResolved && record.abandoned?.time === request.time ? withResolvedRun(next, now) : next;
 }
 
 export function findRequest({ requests }: JobRecord, time: number): RequestedRun | undefined {

@@ -4,7 +4,7 @@ import { findIncompleteRun, findRequestedRun, latestEntry, type IncompleteRun } 
 import {
   isInPause,
   isPaused,
-  isSettled,
+  isDoneOrResolved,
   isSuspended,
   recordIdOf,
   START_GRACE_MS,
@@ -131,7 +131,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const incomplete = recent && !recent.retry ? recent : (oldest ?? recent);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
-  const isResolved = latest !== undefined && latest.state !== 'done' && isSettled(record, latest);
+  const isResolved = latest !== undefined && latest.state !== 'done' && isDoneOrResolved(record, latest);
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';

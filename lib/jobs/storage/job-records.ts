@@ -26,7 +26,7 @@ export interface KnownJob {
   readonly readAt: number;
 }
 
-interface Slot {
+interface CachedJob {
   id: string;
   record: JobRecord;
   events: JobEvents;
@@ -58,7 +58,7 @@ interface ReadRecord {
 
 /** The records of all jobs. The methods that wait for the store throw `LockUnavailableError`. */
 export class JobRecords {
-  readonly #slots = new Map<string, Slot>();
+  readonly #cache = new Map<string, CachedJob>();
   #fullHistoryUntil = Number.NEGATIVE_INFINITY;
   #firstLoadAt: number | undefined;
   #isMigrating = false;
@@ -70,28 +70,28 @@ export class JobRecords {
   ) {}
 
   get all(): KnownJob[] {
-    return [...this.#slots.values()];
+    return [...this.#cache.values()];
   }
 
   find(id: string): KnownJob | undefined {
-    return this.#slots.get(id);
+    return this.#cache.get(id);
   }
 
   /** Returns the job, with an empty record if it is not known yet. */
   of(label: JobLabel): KnownJob {
-    return this.#slotOf(label);
+    return this.#cachedOf(label);
   }
 
   /** Changes only the copy of this instance. */
   change(label: JobLabel, transition: Transition): JobRecord {
-    const slot = this.#slotOf(label);
-    return (slot.record = transition(slot.record, this.history.now));
+    const cached = this.#cachedOf(label);
+    return (cached.record = transition(cached.record, this.history.now));
   }
 
   /** Reads the record, and writes it with the change. If the store fails, a later write has the change too. */
   async update(label: JobLabel, transition: Transition): Promise<void> {
     try {
-      await this.read([this.#slotOf(label)]);
+      await this.read([this.#cachedOf(label)]);
     } finally {
       this.change(label, transition);
     }
@@ -100,18 +100,20 @@ export class JobRecords {
 
   /** Keeps the end of a run, so that the history shows it again if the store loses its data. */
   remember(label: JobLabel, end: StoredEvent): void {
-    this.#slotOf(label).lastEnd = end;
+    this.#cachedOf(label).lastEnd = end;
   }
 
   /** Whether the store lacks a fact of this job. */
   isUnsaved(label: JobLabel): boolean {
-    const slot = this.#slotOf(label);
-    return !isEmpty(slot.record) && (encodeRecord(slot.record).join('\n') !== slot.stored || hasUnsavedLedger(slot));
+    const cached = this.#cachedOf(label);
+    return (
+      !isEmpty(cached.record) && (encodeRecord(cached.record).join('\n') !== cached.stored || hasUnsavedLedger(cached))
+    );
   }
 
   /** Writes the record if it has changed. Changes during a write share the next one. */
   save(label: JobLabel): Promise<void> {
-    return this.#write(this.#slotOf(label), () => this.isUnsaved(label));
+    return this.#write(this.#cachedOf(label), () => this.isUnsaved(label));
   }
 
   /** Makes `load` read all runs for a while. */
@@ -122,15 +124,15 @@ export class JobRecords {
   /** Reads these records without the history. */
   async read(jobs: readonly KnownJob[]): Promise<void> {
     const { now: readAt } = this.history;
-    const slots = jobs.map(({ record }) => this.#slotOf(record.label));
-    const writes = slots.map((slot) => slot.writes);
-    const logs = await this.history.readLogs(slots.flatMap((slot) => recordLogsOf(slot, slot.id)));
-    for (const [index, slot] of slots.entries()) {
-      const entries = entriesOfRecord(logs, recordLogOf(slot.id));
+    const cachedJobs = jobs.map(({ record }) => this.#cachedOf(record.label));
+    const writes = cachedJobs.map((cached) => cached.writes);
+    const logs = await this.history.readLogs(cachedJobs.flatMap((cached) => recordLogsOf(cached, cached.id)));
+    for (const [index, cached] of cachedJobs.entries()) {
+      const entries = entriesOfRecord(logs, recordLogOf(cached.id));
       const text = entries.join('\n');
-      if (slot.lastRead?.text !== text) slot.lastRead = { text, record: readRecord(entries, this.history.now) };
-      const stored = slot.lastRead.record;
-      this.#absorb(slot, { logs, stored, record: stored }, slot.writes === writes[index], readAt);
+      if (cached.lastRead?.text !== text) cached.lastRead = { text, record: readRecord(entries, this.history.now) };
+      const stored = cached.lastRead.record;
+      this.#absorb(cached, { logs, stored, record: stored }, cached.writes === writes[index], readAt);
     }
   }
 
@@ -138,51 +140,56 @@ export class JobRecords {
   async load(jobs?: readonly KnownJob[]): Promise<KnownJob[]> {
     const { now: readAt } = this.history;
     const isForPerson = readAt < this.#fullHistoryUntil;
-    const wanted = jobs?.map(({ record }) => this.#slotOf(record.label));
-    const writes = new Map((wanted ?? [...this.#slots.values()]).map((slot) => [slot, slot.writes]));
-    const read = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((slot) => this.#logsOf(slot)))]);
+    const wanted = jobs?.map(({ record }) => this.#cachedOf(record.label));
+    const writes = new Map((wanted ?? [...this.#cache.values()]).map((cached) => [cached, cached.writes]));
+    const read = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((cached) => this.#logsOf(cached)))]);
     const logs = this.#toNeededLogs(read, wanted === undefined, isForPerson);
     const expected = this.expectedJobs();
     const wantedIds = wanted && new Set(wanted.map(({ id }) => id));
-    const absorb = (job: StoredJob): Slot[] => {
+    const absorb = (job: StoredJob): CachedJob[] => {
       if (job.record.label.hasChangingKey) this.#clearVariants(job.record.label.id);
       if (wantedIds && !wantedIds.has(recordIdOf(job.record.label))) return [];
-      const slot = this.#slotOf(job.record.label);
-      this.#absorbJob(slot, job, logs, slot.writes === (writes.get(slot) ?? 0), readAt);
-      return [slot];
+      const cached = this.#cachedOf(job.record.label);
+      this.#absorbJob(cached, job, logs, cached.writes === (writes.get(cached) ?? 0), readAt);
+      return [cached];
     };
     const found = await inSlices(await readJobs(logs, expected, this.history.now), (slice) => slice.flatMap(absorb));
     const ownIds = new Set(expected.map(({ label }) => recordIdOf(label)));
     await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
-    const foundSlots = new Set(found);
-    for (const [slot, count] of writes) if (!foundSlots.has(slot) && slot.writes === count) this.#delete(slot);
+    const foundJobs = new Set(found);
+    for (const [cached, count] of writes) if (!foundJobs.has(cached) && cached.writes === count) this.#delete(cached);
     this.#compareNames(ownIds);
     if (this.history.hasArchive) void this.#migrate(found.filter(({ id }) => ownIds.has(id)));
     return this.all;
   }
 
-  #write(slot: Slot, isNeeded: () => boolean): Promise<void> {
+  #write(cached: CachedJob, isNeeded: () => boolean): Promise<void> {
     const write = async (): Promise<void> => {
       if (!isNeeded()) return;
-      const [superseded, entries] = [slot.merged, encodeRecord(slot.record)];
+      const [superseded, entries] = [cached.merged, encodeRecord(cached.record)];
       // The ledger comes first, because the record may have dropped the entries of its times.
-      if (hasUnsavedLedger(slot)) await this.#writeLedger(slot);
-      await this.history.write(recordLogOf(slot.id), superseded, entries, lifetimeOf(slot.record, this.history.now));
-      slot.merged = [...slot.merged.filter((entry) => !superseded.includes(entry)), ...entries];
-      slot.stored = entries.join('\n');
-      slot.writes++;
+      if (hasUnsavedLedger(cached)) await this.#writeLedger(cached);
+      await this.history.write(
+        recordLogOf(cached.id),
+        superseded,
+        entries,
+        lifetimeOf(cached.record, this.history.now),
+      );
+      cached.merged = [...cached.merged.filter((entry) => !superseded.includes(entry)), ...entries];
+      cached.stored = entries.join('\n');
+      cached.writes++;
     };
-    return (slot.saving = slot.saving.then(write, write));
+    return (cached.saving = cached.saving.then(write, write));
   }
 
   /** Only a change writes the ledger again, so it must not expire while a run is open. */
-  async #writeLedger(slot: Slot): Promise<void> {
-    const { id, record, ledgerEntries: superseded } = slot;
+  async #writeLedger(cached: CachedJob): Promise<void> {
+    const { id, record, ledgerEntries: superseded } = cached;
     const entries = encodeLedger(record.ledger);
     const keepForMs = record.ledger!.open.length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
     await this.history.write(ledgerLogOf(recordLogOf(id)), superseded, entries, keepForMs);
-    slot.ledgerEntries = [...slot.ledgerEntries.filter((entry) => !superseded.includes(entry)), ...entries];
+    cached.ledgerEntries = [...cached.ledgerEntries.filter((entry) => !superseded.includes(entry)), ...entries];
   }
 
   #toNeededLogs(logs: SharedLogs, isComplete: boolean, isForPerson: boolean): SharedLogs {
@@ -191,59 +198,67 @@ export class JobRecords {
     return isForPerson ? own : new Map([...own].map(([log, entries]) => [log, withoutPastEvents(entries)]));
   }
 
-  #absorbJob(slot: Slot, job: StoredJob, logs: SharedLogs, isCurrent: boolean, readAt: number): void {
-    Object.assign(slot, { sharedEvents: job.events, recordIds: recordIdsOf(job) });
-    const stored = job.copies.find(({ label }) => recordIdOf(label) === slot.id);
-    this.#absorb(slot, { logs, stored, record: job.record }, isCurrent, readAt);
+  #absorbJob(cached: CachedJob, job: StoredJob, logs: SharedLogs, isCurrent: boolean, readAt: number): void {
+    Object.assign(cached, { sharedEvents: job.events, recordIds: recordIdsOf(job) });
+    const stored = job.copies.find(({ label }) => recordIdOf(label) === cached.id);
+    this.#absorb(cached, { logs, stored, record: job.record }, isCurrent, readAt);
   }
 
-  async #loadEvents(slots: readonly Slot[], ownIds: ReadonlySet<string>, isForPerson: boolean): Promise<never[]> {
+  async #loadEvents(
+    cachedJobs: readonly CachedJob[],
+    ownIds: ReadonlySet<string>,
+    isForPerson: boolean,
+  ): Promise<never[]> {
     const { archived, hasArchive, now } = this.history;
     if (hasArchive) {
-      const scopeOf = ({ id, record }: Slot) => (isForPerson ? 'all' : findNeededScope(record, ownIds.has(id), now));
+      const scopeOf = ({ id, record }: CachedJob) =>
+        isForPerson ? 'all' : findNeededScope(record, ownIds.has(id), now);
       await archived.refresh(
-        slots.map((slot) => [slot, scopeOf(slot)]),
+        cachedJobs.map((cached) => [cached, scopeOf(cached)]),
         now,
       );
     }
-    for (const slot of slots) {
-      slot.events = combineEvents(slot.sharedEvents, archived.eventsOf(slot.id));
-      const end = slot.events.findLast(({ run, type }) => run && type !== 'running');
-      if (end && end.at > (slot.lastEnd?.at ?? 0)) slot.lastEnd = end;
+    for (const cached of cachedJobs) {
+      cached.events = combineEvents(cached.sharedEvents, archived.eventsOf(cached.id));
+      const end = cached.events.findLast(({ run, type }) => run && type !== 'running');
+      if (end && end.at > (cached.lastEnd?.at ?? 0)) cached.lastEnd = end;
     }
     return [];
   }
 
-  #delete({ id }: Slot): void {
-    this.#slots.delete(id);
+  #delete({ id }: CachedJob): void {
+    this.#cache.delete(id);
     this.history.archived.delete(id);
   }
 
   #compareNames(ownIds: ReadonlySet<string>): void {
-    const slots = [...this.#slots.values()];
-    const present = slots.filter(({ id, record }) => record.schedules.length > 0 || ownIds.has(id));
+    const cachedJobs = [...this.#cache.values()];
+    const present = cachedJobs.filter(({ id, record }) => record.schedules.length > 0 || ownIds.has(id));
     const names = present.map(({ record }) => record.label.name).sort();
     this.history.sharedNames = new Set(names.filter((name, index) => name === names[index + 1]));
-    const earlier = slots.filter(({ sharedEvents }) => sharedEvents.length > 0);
+    const earlier = cachedJobs.filter(({ sharedEvents }) => sharedEvents.length > 0);
     this.history.namesOfEarlierReleases = new Set(earlier.flatMap(namesOf));
     this.history.isBesideEarlierRelease = earlier.some(({ id }) => ownIds.has(id));
   }
 
   /** Removes superseded copies of the records, and moves the events of earlier releases. Never rejects. */
-  async #migrate(slots: readonly Slot[]): Promise<void> {
+  async #migrate(cachedJobs: readonly CachedJob[]): Promise<void> {
     this.#firstLoadAt ??= this.history.now;
     if (this.#isMigrating) return;
     this.#isMigrating = true;
     // An instance knows only after a while that no earlier release runs beside it.
-    const lastSignAt = Math.max(this.#firstLoadAt, ...slots.map(({ sharedEvents }) => sharedEvents.at(-1)?.at ?? 0));
+    const lastSignAt = Math.max(
+      this.#firstLoadAt,
+      ...cachedJobs.map(({ sharedEvents }) => sharedEvents.at(-1)?.at ?? 0),
+    );
     try {
       // The events of earlier releases make the shared logs large, and each write slow. So their jobs go one by one.
       if (this.history.namesOfEarlierReleases.size === 0)
-        await inSlices(slots, (slice) => Promise.all(slice.map((slot) => this.#removeOldCopies(slot))));
-      for (const slot of slots) {
-        await this.#removeOldCopies(slot);
-        if (slot.sharedEvents.length > 0 || this.history.hasCopies(namesOf(slot), slot.recordIds))
-          await this.#moveEvents(slot, lastSignAt);
+        await inSlices(cachedJobs, (slice) => Promise.all(slice.map((cached) => this.#removeOldCopies(cached))));
+      for (const cached of cachedJobs) {
+        await this.#removeOldCopies(cached);
+        if (cached.sharedEvents.length > 0 || this.history.hasCopies(namesOf(cached), cached.recordIds))
+          await this.#moveEvents(cached, lastSignAt);
       }
     } catch {
       // Each step can be repeated, so the next read of all jobs continues.
@@ -252,70 +267,70 @@ export class JobRecords {
     }
   }
 
-  async #removeOldCopies(slot: Slot): Promise<void> {
+  async #removeOldCopies(cached: CachedJob): Promise<void> {
     const hasOldCopies = (): boolean =>
-      slot.stored !== undefined && slot.merged.length > slot.stored.split('\n').length;
-    if (hasOldCopies()) await this.#write(slot, () => hasOldCopies() && !isEmpty(slot.record));
+      cached.stored !== undefined && cached.merged.length > cached.stored.split('\n').length;
+    if (hasOldCopies()) await this.#write(cached, () => hasOldCopies() && !isEmpty(cached.record));
   }
 
-  async #moveEvents(slot: Slot, lastSignAt: number): Promise<void> {
+  async #moveEvents(cached: CachedJob, lastSignAt: number): Promise<void> {
     const { now: readAt } = this.history;
-    const { writes } = slot;
-    const read = await this.history.readLogs(this.#logsOf(slot));
+    const { writes } = cached;
+    const read = await this.history.readLogs(this.#logsOf(cached));
     const logs = this.history.withoutCopies(read, false);
     const jobs = await readJobs(
       logs,
-      [{ label: slot.record.label, schedule: slot.record.schedules[0] ?? { text: '' } }],
+      [{ label: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
       readAt,
     );
-    const job = jobs.find(({ record }) => recordIdOf(record.label) === slot.id);
+    const job = jobs.find(({ record }) => recordIdOf(record.label) === cached.id);
     if (!job) return;
     const moves = planMoves(read, job.events, isDeploymentOver(job.events, lastSignAt, readAt));
     if (moves.length === 0) return;
     // The record needs their facts first, because no decision reads the archive.
-    this.#absorbJob(slot, job, logs, slot.writes === writes, readAt);
-    await this.save(slot.record.label);
-    for (const move of moves) await this.history.move(slot.id, move);
+    this.#absorbJob(cached, job, logs, cached.writes === writes, readAt);
+    await this.save(cached.record.label);
+    for (const move of moves) await this.history.move(cached.id, move);
   }
 
-  #absorb(slot: Slot, { logs, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
-    const isLost = isCurrent && !stored && slot.stored !== undefined;
-    slot.record = merge(isLost ? emptied(slot.record) : slot.record, record ? [record] : [], this.history.now);
+  #absorb(cached: CachedJob, { logs, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
+    const isLost = isCurrent && !stored && cached.stored !== undefined;
+    cached.record = merge(isLost ? emptied(cached.record) : cached.record, record ? [record] : [], this.history.now);
     const toMerged = (log: string, known: readonly string[]): readonly string[] => {
       const entries = (stored && logs.get(log)) ?? [];
       return isCurrent ? entries : [...new Set([...known, ...entries])];
     };
-    slot.merged = toMerged(recordLogOf(slot.id), slot.merged);
-    slot.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(slot.id)), slot.ledgerEntries);
-    if (isLost && slot.lastEnd) {
-      const { name, type, ...event } = slot.lastEnd;
+    cached.merged = toMerged(recordLogOf(cached.id), cached.merged);
+    cached.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(cached.id)), cached.ledgerEntries);
+    if (isLost && cached.lastEnd) {
+      const { name, type, ...event } = cached.lastEnd;
       // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
       void this.history.record(name, type, { ...event, catchUpMs: undefined });
     }
-    slot.readAt = Math.max(slot.readAt, readAt);
-    if (isCurrent) slot.stored = stored && encodeRecord(stored).join('\n');
+    cached.readAt = Math.max(cached.readAt, readAt);
+    if (isCurrent) cached.stored = stored && encodeRecord(stored).join('\n');
   }
 
   /** Empties the records of the variants of this id, because the record without a variant has replaced them. */
   #clearVariants(id: string): void {
-    for (const slot of this.#slots.values()) {
-      const { label } = slot.record;
+    for (const cached of this.#cache.values()) {
+      const { label } = cached.record;
       if (label.id === id && label.variant !== undefined)
-        Object.assign(slot, { record: emptyRecord(label), merged: [], ledgerEntries: [] });
+        Object.assign(cached, { record: emptyRecord(label), merged: [], ledgerEntries: [] });
     }
   }
 
-  #logsOf(slot: Slot): string[] {
-    const ids = [...new Set([...slot.recordIds, slot.record.label.id])];
+  #logsOf(cached: CachedJob): string[] {
+    const ids = [...new Set([...cached.recordIds, cached.record.label.id])];
     return [
-      ...ids.flatMap((id) => recordLogsOf(slot, id)),
-      ...namesOf(slot).flatMap((name) => this.history.logsOf(name, ids)),
+      ...ids.flatMap((id) => recordLogsOf(cached, id)),
+      ...namesOf(cached).flatMap((name) => this.history.logsOf(name, ids)),
     ];
   }
 
-  #slotOf(label: JobLabel): Slot {
+  #cachedOf(label: JobLabel): CachedJob {
     const id = recordIdOf(label);
-    const slot = this.#slots.get(id) ?? {
+    const cached = this.#cache.get(id) ?? {
       id,
       record: emptyRecord(label),
       events: [],
@@ -328,8 +343,8 @@ export class JobRecords {
       writes: 0,
       saving: Promise.resolve(),
     };
-    this.#slots.set(id, slot);
-    return slot;
+    this.#cache.set(id, cached);
+    return cached;
   }
 }
 
@@ -337,17 +352,17 @@ function isEmpty({ schedules, forgottenAt }: JobRecord): boolean {
   return schedules.length === 0 && forgottenAt === 0;
 }
 
-function hasUnsavedLedger({ record: { ledger }, ledgerEntries }: Slot): boolean {
+function hasUnsavedLedger({ record: { ledger }, ledgerEntries }: CachedJob): boolean {
   return ledger !== undefined && !encodeLedger(ledger).every((entry) => ledgerEntries.includes(entry));
 }
 
 /** Leaves out the ledger of a job that is known to have none. */
-function recordLogsOf({ record: { schedules, ledger } }: Slot, id: string): string[] {
+function recordLogsOf({ record: { schedules, ledger } }: CachedJob, id: string): string[] {
   const log = recordLogOf(id);
   return ledger || schedules.length === 0 || schedules[0]!.catchesUpAll ? [log, ledgerLogOf(log)] : [log];
 }
 
-function namesOf({ record, sharedEvents }: Slot): string[] {
+function namesOf({ record, sharedEvents }: CachedJob): string[] {
   return [...new Set([record.label.name, ...sharedEvents.map(({ name }) => name)])];
 }
 
