@@ -59,7 +59,7 @@ export interface IncompleteRun {
   readonly retry?: 'catchUp' | 'requested' | 'delayed';
   /**
    * Why an attempt does not start, although `catchUp` or an operator asks for it:
-   * - `hanging`: the previous attempt has lost its lock and has not returned, and no other instance takes over.
+   * - `hanging`: an earlier attempt of the job has lost its lock and has not returned, and no other instance has taken over yet.
    * - `unscheduled`: the requested time is not a scheduled time of the job.
    * - `unknown`: no attempt has started for two minutes, although the key is free.
    */

@@ -154,7 +154,7 @@ function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry
 }
 
 /** Returns the oldest entry that `catchUp` repeats. Without a backlog, it repeats only the latest time. */
-function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
+export function findNextCatchUp(record: JobRecord, now: number): TimeEntry | undefined {
   const latestTime = latestEntry(record, now)?.time;
   // The grace period leaves a due time to the scheduler. But the scheduler has already fired for a time in a backlog,
   // so waiting would only let a later time start first.

@@ -15,6 +15,7 @@ import { findOpenCalls } from './open-calls.js';
 
 const CLI = 'npx nestjs-fenced-lock';
 const COMMAND = `${CLI} jobs`;
+const NAMED_ATTEMPTS = 3;
 
 /** The command line and the dashboard don't know which instances have a job. */
 type ReportedJob = JobStatus & Partial<Attention>;
@@ -73,7 +74,7 @@ export function describeHangingRun({ name, hanging, runs }: JobStatus): string |
 
 const OBSTACLES = {
   hanging:
-    'It does not start again, because that attempt has lost its lock and has not returned. Restart its process, and let the method stop when its signal aborts.',
+    'One instance does not start it, because an earlier attempt of this job has lost its lock there and has not returned. Any other instance that has the job can still start it, usually within a minute. If none does, the attempt that hangs has to end. Restart its process, and let the method stop when its signal aborts.',
   unknown:
     'It should start again, but has not for two minutes, although its key is free. Look for errors in the log of the instances, and for a decorator or `waitForCompletion` that keeps the call from the method. The instances keep trying.',
   unscheduled:
@@ -87,7 +88,7 @@ export function explainIncomplete(job: ReportedJob): string {
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
   const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
-  if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
+  if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}${blockedBy === 'hanging' ? describeLostAttempts(job) : ''}`;
   if (job.hasUnreachedCalls)
     return `${cause} The retry has left out calls that the job does not make any more, or that an earlier release of nestjs-fenced-lock has made.`;
   if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
@@ -101,6 +102,17 @@ export function explainIncomplete(job: ReportedJob): string {
   if (otherSchedule)
     return `${cause} The job has also had another schedule (${otherSchedule}). If both schedules get a run for the same period, as a retry can cause, the work is done twice.`;
   return job.isOutOfAttempts && attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
+}
+
+/** The record does not say which attempt hangs, and it can be one for another time. Begins with a space, or is empty. */
+function describeLostAttempts({ runs }: ReportedJob): string {
+  const attempts = runs
+    .filter(({ result }) => result === 'lost')
+    .slice(0, NAMED_ATTEMPTS)
+    .map(
+      ({ scheduledAt, startedAt, pod, pid }) => `for ${formatTime(scheduledAt ?? startedAt)} on ${pod} (pid ${pid})`,
+    );
+  return attempts.length === 0 ? '' : ` The last attempts that have lost their lock: ${attempts.join(', ')}.`;
 }
 
 /** Then `catchUp` starts the loop again at once, although a call has failed. */
@@ -221,7 +233,7 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
   return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
-function commandFor(job: string, flags: string): string {
+export function commandFor(job: string, flags: string): string {
   return `${COMMAND} ${toShellWord(job)}${flags}`;
 }
 
@@ -362,19 +374,6 @@ export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flag
   return (
     `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
     `If the work of such a time is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}.`
-  );
-}
-
-/** For an operator who is about to release the key of a run that `catchUp` repeats. */
-export function describeRepeatAfterRelease({ name, paused }: JobStatus, time: Date, flags: string): string {
-  const command = commandFor(name, flags);
-  const resolve = `\`${command} --resolve --at ${time.toISOString()}\``;
-  const subject = `This key belongs to the run of ${name} for ${formatTime(time)}.`;
-  if (paused)
-    return `${subject} After the release, run ${resolve}, or \`catchUp\` can start it again when you resume the job.`;
-  return (
-    `${subject} After a release, \`catchUp\` can start it again within seconds, while the first attempt is still working. ` +
-    `To stop the run for good, run \`${command} --pause\` before the release. After it, run ${resolve}, and then \`--resume\`.`
   );
 }
 

@@ -155,7 +155,7 @@ describe('A promised start', () => {
     work = () => (started.length === 1 ? hang() : sleep(100));
     for (const _ of [1, 2]) await start(job(HANGING));
     await pass(60_000);
-    expect([started, linesWith('does not start again')]).toEqual([[DUE, DUE], []]);
+    expect([started, linesWith('has not returned')]).toEqual([[DUE, DUE], []]);
   });
 
   it('is not withdrawn while other work has the key', async () => {

@@ -1,0 +1,74 @@
+import { formatTime } from '../../common/errors.js';
+import { findRetry, latestEntry } from '../planning/incomplete-run.js';
+import { findNextCatchUp } from '../planning/job-planner.js';
+import { findTime } from '../record/job-record.js';
+import { findRequests } from '../record/requested-runs.js';
+import { asLost } from '../record/time-entry.js';
+import type { WatchedJob } from './job-attention.js';
+import { commandFor } from './job-messages.js';
+
+/* What an operator who stops a run is told. After a long run, `catchUp` starts a later time in its place. */
+
+/** For an operator who is about to release the key of the run for `time`. Undefined if `catchUp` then starts nothing. */
+export function describeStartAfterRelease(job: WatchedJob, time: Date, now: number, flags: string): string | undefined {
+  const { name, paused, record, isLoop } = job;
+  const released = { ...record, times: record.times.map(asLost) };
+  // A loop continues after the release, so the record can't tell yet how it ends.
+  const next = findNextCatchUp(released, now)?.time ?? (isLoop ? Number(time) : undefined);
+  if (next === undefined) return undefined;
+  const subject = `This key belongs to the run of ${name} for ${formatTime(time)}.`;
+  const start =
+    next === Number(time) ? 'start it again' : `start the run for ${formatTime(new Date(next))} in its place`;
+  const resolve = resolveCommand(job, next, flags);
+  if (paused)
+    return `${subject} After the release, run ${resolve}, or \`catchUp\` can ${start} when you resume the job.`;
+  return (
+    `${subject} After a release, \`catchUp\` can ${start} within seconds, while the first attempt is still working. ` +
+    `To prevent that, run \`${commandFor(name, flags)} --pause\` before the release. After it, run ${resolve}. ` +
+    'Follow the advice in its answer, if it has any, and then run `--resume`.'
+  );
+}
+
+/** Returns why the run for this time can't be resolved. Undefined if no such run is known, or it is completed. */
+export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, now: number): string | undefined {
+  const state =
+    findTime(record, Number(time))?.state ?? runs.find((run) => Number(run.scheduledAt) === Number(time))?.result;
+  const subject = `The run for ${formatTime(time)}`;
+  if (state === 'running')
+    return `${subject} still has its lock. Release its key or restart its process, and try again when \`jobs\` no longer shows it as running.`;
+  const isReplaced = !record.schedules[0]!.catchesUpAll && Number(time) < (latestEntry(record, now)?.time ?? 0);
+  if (state === undefined || state === 'done' || !isReplaced) return undefined;
+  return `${subject} does not start again, because a later scheduled time has come.`;
+}
+
+/** Names the run that is left after `--resolve`. Begins with a space, or is empty. */
+export function describeOpenRun(job: WatchedJob, now: number, flags: string): string {
+  const { record, paused, incomplete } = job;
+  const next = findNextCatchUp(record, now)?.time;
+  if (next === undefined)
+    return incomplete && !job.givenUp ? ` The run for ${formatTime(incomplete.scheduledAt)} is open.` : '';
+  const start = `\`catchUp\` starts it when ${paused ? 'you resume the job' : 'its key is free'}`;
+  // The record has room for one decision.
+  const advice = record.schedules[0]!.catchesUpAll
+    ? "With `times: 'all'`, only one of the runs that wait can be resolved: resolving another one opens the first again."
+    : `To prevent that, run ${resolveCommand(job, next, flags)}.`;
+  return ` The run for ${formatTime(new Date(next))} is open, and ${start}. ${advice}`;
+}
+
+/** Returns what starts first after the end of a pause. */
+export function describeStartAfterPause({ record }: WatchedJob, now: number): string {
+  const next = findNextCatchUp(record, now)?.time;
+  const latest = latestEntry(record, now);
+  const retry = latest && findRetry(record, latest, now) === 'requested' ? latest : findRequests(record, 'waiting')[0];
+  const starts = [];
+  if (next !== undefined) {
+    const others = record.schedules[0]!.catchesUpAll ? ', and then any later ones from before the pause' : '';
+    starts.push(`\`catchUp\` first starts the open run for ${formatTime(new Date(next))}${others}.`);
+  }
+  if (retry) starts.push(`The requested retry for ${formatTime(new Date(retry.time))} can start now.`);
+  return starts.length > 0 ? starts.join(' ') : 'The job runs at its next scheduled time.';
+}
+
+function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {
+  return `\`${commandFor(name, flags)} --resolve --at ${new Date(time).toISOString()}\``;
+}
