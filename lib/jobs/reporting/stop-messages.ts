@@ -7,7 +7,7 @@ import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
 import { commandFor } from './job-messages.js';
 
-/* What an operator who stops a run is told. After a long run, `catchUp` starts a later time in its place. */
+/* The messages for an operator who stops a run. After a long run, `catchUp` starts a later time in its place. */
 
 /** For an operator who is about to release the key of the run for `time`. Undefined if `catchUp` then starts nothing. */
 export function describeStartAfterRelease(job: WatchedJob, time: Date, now: number, flags: string): string | undefined {
