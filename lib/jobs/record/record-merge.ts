@@ -50,7 +50,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
     ({ text, zone }) => `${text}\n${zone}`,
   ).map(mergeCopiesOfSchedule);
-  const gaps = registrations.flatMap(({ gap }) => gap ?? []);
+  const gaps = registrations.flatMap((registration) => registration.gaps);
   // A later registration can't have reported the entries of an earlier one, so they enter the ledger when they are dropped.
   const isUnreported = (time: number): boolean =>
     gaps.some(
@@ -85,15 +85,30 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   return compact(merged, missed.length > 0 ? [...ledgers, { open: missed, closed: [] }] : ledgers, now);
 }
 
-function mergeCopiesOfSchedule(copies: readonly RecordedSchedule[]): { schedule: RecordedSchedule; gap?: Gap } {
-  const latestOf = (some: readonly RecordedSchedule[]): RecordedSchedule | undefined =>
-    highest(some, ({ seenAt, knownSince = Infinity }) => [seenAt, -knownSince]);
+interface Registration {
+  readonly schedule: RecordedSchedule;
+  readonly gaps: readonly Gap[];
+}
+
+function mergeCopiesOfSchedule(copies: readonly RecordedSchedule[]): Registration {
   const lastRun = Math.max(...copies.map((copy) => copy.lastRun ?? 0)) || undefined;
   // Only the first registration sets this field, and earlier releases drop it.
   const knownSince = latestOf(copies.filter((copy) => copy.knownSince !== undefined))?.knownSince;
-  const latest = { ...latestOf(copies)!, lastRun, knownSince };
-  const earlier = latestOf(copies.filter(({ since, seenAt }) => seenAt > 0 && since < (knownSince ?? 0)));
-  return earlier && earlier.since < latest.since ? joinRegistrations(earlier, latest) : { schedule: latest };
+  return withEarlierRegistrations({ ...latestOf(copies)!, lastRun, knownSince }, copies);
+}
+
+/** Each instance can have registered the job again, so there can be several earlier registrations. */
+function withEarlierRegistrations(later: RecordedSchedule, copies: readonly RecordedSchedule[]): Registration {
+  const earlier = latestOf(copies.filter(({ since, seenAt }) => seenAt > 0 && since < (later.knownSince ?? 0)));
+  if (!earlier || earlier.since >= later.since) return { schedule: later, gaps: [] };
+  const joined = joinRegistrations(earlier, later);
+  const others = copies.filter(({ since }) => since < earlier.since);
+  const { schedule, gaps } = withEarlierRegistrations(joined.schedule, others);
+  return { schedule, gaps: joined.gap ? [joined.gap, ...gaps] : gaps };
+}
+
+function latestOf(copies: readonly RecordedSchedule[]): RecordedSchedule | undefined {
+  return highest(copies, ({ seenAt, knownSince = Infinity }) => [seenAt, -knownSince]);
 }
 
 function withFewSchedules(all: readonly RecordedSchedule[]): RecordedSchedule[] {

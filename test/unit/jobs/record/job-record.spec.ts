@@ -279,3 +279,9 @@ describe('A record keeps', () => {
     expect(merged({ times: [entry('lost', { time: NOW + 1 })], settledBefore: NOW + 2 }).times).toEqual([]);
   });
 });
+
+it('continues the first registration of a schedule, also if two instances have each registered it again', () => {
+  const again = (at: number) => schedule({ since: at, knownSince: at, seenAt: at, nextAt: T + DAY });
+  const { schedules } = merged({ schedules: [schedule(), again(T + MINUTE), again(T + MINUTE + 20)] });
+  expect(schedules).toMatchObject([{ since: schedule().since, nextAt: T }]);
+});

@@ -23,7 +23,10 @@ export class Account {
   }
 
   timesOf({ scheduledAt, range }: IncompleteRun): number[] {
-    return this.timesBetween(Number(scheduledAt), Number(range?.last ?? scheduledAt));
+    // The rest of a range begins 1 ms after the run that has left it.
+    const periods = Math.ceil((Number(scheduledAt) - this.firstTime) / this.periodMs);
+    const first = range ? this.firstTime + periods * this.periodMs : Number(scheduledAt);
+    return this.timesBetween(first, Number(range?.last ?? scheduledAt));
   }
 
   isPaused(time: number): boolean {
