@@ -88,8 +88,8 @@ const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 
 /** @type {import('jest').Config} */
 export default {
-  // Most tests wait for servers, so six workers fit on two cores.
-  maxWorkers: Math.max(6, availableParallelism()),
+  // Most tests wait for servers, so four workers fit on two cores. More delay the tests that use real timeouts.
+  maxWorkers: Math.max(4, availableParallelism()),
   // Node keeps the ES modules of each sandbox until the worker ends.
   workerIdleMemoryLimit: '900MB',
   // A worker without open handles can need more than the default of 0.5 s to exit, because its heap is large.
