@@ -14,10 +14,11 @@ import {
   toIncompleteRun,
   type IncompleteRun,
 } from '../planning/incomplete-run.js';
+import { findWaitingSpans } from '../planning/waiting-runs.js';
 import { findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
-import { contains, overlaps, spanAt, type Span } from '../record/ledger.js';
+import { contains, intersect, overlaps, spanAt, type Span } from '../record/ledger.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
@@ -149,10 +150,11 @@ export class JobOverview {
     );
     const time = findTimeToResolve(record, span, now);
     const decidedRecord = time === undefined ? undefined : await this.#decideOnTime(job, 'resolved', time);
-    if (givenUp.length + requests.length === 0) return decidedRecord;
+    const parts = [...givenUp, ...findWaitingParts(record, span, now).filter(({ first }) => first !== time)];
+    if (parts.length + requests.length === 0) return decidedRecord;
     return this.#change(job, (current, at) => {
       const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
-      return givenUp.reduce((each, part) => spanResolved(each, part, at), ended);
+      return parts.reduce((each, part) => spanResolved(each, part, at), ended);
     });
   }
 
@@ -192,14 +194,14 @@ export class JobOverview {
     kind: Decision['kind'],
     expected: Date | undefined,
   ): Promise<JobRecord | undefined> {
-    const time = latestEntry({ ...job.record, decision: undefined }, job.now)?.time;
+    const time = latestEntry(withoutDecisions(job.record), job.now)?.time;
     return time === undefined || time !== Number(expected ?? time) ? undefined : this.#decideOnTime(job, kind, time);
   }
 
   /** The record must have an entry for this time. */
   async #decideOnTime(job: ListedJob, kind: Decision['kind'], time: number): Promise<JobRecord | undefined> {
     // A run that was resolved by mistake can still be repeated.
-    const undecided = { ...job.record, decision: undefined };
+    const undecided = withoutDecisions(job.record);
     const entry = decidingEntry(owedEntries(undecided, job.now), time);
     const incomplete = toIncompleteRun(undecided, entry, job.now);
     if (!incomplete) return undefined;
@@ -264,14 +266,26 @@ function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
 function findResolvablePart(run: IncompleteRun, span: Span): Span | undefined {
   const open = spanOf(run);
   if (run.range?.includesCompleted ? !contains(span, open) : !overlaps(span, open)) return undefined;
-  return { first: Math.max(open.first, span.first), last: Math.min(open.last, span.last) };
+  return intersect(open, span);
+}
+
+/** A single time needs an entry, because only an instance with the schedule could tell whether a run waits for it. */
+function findWaitingParts(record: JobRecord, span: Span, now: number): Span[] {
+  if (span.first === span.last) return [];
+  return findWaitingSpans(record, now)
+    .filter((waiting) => overlaps(waiting, span))
+    .map((waiting) => intersect(waiting, span));
+}
+
+function withoutDecisions(record: JobRecord): JobRecord {
+  return { ...record, decision: undefined, ledger: undefined };
 }
 
 /** Returns the time in the span that needs a decision in the record: the latest one, or one that `catchUp` would start. */
 function findTimeToResolve(record: JobRecord, span: Span, now: number): number | undefined {
-  const latest = latestEntry({ ...record, decision: undefined }, now);
+  const latest = latestEntry(withoutDecisions(record), now);
   if (latest && contains(span, spanAt(latest.time))) return latest.time;
-  // The record has room for one decision, so a span of several times must not take it for an arbitrary one.
+  // The ledger takes the times of a longer span. A single one gets a decision, which earlier releases follow too.
   if (!record.schedules[0]!.catchesUpAll || span.first < span.last) return undefined;
   return owedEntries(record, now).find(
     (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',

@@ -144,8 +144,11 @@ export function toIncompleteRun(record: JobRecord, entry: TimeEntry, now: number
 /** Returns why an instance starts this time again. Both the planner and all reports take their answer from here. */
 export function findRetry(record: JobRecord, entry: TimeEntry, now: number): IncompleteRun['retry'] {
   if (!isIncomplete(record, entry, now)) return undefined;
+  const isCatchingUp = isCaughtUp(record, entry, now);
+  // A request ends at the next scheduled time, so it must not take a run that is due out of its backlog.
+  if (isCatchingUp && entry.backlog !== undefined && now >= (retryTimeOf(entry) ?? 0)) return 'catchUp';
   if (isRequested(record, entry) && (canRetry(record) || canRetryLoop(record, entry.time, now))) return 'requested';
-  if (isCaughtUp(record, entry, now)) return 'catchUp';
+  if (isCatchingUp) return 'catchUp';
   return now < (entry.aliveUntil ?? 0) ? 'delayed' : undefined;
 }
 

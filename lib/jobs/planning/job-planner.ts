@@ -262,5 +262,5 @@ function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): bool
   if (!isRepeatable || latest.state === 'done' || latest.state === 'running') return false;
   if (!isDoneOrResolved(record, latest)) return true;
   const { nextAt = Infinity } = record.schedules[0]!;
-  return Math.min(now - record.decision!.at, nextAt - now) < RECONSIDER_MS;
+  return Math.min(now - (record.decision?.at ?? 0), nextAt - now) < RECONSIDER_MS;
 }

@@ -1,6 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
-import { isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isClosed, isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
@@ -43,7 +43,9 @@ export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: nu
     const previous = entries[index - 1];
     if (!previous || previous.backlog !== last.backlog || !isWaiting(last)) continue;
     if (isWaiting(previous) && !isDoneOrResolved(record, previous)) continue;
-    const time = timeAfter(previous.time);
+    // Entries for resolved times would push open ones out of the record.
+    let time = timeAfter(previous.time);
+    while (time < last.time && isClosed(record, time)) time = timeAfter(time);
     if (time >= last.time) continue;
     const catchUpUntil = last.catchUpUntil! - last.time + time;
     return merge(record, [{ times: [{ ...last, time, catchUpUntil, aliveUntil: undefined }] }], now);

@@ -1,6 +1,6 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import type { Ledger, Span } from './ledger.js';
+import { contains, spanAt, type Ledger, type Span } from './ledger.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
@@ -126,7 +126,7 @@ export interface JobRecord {
   readonly decision?: Decision | undefined;
   /** The last pause, which is also kept after its end. */
   readonly pause?: Pause | undefined;
-  /** With `times: 'all'`: the times that were given up. */
+  /** With `times: 'all'`: the times that were given up, and those that were resolved while they waited. */
   readonly ledger?: Ledger | undefined;
   /** The last run that was given up, for releases without a ledger. */
   readonly abandoned?: AbandonedRun | undefined;
@@ -166,8 +166,18 @@ export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSch
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
 }
 
-export function isDoneOrResolved({ decision }: JobRecord, { state, time }: TimeEntry): boolean {
-  return state === 'done' || (decision?.kind === 'resolved' && decision.time === time);
+export function isDoneOrResolved(record: JobRecord, { state, time }: TimeEntry): boolean {
+  return state === 'done' || isClosed(record, time);
+}
+
+/**
+ * Whether an operator has resolved this time, or the ledger has closed it. The last decision comes first, so that a run
+ * that was resolved by mistake can still be retried.
+ */
+export function isClosed({ decision, ledger, forgottenAt }: JobRecord, time: number): boolean {
+  if (decision?.time === time) return decision.kind === 'resolved';
+  // The removal of a job closes all earlier times, but a run that ends after it registers the job again.
+  return time > forgottenAt && ledger !== undefined && ledger.closed.some((span) => contains(span, spanAt(time)));
 }
 
 export function isPaused({ pause }: JobRecord): boolean {

@@ -23,6 +23,7 @@ import {
   type ScheduleName,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
+import { spanAt } from './ledger.js';
 import { merge } from './record-merge.js';
 import { findOffSchedules, isReplaced } from './replaced-schedules.js';
 import {
@@ -258,8 +259,13 @@ export function blocked(
   return merge(record, [{ obstacle: { at: Math.max(at + 1, nextStamp(record, now)), time, reason } }], now);
 }
 
+/** The record has room for one decision. So the ledger keeps a time of a backlog that the previous decision has resolved. */
 export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: number): JobRecord {
-  return merge(record, [{ decision: { ...decision, at: nextStamp(record, now) } }], now);
+  const previous = record.decision;
+  const isDisplaced = previous?.kind === 'resolved' && previous.time !== decision.time;
+  const mustStayResolved = isDisplaced && findTime(record, previous.time)?.backlog !== undefined;
+  const ledger = mustStayResolved ? { open: [], closed: [spanAt(previous.time)] } : undefined;
+  return merge(record, [{ decision: { ...decision, at: nextStamp(record, now) }, ledger }], now);
 }
 
 export function paused(record: JobRecord, by: string, now: number): JobRecord {

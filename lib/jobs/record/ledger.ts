@@ -1,9 +1,10 @@
 /*
  * With `times: 'all'`, no run covers another one. So a scheduled time that `catchUp` gives up enters the ledger of its
- * job, and stays open there until a run completes it or an operator resolves it.
+ * job, and stays open there until a run completes it or an operator resolves it. A time that an operator resolves while
+ * it waits for `catchUp` can be closed without ever being open.
  *
- * A time only moves forward: from unknown to open, and from open to closed. So copies can be merged in any order, and an
- * old copy neither hides an open time nor opens a closed one again.
+ * A time only moves forward: from unknown to open to closed. So copies can be merged in any order, and an old copy neither
+ * hides an open time nor opens a closed one again.
  */
 
 /** All moments from `first` to `last`, including both. */
@@ -47,6 +48,11 @@ export function overlaps(one: Span, other: Span): boolean {
   return one.first <= other.last && other.first <= one.last;
 }
 
+/** The spans must overlap. */
+export function intersect(one: Span, other: Span): Span {
+  return { first: Math.max(one.first, other.first), last: Math.min(one.last, other.last) };
+}
+
 /** Returns the parts of a span that lie outside of all others. */
 export function subtract(span: OpenSpan, others: readonly Span[]): OpenSpan[] {
   const cut = others.find((other) => overlaps(other, span));
@@ -60,7 +66,7 @@ export function subtract(span: OpenSpan, others: readonly Span[]): OpenSpan[] {
 }
 
 /**
- * Returns undefined if nothing was ever given up.
+ * Returns undefined if the copies have no span.
  * @param settledBefore no earlier time enters the ledger any more
  */
 export function mergeLedgers(copies: readonly Ledger[], settledBefore: number): Ledger | undefined {

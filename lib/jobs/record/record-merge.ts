@@ -45,6 +45,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
   const times = all.flatMap((part) => part.times ?? []);
   const requests = all.flatMap((part) => part.requests ?? []);
+  const ledgers = all.flatMap((part) => part.ledger ?? []);
   const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   const registrations = groupBy(
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
@@ -79,8 +80,9 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     abandoned: latestFact('abandoned'),
     requests: mergeRequests(requests.filter(({ requestedAt }) => requestedAt >= forgottenAt)),
     obstacle: latestFact('obstacle'),
+    // `compact` merges the ledgers last, but must know before that which entries are resolved.
+    ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
   };
-  const ledgers = all.flatMap((part) => part.ledger ?? []);
   const missed = gaps.flatMap((gap) => toMissedSpans(merged, gap));
   return compact(merged, missed.length > 0 ? [...ledgers, { open: missed, closed: [] }] : ledgers, now);
 }

@@ -2,6 +2,7 @@ import type { JobSchedule, OtherSchedule } from '../job.js';
 import type { TimeAfter } from '../scheduled-times.js';
 import {
   hasCommonTimes,
+  isClosed,
   isInPause,
   isSameSchedule,
   isSuspended,
@@ -109,7 +110,7 @@ export function findLeftTime(
   const isOwed = (time: number): boolean =>
     time + START_GRACE_MS <= tookOverAt &&
     !isInPause(record, time) &&
-    !(record.decision?.kind === 'resolved' && record.decision.time === time) &&
+    !isClosed(record, time) &&
     !record.requests?.some((request) => request.time === time);
   const time = [...unstarted.map((entry) => entry.time), previous.nextAt ?? Infinity].find(isOwed);
   if (time === undefined || !hasCommonTimes(record, previous)) return undefined;

@@ -1,7 +1,9 @@
 import { formatTime } from '../../common/errors.js';
 import { findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { findNextCatchUp } from '../planning/job-planner.js';
+import { findWaitingSpans } from '../planning/waiting-runs.js';
 import { findTime } from '../record/job-record.js';
+import { contains, spanAt } from '../record/ledger.js';
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
@@ -36,6 +38,8 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
   const subject = `The run for ${formatTime(time)}`;
   if (state === 'running')
     return `${subject} still has its lock. Release its key or restart its process, and try again when \`jobs\` no longer shows it as running.`;
+  if (state === undefined && findWaitingSpans(record, now).some((span) => contains(span, spanAt(Number(time)))))
+    return 'Other runs wait before and after this time, and only an instance knows whether it is a scheduled one. To resolve its run, give a range that includes it: `--at <first>/<last>`.';
   const isReplaced = !record.schedules[0]!.catchesUpAll && Number(time) < (latestEntry(record, now)?.time ?? 0);
   if (state === undefined || state === 'done' || !isReplaced) return undefined;
   return `${subject} does not start again, because a later scheduled time has come.`;
@@ -48,9 +52,8 @@ export function describeOpenRun(job: WatchedJob, now: number, flags: string): st
   if (next === undefined)
     return incomplete && !job.givenUp ? ` The run for ${formatTime(incomplete.scheduledAt)} is open.` : '';
   const start = `\`catchUp\` starts it when ${paused ? 'you resume the job' : 'its key is free'}`;
-  // The record has room for one decision.
   const advice = record.schedules[0]!.catchesUpAll
-    ? "With `times: 'all'`, only one of the runs that wait can be resolved: resolving another one opens the first again."
+    ? "With `times: 'all'`, it also starts any other runs that wait."
     : `To prevent that, run ${resolveCommand(job, next, flags)}.`;
   return ` The run for ${formatTime(new Date(next))} is open, and ${start}. ${advice}`;
 }
@@ -62,8 +65,12 @@ export function describeStartAfterPause({ record }: WatchedJob, now: number): st
   const retry = latest && findRetry(record, latest, now) === 'requested' ? latest : findRequests(record, 'waiting')[0];
   const starts = [];
   if (next !== undefined) {
-    const others = record.schedules[0]!.catchesUpAll ? ', and then any later ones from before the pause' : '';
-    starts.push(`\`catchUp\` first starts the open run for ${formatTime(new Date(next))}${others}.`);
+    const run = `the open run for ${formatTime(new Date(next))}`;
+    starts.push(
+      record.schedules[0]!.catchesUpAll
+        ? `\`catchUp\` starts ${run}, and any others that wait, oldest first.`
+        : `\`catchUp\` first starts ${run}.`,
+    );
   }
   if (retry) starts.push(`The requested retry for ${formatTime(new Date(retry.time))} can start now.`);
   return starts.length > 0 ? starts.join(' ') : 'The job runs at its next scheduled time.';

@@ -24,7 +24,7 @@ import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry
  * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
  *
  * But a release that rewrites a record drops what it has skipped. So the ledger has a log of its own, `<record id> ledger`,
- * in the same format. Only a job that has given up a run has this log.
+ * in the same format. Only a job with runs that were given up or resolved has this log.
  */
 
 type Check = (value: unknown) => boolean;

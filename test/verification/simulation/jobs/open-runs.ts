@@ -121,6 +121,8 @@ class OpenRunSimulation {
         return;
       case 'pauses':
         return this.#pauseWithBacklog();
+      case 'resolved backlog':
+        return this.#resolveBacklog();
       case 'outage':
         await this.#passPeriods(0, 1);
         this.#store.state = 'down';
@@ -222,6 +224,36 @@ class OpenRunSimulation {
       this.#log('the operator resumes the job');
       await this.#advance(this.prng.between(0, 6000));
     }
+  }
+
+  /** In a pause, the operator resolves single runs and ranges of a backlog, in any order. */
+  async #resolveBacklog(): Promise<void> {
+    const { prng } = this;
+    const account = this.#accounts.usage;
+    const pause = { since: Infinity, until: Infinity };
+    account.pauses.push(pause);
+    await this.#stayAway(async () => {
+      await this.#passPeriods(2, 12);
+      pause.since = Math.round(this.#now);
+      await this.#operator.pauseJob(this.#nameOf('usage'));
+    });
+    await this.#advance(10_000);
+    const open = account.openAt(this.#now);
+    for (let count = 1 + prng.below(5); count > 0; count--) {
+      const first = prng.pick(open);
+      const last = prng.chance(0.5) ? first : prng.pick(open.filter((time) => time >= first));
+      const isResolved = await this.#operator.scheduledJobs.resolve(this.#nameOf('usage'), { first, last });
+      this.#log(`the operator resolves ${formatTime(new Date(first))} to ${formatTime(new Date(last))}: ${isResolved}`);
+      // Only a single time can be refused.
+      if (isResolved || first < last) for (const time of account.timesBetween(first, last)) account.resolved.add(time);
+      await this.#advance(prng.pick([0, 0, 5000, 70_000]));
+    }
+    // A retry of the latest run must not change its turn.
+    if (!account.resolved.has(open.at(-1)!) && prng.chance(0.5))
+      await this.#operator.retryJob(this.#nameOf('usage'), new Date(open.at(-1)!));
+    await this.#operator.resumeJob(this.#nameOf('usage'));
+    pause.until = Math.round(this.#now);
+    this.#log('the operator resumes the job');
   }
 
   async #stayAway(wait: () => Promise<void>): Promise<void> {
@@ -404,6 +436,7 @@ class OpenRunSimulation {
     if (key === 'usage' && tick.repeat?.reason !== 'requested') this.#checkOrder(time);
     if (this.#episode === 'off' && account.isPaused(time))
       this.violations.push('run started for a time while the job was off');
+    if (account.resolved.has(time)) this.violations.push(`resolved run started: ${formatTime(new Date(time))}`);
     account.started.add(time);
     const durationMs = defect === 'slow' ? this.prng.between(1, 11) * this.scenario.periodMs : 1000;
     await new Promise<void>((resolve) => instance.process.timers.start(resolve, durationMs));

@@ -68,7 +68,8 @@ export const STORE_METHODS = [
 export const EPISODES = ['error', 'crash', 'slow', 'downtime', 'restarts', 'pauses', 'outage', 'data loss'] as const;
 /** These have scenarios of their own. */
 const FURTHER_EPISODES = ['partial answers', 'restart in an outage', 'rename', 'off'] as const;
-export type Episode = (typeof EPISODES)[number] | (typeof FURTHER_EPISODES)[number] | 'deploy in a run';
+export type Episode =
+  (typeof EPISODES)[number] | (typeof FURTHER_EPISODES)[number] | 'deploy in a run' | 'resolved backlog';
 
 /** A job with `times: 'all'`, whose reports are compared with the simulation's own list of open runs. */
 export interface OpenRunScenario {
@@ -102,6 +103,8 @@ export const OPEN_RUN_SCENARIOS: readonly OpenRunScenario[] = [
   { name: 'open runs of a job, with restarts in outages', ...SHORT, faults: ['restart in an outage'] },
   { name: 'open runs of a job that is renamed or turned off', ...SHORT, faults: ['rename', 'off'] },
   { name: 'open runs of a job with calls inside', ...SHORT, hasCalls: true, faults: ['deploy in a run'] },
+  { name: 'open runs of a job whose waiting runs are resolved', ...SHORT, faults: ['resolved backlog'] },
+  { name: 'open runs of a loop whose waiting runs are resolved', ...SHORT, isLoop: true, faults: ['resolved backlog'] },
   { name: 'open runs of a loop that is renamed', ...SHORT, isLoop: true, faults: ['rename'] },
   {
     name: 'open runs of a loop, with partial answers, restarts and switches',

@@ -1,0 +1,24 @@
+import type { JobRecord } from '../record/job-record.js';
+import { enclosesBacklog } from '../record/ledger-facts.js';
+import { contains, spanAt, type Span } from '../record/ledger.js';
+import { isWaiting } from '../record/time-entry.js';
+import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
+
+/**
+ * With `times: 'all'`: returns the spans in which `catchUp` has yet to start each scheduled time. The record has no
+ * entries for the inner times of a backlog, so a span between two entries can also be without a scheduled time.
+ */
+export function findWaitingSpans(record: JobRecord, now: number): Span[] {
+  if (!record.schedules[0]?.catchesUpAll) return [];
+  const owed = owedEntries(record, now, 0);
+  const entries = [...new Set(owed.map(({ time }) => time))].map((time) => decidingEntry(owed, time));
+  const spans = entries.flatMap((entry, index) => {
+    const previous = entries[index - 1];
+    const hasInnerTimes = previous !== undefined && enclosesBacklog(previous, entry) && isWaiting(entry);
+    return [
+      ...(hasInnerTimes ? [{ first: previous.time + 1, last: entry.time - 1 }] : []),
+      ...(findRetry(record, entry, now) === 'catchUp' ? [spanAt(entry.time)] : []),
+    ];
+  });
+  return spans.filter((span) => !record.ledger?.closed.some((closed) => contains(closed, span)));
+}

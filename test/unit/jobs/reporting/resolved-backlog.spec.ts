@@ -1,0 +1,86 @@
+import { describe, expect, it } from '@jest/globals';
+import { jobs } from '../../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../../lib/cli/usage.js';
+import { DUE, pass } from '../job-application.js';
+import { cronJob, EACH_MINUTE, expectEnd, NAME, passUntil, run, stopAll, work, world } from './advice/operator.js';
+
+const toText = (minute: number) => new Date(Number(DUE) + minute * 60_000).toISOString();
+const resolving = (...minutes: number[]) => ['jobs', NAME, '--resolve', '--at', minutes.map(toText).join('/')];
+
+/** Leaves a paused job whose runs wait, from minute 1 to `last`. */
+async function startWithBacklog(last: number) {
+  const start = () => world.start(cronJob(EACH_MINUTE, { catchUp: { within: '1h', times: 'all' } }));
+  const first = await start();
+  await passUntil(10_000);
+  await stopAll(first);
+  await passUntil(last * 60_000 + 10_000);
+  await run('jobs', NAME, '--pause');
+  const instance = await start();
+  await pass(5000);
+  return instance;
+}
+
+/** Returns the minutes of the runs that are completed after the pause, which include two scheduled ones. */
+async function resume() {
+  work.done = [];
+  await run('jobs', NAME, '--resume');
+  await pass(130_000);
+  return work.done.map(Number);
+}
+
+async function refusalOf(words: string[]) {
+  let said = '';
+  expect(await jobs(world.operator, parseArguments(words)!, (text) => void (said += text))).not.toBe(0);
+  return said;
+}
+
+describe("Runs that wait with `times: 'all'`", () => {
+  it('stay resolved when a further one is resolved', async () => {
+    const instance = await startWithBacklog(3);
+    await run(...resolving(1));
+    await run(...resolving(3));
+    expect(await resume()).toEqual([2, 4, 5]);
+    await expectEnd(instance);
+  });
+
+  it('stay resolved when another one is retried', async () => {
+    await startWithBacklog(3);
+    await run(...resolving(1));
+    await run('jobs', NAME, '--retry', '--at', toText(3));
+    expect(await resume()).toEqual([2, 3, 4, 5]);
+  });
+
+  it('keep their turn when the latest one is retried, and a further scheduled time comes first', async () => {
+    const instance = await startWithBacklog(3);
+    await run('jobs', NAME, '--retry');
+    await passUntil(250_000);
+    expect(await resume()).toEqual([1, 2, 3, 5, 6]);
+    await expectEnd(instance);
+  });
+
+  it.each([
+    { first: 1, last: 19, left: [20] },
+    { first: 2, last: 18, left: [1, 19, 20] },
+    { first: 3, last: 20, left: [1, 2] },
+    { first: 0, last: 30, left: [] },
+  ])('are resolved from minute $first to $last, and the others start', async ({ first, last, left }) => {
+    const instance = await startWithBacklog(20);
+    await run(...resolving(first, last));
+    expect(await resume()).toEqual([...left, 21, 22]);
+    await expectEnd(instance);
+  });
+
+  it('need a range if the record has no entry for the time', async () => {
+    await startWithBacklog(4);
+    expect(await refusalOf(resolving(3))).toMatch(/^Nothing was resolved.*give a range/);
+    await run(...resolving(2.5, 3.5));
+    expect(await resume()).toEqual([1, 2, 4, 5, 6]);
+  });
+
+  it('can be retried after they were resolved by mistake', async () => {
+    await startWithBacklog(3);
+    await run(...resolving(1, 3));
+    await run('jobs', NAME, '--retry', '--at', toText(2));
+    expect((await resume()).toSorted()).toEqual([2, 4, 5]);
+  });
+});
