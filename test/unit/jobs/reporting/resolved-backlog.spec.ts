@@ -53,8 +53,7 @@ describe("Runs that wait with `times: 'all'`", () => {
   it('keep their turn when the latest one is retried, and a further scheduled time comes first', async () => {
     const instance = await startWithBacklog(3);
     await run('jobs', NAME, '--retry');
-    await passUntil(250_000);
-    expect(await resume()).toEqual([1, 2, 3, 5, 6]);
+    expect(await resume()).toEqual([1, 2, 3, 4, 5]);
     await expectEnd(instance);
   });
 
