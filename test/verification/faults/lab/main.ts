@@ -10,7 +10,7 @@ import type { Fault } from './fault.js';
 import { FAULTS, faultOf } from './faults.js';
 import { RECOVERY_LIMIT_MS } from './limits.js';
 import { writePage } from './page.js';
-import { plan, readResults, writeResults, type Result, type Results } from './results.js';
+import { plan, readResults, withRepeat, writeResults, type Result, type Results } from './results.js';
 
 /** Describes an experiment in one line for the terminal. */
 export function line({ fault, adapter, findings: f, violations }: ExperimentResult): string {
@@ -31,7 +31,7 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reports/reliability.md, `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
+ * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
  *
  * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
@@ -59,8 +59,11 @@ const { values } = parseArgs({
   },
 });
 
-if (values.write && values.only.length + values.with.length > 0) {
-  console.error('docs/reports/reliability.md shows one complete run. Use --write without --only and --with.');
+const isRepeat = values.write && values.with.length > 0;
+if (values.write && (values.only.length > 0 || (isRepeat && values.resume))) {
+  console.error(
+    'Each column of docs/reports/reliability.md is from one complete run. Leave out --only, and with --with also --resume.',
+  );
   process.exit(2);
 }
 
@@ -93,7 +96,8 @@ async function main(): Promise<void> {
   const wanted = ADAPTERS.filter(({ role }) => role !== 'peer' || values.peers);
   const adapters = values.with.length > 0 ? values.with.map(adapterOf) : wanted;
   if (adapters.some(({ role }) => role === 'peer')) await installPeers(console.log);
-  const command = `npm run faults --${values.peers ? ' --peers' : ''} --write`;
+  const selection = [...(values.peers ? ['--peers'] : []), ...values.with.map((id) => `--with ${id}`)];
+  const command = ['npm run faults --', ...selection, '--write'].join(' ');
   const run = `${new Date().toISOString().slice(0, 10)}, \`${command}\`, ${describeMachine()}`;
   const newRun: Results = { run, version: PACKAGE_VERSION, recoveryLimitMs: RECOVERY_LIMIT_MS, results: [] };
   let kept = values.resume ? readResults() : newRun;
@@ -117,8 +121,9 @@ async function main(): Promise<void> {
       const isViolated = violations.length > 0;
       if (adapter.detectedBy === fault.id ? !isViolated : adapter.role === 'ours' && isViolated) process.exitCode = 1;
       kept = { ...kept, results: [...kept.results, result] };
-      if (values.write) writeResults(kept);
+      if (values.write && !isRepeat) writeResults(kept);
     }
+    if (isRepeat) writeResults(withRepeat(readResults(), kept));
   } finally {
     await servers.stop();
   }

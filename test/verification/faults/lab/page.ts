@@ -128,11 +128,11 @@ export function writePage(): void {
 
 /** Returns the text between the markers. */
 export function figuresOf(all: Results): string {
-  const { run, results, recoveryLimitMs } = all;
+  const { run, repeats = {}, results, recoveryLimitMs } = all;
+  const runs = new Set([run, ...Object.values(repeats).map((repeat) => repeat.run)]);
   return [
     '',
-    `${run}.`,
-    '',
+    ...[...runs].flatMap((each) => [`${each}.`, '']),
     `With each package, all workers must get the lock again within ${recoveryLimitMs / 1000} s after the fault.`,
     '',
     ...missingCells(results),
@@ -183,7 +183,7 @@ function missingCells(results: readonly Result[]): string[] {
 
 /** Faults with the same title share a row. Those that the table of `earlierIds` has described only have their id. */
 function matrix(
-  { results, version, recoveryLimitMs }: Results,
+  { results, version, repeats, recoveryLimitMs }: Results,
   ids: readonly string[],
   earlierIds: readonly string[] = [],
 ): string[] {
@@ -193,7 +193,7 @@ function matrix(
   const shown = faultsOf(ids);
   const described = faultsOf(earlierIds).map(({ title }) => title);
   return [
-    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**, ${version}` : name}<br>\`${id}\``).join(' | ')} |`,
+    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**, ${repeats?.[id]?.version ?? version}` : name}<br>\`${id}\``).join(' | ')} |`,
     `|---|${adapters.map(() => '---|').join('')}`,
     ...[...new Set(shown.map(({ title }) => title))].map((title) => {
       const faults = shown.filter((fault) => fault.title === title);

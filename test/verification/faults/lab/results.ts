@@ -13,12 +13,18 @@ export interface Result {
   readonly findings: Findings;
 }
 
-/** The results of one run of the lab. */
-export interface Results {
+/** One run of the lab. */
+export interface Run {
   /** The date, the command and the machine. */
   readonly run: string;
   /** The version of this package that the run has measured. */
   readonly version: string;
+}
+
+/** The results of a complete run, in which later runs can have replaced those of some libraries. */
+export interface Results extends Run {
+  /** The later runs, by the id of the library. */
+  readonly repeats?: Readonly<Record<string, Run>>;
   /** The `RECOVERY_LIMIT_MS` of the run. */
   readonly recoveryLimitMs: number;
   readonly results: readonly Result[];
@@ -35,6 +41,16 @@ export function writeResults({ results, ...header }: Results): void {
     typeof value === 'number' ? Math.round(value * 1000) / 1000 : value;
   const lines = results.map((result) => ` ${JSON.stringify(result, rounded)}`);
   writeFileSync(FILE, `${JSON.stringify(header).slice(0, -1)}, "results": [\n${lines.join(',\n')}\n] }\n`);
+}
+
+/** Returns the saved results with all those of some libraries replaced by the results of a later run. */
+export function withRepeat(saved: Results, { run, version, results }: Results): Results {
+  const ids = new Set(results.map(({ adapter }) => adapter));
+  return {
+    ...saved,
+    repeats: { ...saved.repeats, ...Object.fromEntries([...ids].map((id) => [id, { run, version }])) },
+    results: [...saved.results.filter(({ adapter }) => !ids.has(adapter)), ...results],
+  };
 }
 
 /** Describes each violated limit. Other libraries are compared with the limits of this package. */
