@@ -269,9 +269,7 @@ function findResolvablePart(run: IncompleteRun, span: Span): Span | undefined {
   return intersect(open, span);
 }
 
-/** A single time needs an entry, because only an instance with the schedule could tell whether a run waits for it. */
 function findWaitingParts(record: JobRecord, span: Span, now: number): Span[] {
-  if (span.first === span.last) return [];
   return findWaitingSpans(record, now)
     .filter((waiting) => overlaps(waiting, span))
     .map((waiting) => intersect(waiting, span));
@@ -285,7 +283,7 @@ function withoutDecisions(record: JobRecord): JobRecord {
 function findTimeToResolve(record: JobRecord, span: Span, now: number): number | undefined {
   const latest = latestEntry(withoutDecisions(record), now);
   if (latest && contains(span, spanAt(latest.time))) return latest.time;
-  // The ledger takes the times of a longer span. A single one gets a decision, which earlier releases follow too.
+  // The ledger takes the times of a longer span. A single entry gets a decision, which earlier releases follow too.
   if (!record.schedules[0]!.catchesUpAll || span.first < span.last) return undefined;
   return owedEntries(record, now).find(
     (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',

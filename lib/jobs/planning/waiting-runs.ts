@@ -1,6 +1,6 @@
 import type { JobRecord } from '../record/job-record.js';
 import { enclosesBacklog } from '../record/ledger-facts.js';
-import { contains, spanAt, type Span } from '../record/ledger.js';
+import { intersect, overlaps, spanAt, subtract, type Span } from '../record/ledger.js';
 import { isWaiting } from '../record/time-entry.js';
 import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
 
@@ -20,5 +20,15 @@ export function findWaitingSpans(record: JobRecord, now: number): Span[] {
       ...(findRetry(record, entry, now) === 'catchUp' ? [spanAt(entry.time)] : []),
     ];
   });
-  return spans.filter((span) => !record.ledger?.closed.some((closed) => contains(closed, span)));
+  return spans.flatMap((span) => subtract(span, record.ledger?.closed ?? []));
+}
+
+/** Returns the parts of a backlog that an operator has resolved, oldest first. */
+export function findResolvedSpans({ decision, ledger }: JobRecord, backlog: Span): Span[] {
+  const closed = ledger?.closed ?? [];
+  const decided = decision?.kind === 'resolved' ? subtract(spanAt(decision.time), closed) : [];
+  return [...closed, ...decided]
+    .filter((span) => overlaps(span, backlog))
+    .map((span) => intersect(span, backlog))
+    .sort((one, other) => one.first - other.first);
 }

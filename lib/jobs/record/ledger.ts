@@ -54,7 +54,7 @@ export function intersect(one: Span, other: Span): Span {
 }
 
 /** Returns the parts of a span that lie outside of all others. */
-export function subtract(span: OpenSpan, others: readonly Span[]): OpenSpan[] {
+export function subtract<S extends Span>(span: S, others: readonly Span[]): S[] {
   const cut = others.find((other) => overlaps(other, span));
   if (!cut) return [span];
   const uncounted = { ...span, count: undefined, hasMore: undefined };

@@ -1,9 +1,8 @@
 import { formatTime } from '../../common/errors.js';
 import { findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { findNextCatchUp } from '../planning/job-planner.js';
-import { findWaitingSpans } from '../planning/waiting-runs.js';
-import { findTime } from '../record/job-record.js';
-import { contains, spanAt } from '../record/ledger.js';
+import { findResolvedSpans, findWaitingSpans } from '../planning/waiting-runs.js';
+import { findTime, type JobRecord } from '../record/job-record.js';
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
@@ -38,42 +37,60 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
   const subject = `The run for ${formatTime(time)}`;
   if (state === 'running')
     return `${subject} still has its lock. Release its key or restart its process, and try again when \`jobs\` no longer shows it as running.`;
-  if (state === undefined && findWaitingSpans(record, now).some((span) => contains(span, spanAt(Number(time)))))
-    return 'Other runs wait before and after this time, and only an instance knows whether it is a scheduled one. To resolve its run, give a range that includes it: `--at <first>/<last>`.';
   const isReplaced = !record.schedules[0]!.catchesUpAll && Number(time) < (latestEntry(record, now)?.time ?? 0);
   if (state === undefined || state === 'done' || !isReplaced) return undefined;
   return `${subject} does not start again, because a later scheduled time has come.`;
 }
 
-/** Names the run that is left after `--resolve`. Begins with a space, or is empty. */
+/** Names the runs that are left after `--resolve`. Begins with a space, or is empty. */
 export function describeOpenRun(job: WatchedJob, now: number, flags: string): string {
   const { record, paused, incomplete } = job;
+  const backlog = describeBacklog(job, now);
+  if (backlog) return ` ${backlog}`;
   const next = findNextCatchUp(record, now)?.time;
   if (next === undefined)
     return incomplete && !job.givenUp ? ` The run for ${formatTime(incomplete.scheduledAt)} is open.` : '';
   const start = `\`catchUp\` starts it when ${paused ? 'you resume the job' : 'its key is free'}`;
-  const advice = record.schedules[0]!.catchesUpAll
-    ? "With `times: 'all'`, it also starts any other runs that wait."
-    : `To prevent that, run ${resolveCommand(job, next, flags)}.`;
-  return ` The run for ${formatTime(new Date(next))} is open, and ${start}. ${advice}`;
+  return ` The run for ${formatTime(new Date(next))} is open, and ${start}. To prevent that, run ${resolveCommand(job, next, flags)}.`;
+}
+
+/** With `times: 'all'`: names the runs that wait for `catchUp`. Undefined if none does. */
+export function describeBacklog(
+  { record, paused }: Pick<WatchedJob, 'record' | 'paused'>,
+  now: number,
+): string | undefined {
+  const runs = describeWaitingRuns(record, now);
+  return runs && `${paused ? 'When you resume the job' : 'When the key is free'}, \`catchUp\` starts ${runs}.`;
 }
 
 /** Returns what starts first after the end of a pause. */
 export function describeStartAfterPause({ record }: WatchedJob, now: number): string {
   const next = findNextCatchUp(record, now)?.time;
+  const runs = describeWaitingRuns(record, now) ?? (next && `the open run for ${formatTime(new Date(next))}`);
   const latest = latestEntry(record, now);
-  const retry = latest && findRetry(record, latest, now) === 'requested' ? latest : findRequests(record, 'waiting')[0];
-  const starts = [];
-  if (next !== undefined) {
-    const run = `the open run for ${formatTime(new Date(next))}`;
-    starts.push(
-      record.schedules[0]!.catchesUpAll
-        ? `\`catchUp\` starts ${run}, and any others that wait, oldest first.`
-        : `\`catchUp\` first starts ${run}.`,
-    );
-  }
-  if (retry) starts.push(`The requested retry for ${formatTime(new Date(retry.time))} can start now.`);
+  const isLatestRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
+  const retries = [...(isLatestRequested ? [latest] : []), ...findRequests(record, 'waiting')];
+  const starts = [
+    ...(runs ? [`\`catchUp\` first starts ${runs}.`] : []),
+    ...retries.map(({ time }) => `The requested retry for ${formatTime(new Date(time))} can start now.`),
+  ];
   return starts.length > 0 ? starts.join(' ') : 'The job runs at its next scheduled time.';
+}
+
+/** Only an instance knows the inner times of a backlog, so this names its ends, and what is resolved between them. */
+function describeWaitingRuns(record: JobRecord, now: number): string | undefined {
+  const waiting = findWaitingSpans(record, now);
+  if (waiting.length === 0) return undefined;
+  const all = { first: waiting[0]!.first, last: waiting.at(-1)!.last };
+  const format = (time: number): string => formatTime(new Date(time));
+  if (all.first === all.last) return `the open run for ${format(all.first)}`;
+  const start = findTime(record, all.first) ? `from ${format(all.first)}` : `after ${format(all.first - 1)}`;
+  const end = findTime(record, all.last) ? `up to ${format(all.last)}` : `until just before ${format(all.last + 1)}`;
+  const resolved = findResolvedSpans(record, all).map(({ first, last }) =>
+    first === last ? format(first) : `${format(first)} to ${format(last)}`,
+  );
+  const exceptions = resolved.length > 0 ? `, except the resolved ones (${resolved.join(', ')})` : '';
+  return `the open runs ${start} ${end}, oldest first${exceptions}`;
 }
 
 function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {

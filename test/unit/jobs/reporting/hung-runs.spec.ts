@@ -67,9 +67,9 @@ describe('After a run has hung past later scheduled times', () => {
   it("--resolve and --resume say that the runs that wait start, with `times: 'all'`", async () => {
     const starts = await pauseAndRestart({ catchUp: { within: '1h', times: 'all' } });
     const answer = await run(...RESOLVE_FIRST);
-    expect(answer).toMatch(/03:00:30 UTC is open.*any other runs that wait/);
+    expect(answer).toMatch(/When you resume the job, .* after \S+ 03:00:00 UTC up to \S+ 03:01:00 UTC, oldest first\./);
     expect(answer).not.toContain('--resolve');
-    expect(await run('jobs', NAME, '--resume')).toContain('03:00:30 UTC, and any others that wait');
+    expect(await run('jobs', NAME, '--resume')).toMatch(/first starts the open runs after \S+ 03:00:00 UTC up to/);
     await passUntil(179_000);
     expect(starts).toEqual([0, 30, 60, 150]);
   });

@@ -1,6 +1,4 @@
 import { describe, expect, it } from '@jest/globals';
-import { jobs } from '../../../../lib/cli/job-commands.js';
-import { parseArguments } from '../../../../lib/cli/usage.js';
 import { DUE, pass } from '../job-application.js';
 import { cronJob, EACH_MINUTE, expectEnd, NAME, passUntil, run, stopAll, work, world } from './advice/operator.js';
 
@@ -26,12 +24,6 @@ async function resume() {
   await run('jobs', NAME, '--resume');
   await pass(130_000);
   return work.done.map(Number);
-}
-
-async function refusalOf(words: string[]) {
-  let said = '';
-  expect(await jobs(world.operator, parseArguments(words)!, (text) => void (said += text))).not.toBe(0);
-  return said;
 }
 
 describe("Runs that wait with `times: 'all'`", () => {
@@ -69,11 +61,25 @@ describe("Runs that wait with `times: 'all'`", () => {
     await expectEnd(instance);
   });
 
-  it('need a range if the record has no entry for the time', async () => {
+  it('can be resolved one by one in the middle, and each answer says which ones are left', async () => {
+    await startWithBacklog(6);
+    const minutesOf = (text: string) => text.replaceAll(/[\d-]+ 03:0(\d):00 UTC/g, '$1');
+    expect(minutesOf(await run(...resolving(1)))).toContain(
+      'after 0 up to 6, oldest first, except the resolved ones (1).',
+    );
+    await run(...resolving(3));
+    await pass(70_000);
+    const left = 'the open runs after 0 until just before 6, oldest first, except the resolved ones (1, 3).';
+    expect(minutesOf(await run(...resolving(6)))).toContain(left);
+    expect(minutesOf(await run('jobs', NAME))).toContain(left);
+    expect(await resume()).toEqual([2, 4, 5, 8, 9]);
+  });
+
+  it('are each named by --resume if they were resolved and then retried', async () => {
     await startWithBacklog(4);
-    expect(await refusalOf(resolving(3))).toMatch(/^Nothing was resolved.*give a range/);
-    await run(...resolving(2.5, 3.5));
-    expect(await resume()).toEqual([1, 2, 4, 5, 6]);
+    await run(...resolving(1, 3));
+    for (const minute of [1, 3]) await run('jobs', NAME, '--retry', '--at', toText(minute));
+    expect(await run('jobs', NAME, '--resume')).toMatch(/retry for \S+ 03:01:00.*retry for \S+ 03:03:00/);
   });
 
   it('can be retried after they were resolved by mistake', async () => {

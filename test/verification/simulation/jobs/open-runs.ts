@@ -242,10 +242,9 @@ class OpenRunSimulation {
     for (let count = 1 + prng.below(5); count > 0; count--) {
       const first = prng.pick(open);
       const last = prng.chance(0.5) ? first : prng.pick(open.filter((time) => time >= first));
-      const isResolved = await this.#operator.scheduledJobs.resolve(this.#nameOf('usage'), { first, last });
-      this.#log(`the operator resolves ${formatTime(new Date(first))} to ${formatTime(new Date(last))}: ${isResolved}`);
-      // Only a single time can be refused.
-      if (isResolved || first < last) for (const time of account.timesBetween(first, last)) account.resolved.add(time);
+      await this.#operator.scheduledJobs.resolve(this.#nameOf('usage'), { first, last });
+      this.#log(`the operator resolves ${formatTime(new Date(first))} to ${formatTime(new Date(last))}`);
+      for (const time of account.timesBetween(first, last)) account.resolved.add(time);
       await this.#advance(prng.pick([0, 0, 5000, 70_000]));
     }
     // A retry of the latest run must not change its turn.
