@@ -247,6 +247,8 @@ function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
   const [current] = record.schedules;
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
+  // A clock that is ahead can have started a run for a time in a pause. Later times must not wait for its repetition.
+  if (isInPause(record, time)) return false;
   if (hasFinalError(record, entry, now) || !hasAttemptsLeft(record, entry)) return false;
   const outlastsWindow = runOf(record, entry).executions > 0 && current.catchUpAttempts !== undefined;
   return outlastsWindow || now < Math.min(catchUpUntil, time + current.catchUpMs);

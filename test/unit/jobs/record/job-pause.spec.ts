@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { isHeldBack, planJob } from '../../../../lib/jobs/planning/job-planner.js';
+import { withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
+import { hasEarlierWork, isHeldBack, planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { isInPause, isSuspended, type JobRecord, type Pause } from '../../../../lib/jobs/record/job-record.js';
 import { paused, reached, resumed } from '../../../../lib/jobs/record/job-transitions.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
@@ -50,6 +51,16 @@ describe('A pause', () => {
       planJob(after([entry('lost')], { pause }), { schedule: DAILY, doneBefore: 0, lagMs: 0 }, T + 3 * HOUR).start
         ?.time;
     expect([start(OPEN), start({ ...OPEN, until: T + 2 * HOUR })]).toEqual([undefined, T]);
+  });
+
+  it('gives up a run that began early for a time in it, so that later times do not wait for that run', () => {
+    const before = record({
+      pause: { at: T + HOUR, by: 'ops', since: T - 1, until: T + HOUR },
+      schedules: [schedule({ since: T + HOUR, seenAt: T + HOUR, nextAt: T + DAY, catchesUpAll: true })],
+      times: [entry('lost', { backlog: schedule().since })],
+    });
+    expect(hasEarlierWork(before, T + DAY, T + DAY)).toBe(false);
+    expect(withGivenUpRuns(before, DAILY, T + DAY).ledger?.open).toMatchObject([{ first: T, last: T, result: 'lost' }]);
   });
 });
 

@@ -46,7 +46,10 @@ export class Account {
     const runs = givenUp ?? (incomplete ? [incomplete] : []);
     const listed = runs.flatMap((run) => this.timesOf(run));
     const exact = runs.filter(({ range }) => !range?.includesCompleted);
-    const certain = exact.flatMap((run) => this.timesOf(run)).filter((time) => !this.doubtful.has(time));
+    // A clock that is ahead can start a run just before a pause that includes its time. A loop then records no end.
+    const isDoubtful = (time: number): boolean =>
+      this.doubtful.has(time) || (this.started.has(time) && this.isPaused(time));
+    const certain = exact.flatMap((run) => this.timesOf(run)).filter((time) => !isDoubtful(time));
     const isMiscounted = exact.some((run) => run.range && run.range.count !== this.timesOf(run).length);
     return [
       ...findDifference('open run is not listed', open, listed),
