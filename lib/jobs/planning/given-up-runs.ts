@@ -70,7 +70,12 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
     const spans = isGivenUp ? [toOpenSpan(entry)] : [];
     const next = entries[index + 1];
     // The times between two entries get their turn only while the later one waits for its own.
-    if (owesEachTime && next && enclosesBacklog(entry, next) && (!isWaiting(next) || record.schedules[0]!.isOff))
+    if (
+      owesEachTime &&
+      next &&
+      enclosesBacklog(record, entry, next) &&
+      (!isWaiting(next) || record.schedules[0]!.isOff)
+    )
       spans.push(toMissedSpan(entry.time + 1, Math.min(next.time - 1, now), entry.schedule));
     return spans;
   });

@@ -6,6 +6,7 @@ import {
   hasCommonTimes,
   isInPause,
   isDoneOrResolved,
+  runOf,
   scheduleIdOf,
   START_GRACE_MS,
   type JobRecord,
@@ -272,9 +273,4 @@ function hasFinalError(record: JobRecord, entry: TimeEntry, now: number): boolea
   const isRetry =
     decision?.kind === 'retry' && decision.time === entry.time && decision.afterToken < lastExecutionOf(record, entry);
   return !(isRetry && run.state === 'lost' && isIncomplete(record, run, now));
-}
-
-/** The executions of a call are those of its loop. */
-function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
-  return (entry.type === 'call' && findTime(record, entry.time)) || entry;
 }

@@ -161,6 +161,11 @@ export function findTime({ times }: JobRecord, time: number): RunEntry | undefin
   return times.find((entry): entry is RunEntry => entry.time === time && entry.type !== 'call');
 }
 
+/** Returns the entry of the loop for that of a call, and otherwise the entry itself. */
+export function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
+  return (entry.type === 'call' && findTime(record, entry.time)) || entry;
+}
+
 /** A loop with an interval has no common times either. */
 export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;

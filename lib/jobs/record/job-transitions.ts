@@ -167,9 +167,11 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   const stored = found && !found.isOff ? found : newSchedule(own, now, now);
   const isPresent = time <= now + CLOCK_TOLERANCE_MS;
   const next = isPresent ? own.schedule.timeAfter?.(time) : undefined;
-  // The first run can be for a time before the registration.
   const isFirst = seemsNew(before) || (stored.knownSince === stored.since && (stored.lastRun ?? 0) < stored.since);
-  const knownSince = isFirst ? Math.min(time, stored.since) : stored.knownSince;
+  // The first run can be for a time before the registration. But if it has begun under a lost registration, the new one
+  // knows nothing about the times after it.
+  const hasBegun = before.schedules.some(({ lastRun = 0 }) => lastRun >= time);
+  const knownSince = isFirst ? Math.min(hasBegun ? Infinity : time, stored.since) : stored.knownSince;
   const schedule = isPresent
     ? { ...stored, knownSince, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
     : stored;

@@ -1,7 +1,7 @@
-import { isInPause, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isInPause, isDoneOrResolved, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
 import { findOtherInCharge } from './replaced-schedules.js';
-import type { TimeEntry } from './time-entry.js';
+import { isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
 export function toOpenSpan({ time, schedule, state, executions }: TimeEntry): OpenSpan {
@@ -10,7 +10,9 @@ export function toOpenSpan({ time, schedule, state, executions }: TimeEntry): Op
 }
 
 /** Whether the job owes each scheduled time between two successive entries, and has started none of them. */
-export function enclosesBacklog(entry: TimeEntry, next: TimeEntry): boolean {
+export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEntry): boolean {
+  // A call can have ended after the job was registered again, so only its loop knows the backlog of that time.
+  const [entry, next] = [runOf(record, one), runOf(record, other)];
   const isSameBacklog = entry.backlog !== undefined && entry.backlog === next.backlog;
   return isSameBacklog && entry.schedule === next.schedule && (entry.executions === 0 || next.executions === 0);
 }
@@ -42,11 +44,16 @@ function findDroppedSpans(record: JobRecord, keptFrom: number, now: number): Ope
     executions > 0 || schedule === scheduleIdOf(findOtherInCharge(record, now) ?? record.schedules[0]!);
   return record.times
     .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined && isOwed(entry))
-    .filter((entry) => !isDoneOrResolved(record, entry) && !isInPause(record, entry.time))
-    .map((entry) => {
+    .flatMap((entry) => {
       const next = record.times.find(({ time }) => time > entry.time);
-      const standsForMore = entry.executions === 0 && next !== undefined && enclosesBacklog(entry, next);
-      return standsForMore ? { ...toOpenSpan(entry), last: next.time - 1, count: undefined } : toOpenSpan(entry);
+      const inner =
+        next && enclosesBacklog(record, entry, next) ? { last: next.time - 1, count: undefined } : undefined;
+      const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
+      if (isOpen && entry.executions === 0) return { ...toOpenSpan(entry), ...inner };
+      // A later registration can drop a backlog right after one of its runs, before the next time has an entry.
+      const hasUnstartedRest = inner !== undefined && isWaiting(next!) && next!.time < keptFrom;
+      const rest = hasUnstartedRest ? [{ ...toOpenSpan(next!), first: entry.time + 1, ...inner }] : [];
+      return isOpen ? [toOpenSpan(entry), ...rest] : rest;
     });
 }
 
