@@ -26,14 +26,41 @@ interface ProcessorDecorator {
   decorate(processor: Processor): Processor;
 }
 
+/** The provider of `@nestjs/bullmq` that creates the workers. */
+interface BullExplorer {
+  /** Missing in version 10. */
+  readonly processorDecoratorService?: ProcessorDecorator;
+  handleProcessor(host: { readonly worker?: { processFn?: Processor } }, ...settings: unknown[]): unknown;
+}
+
 /** Makes each worker run its jobs through `run`. Must be called before `onModuleInit` of `@nestjs/bullmq`. */
 export function wrapProcessors(instances: readonly object[], run: (process: () => unknown) => unknown): void {
-  for (const explorer of instances.filter((each) => 'handleProcessor' in each)) {
-    const service = Reflect.get(explorer, 'processorDecoratorService') as ProcessorDecorator | undefined;
-    if (typeof service?.decorate !== 'function') continue;
+  // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
+  const wrap = (processor: Processor): Processor =>
+    new Proxy(processor, { apply: (...call) => run(() => Reflect.apply(...call)) });
+  for (const explorer of instances.filter(isBullExplorer)) {
+    const service = explorer.processorDecoratorService;
+    if (typeof service?.decorate !== 'function') {
+      wrapInWorkers(explorer, wrap);
+      continue;
+    }
     const decorate = service.decorate.bind(service);
-    // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
-    service.decorate = (processor) =>
-      new Proxy(decorate(processor), { apply: (...call) => run(() => Reflect.apply(...call)) });
+    service.decorate = (processor) => wrap(decorate(processor));
   }
+}
+
+/** The explorer of `@nestjs/bull` also has `handleProcessor`, but no workers. */
+function isBullExplorer(instance: object): instance is BullExplorer {
+  return 'handleProcessor' in instance && 'registerWorkers' in instance;
+}
+
+/** A new worker fetches its first job only after it has connected, so its processor can still be replaced. */
+function wrapInWorkers(explorer: BullExplorer, wrap: (processor: Processor) => Processor): void {
+  const createWorker = explorer.handleProcessor.bind(explorer);
+  explorer.handleProcessor = (host, ...settings) => {
+    const result = createWorker(host, ...settings);
+    const { worker } = host;
+    if (typeof worker?.processFn === 'function') worker.processFn = wrap(worker.processFn);
+    return result;
+  };
 }
