@@ -56,7 +56,7 @@ async function ask(
   }).compile();
   app = testing.createNestApplication();
   await app.listen(0, '127.0.0.1');
-  await using _ = await app.get(LockManager).acquire('customer:4711');
+  await using _ = await app.get(LockManager).acquire('customer:acme');
   await prepare?.(app.get(LockManager));
   const answer = await fetch(`${await app.getUrl()}/health`);
   return { status: answer.status, body: (await answer.json()) as Record<string, any> };
@@ -76,7 +76,7 @@ describe('LockHealthIndicator', () => {
         billing: { status: 'up', nodes: [], held: 0 },
       },
     });
-    expect(JSON.stringify(body)).not.toContain('4711');
+    expect(JSON.stringify(body)).not.toContain('acme');
   });
 
   it('does not fail the check while the store is degraded', async () => {
