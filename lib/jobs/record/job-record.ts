@@ -161,7 +161,7 @@ export function findTime({ times }: JobRecord, time: number): RunEntry | undefin
   return times.find((entry): entry is RunEntry => entry.time === time && entry.type !== 'call');
 }
 
-/** Returns the entry of the loop for that of a call, and otherwise the entry itself. */
+/** If the entry is about a call, returns the entry of its loop. Otherwise returns the entry itself. */
 export function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
   return (entry.type === 'call' && findTime(record, entry.time)) || entry;
 }

@@ -171,7 +171,8 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   // The first run can be for a time before the registration. But if it has begun under a lost registration, the new one
   // knows nothing about the times after it.
   const hasBegun = before.schedules.some(({ lastRun = 0 }) => lastRun >= time);
-  const knownSince = isFirst ? Math.min(hasBegun ? Infinity : time, stored.since) : stored.knownSince;
+  const firstKnownTime = hasBegun ? stored.since : Math.min(time, stored.since);
+  const knownSince = isFirst ? firstKnownTime : stored.knownSince;
   const schedule = isPresent
     ? { ...stored, knownSince, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
     : stored;

@@ -44,17 +44,20 @@ function findDroppedSpans(record: JobRecord, keptFrom: number, now: number): Ope
     executions > 0 || schedule === scheduleIdOf(findOtherInCharge(record, now) ?? record.schedules[0]!);
   return record.times
     .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined && isOwed(entry))
-    .flatMap((entry) => {
-      const next = record.times.find(({ time }) => time > entry.time);
-      const inner =
-        next && enclosesBacklog(record, entry, next) ? { last: next.time - 1, count: undefined } : undefined;
-      const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
-      if (isOpen && entry.executions === 0) return { ...toOpenSpan(entry), ...inner };
-      // A later registration can drop a backlog right after one of its runs, before the next time has an entry.
-      const hasUnstartedRest = inner !== undefined && isWaiting(next!) && next!.time < keptFrom;
-      const rest = hasUnstartedRest ? [{ ...toOpenSpan(next!), first: entry.time + 1, ...inner }] : [];
-      return isOpen ? [toOpenSpan(entry), ...rest] : rest;
-    });
+    .flatMap((entry) => toDroppedSpans(record, entry, keptFrom));
+}
+
+/** Returns the open times that a dropped entry stands for: its own, and those of its backlog up to the next entry. */
+function toDroppedSpans(record: JobRecord, entry: TimeEntry, keptFrom: number): OpenSpan[] {
+  const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
+  const own = isOpen ? [toOpenSpan(entry)] : [];
+  const next = record.times.find(({ time }) => time > entry.time);
+  if (!next || !enclosesBacklog(record, entry, next)) return own;
+  const last = next.time - 1;
+  if (isOpen && entry.executions === 0) return [{ ...toOpenSpan(entry), last, count: undefined }];
+  // A later registration can drop a backlog right after one of its runs, before the next time has an entry.
+  const isRestDropped = isWaiting(next) && next.time < keptFrom;
+  return isRestDropped ? [...own, { ...toOpenSpan(next), first: entry.time + 1, last, count: undefined }] : own;
 }
 
 /** Returns the times that are completed or resolved. Releases without a ledger record these facts too. */
