@@ -7,12 +7,25 @@ export type MessageHandler = ((...args: unknown[]) => unknown) & {
   readonly next?: MessageHandler;
 };
 
+/** One part of an answer. */
+export interface AnswerPacket {
+  /** Whether it is the last one. */
+  readonly isDisposed?: boolean;
+}
+
 /** The parts of `Server` of `@nestjs/microservices` that are used here. The package is optional, so it isn't imported. */
 export interface NestServer {
   readonly options?: { readonly gracefulShutdown?: boolean };
   getHandlers(): Map<unknown, MessageHandler>;
   /** Gets the messages that the server doesn't answer, whichever decorator their handler has. */
   handleEvent?: (pattern: unknown, packet: unknown, context: unknown, ...further: unknown[]) => unknown;
+  /** Since Nest 12.0.4, it gets the messages that the server answers. gRPC doesn't use it. */
+  handleRequest?: (
+    context: object,
+    produce: () => unknown,
+    respond: (packet: AnswerPacket) => unknown,
+    ...further: unknown[]
+  ) => unknown;
   listen: (...args: unknown[]) => unknown;
   close: (...args: unknown[]) => unknown;
 }

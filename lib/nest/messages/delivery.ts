@@ -161,7 +161,7 @@ export class Delivery {
   async #end(hasFailed: boolean): Promise<void> {
     if (this.#hasRun) return;
     this.#hasRun = true;
-    const { acknowledgment, isRetriedAfterError } = this.envelope;
+    const { acknowledgment, answered, isRetriedAfterError } = this.envelope;
     // A filter has taken the error unless it has passed one on. If it returns nothing, Nest passes one on.
     const isTaken = this.#filter !== undefined && (!hasFailed || this.#filter.result === undefined);
     if (acknowledgment && isTaken && !this.wantsAnswer) await this.#waitForFilter(acknowledgment);
@@ -170,6 +170,7 @@ export class Delivery {
     if (isGone && !isTaken && !this.wantsAnswer) this.#reportDropped();
     this.#link.delivery = undefined;
     this.context.deliveriesWithLock.delete(this);
+    await answered;
     this.#onEnded?.();
   }
 

@@ -2,6 +2,7 @@ import { Logger } from '@nestjs/common';
 import { waitAtMost } from '../../common/promises.js';
 import { setImmediate, systemRuntime } from '../../common/runtime.js';
 import { DroppedEvents } from '../calls/dropped-events.js';
+import { watchAnswers } from '../internals/answers.js';
 import type { MessageHandler, NestServer } from '../internals/microservices.js';
 import { findTransport } from '../internals/transports/find-transport.js';
 import type { Transport } from '../internals/transports/transport.js';
@@ -23,6 +24,7 @@ export class MessageServer implements DeliveryContext {
   isClosing = false;
   hasUsedLock = false;
   readonly #transport: Transport;
+  readonly #answers: WeakMap<object, Promise<void>>;
   /** The end of each delivery that the server stays open for. Once a shutdown waits, it has that wait as its value. */
   readonly #open = new Map<Promise<void>, Promise<void> | undefined>();
   readonly #pauses = new Set<() => void>();
@@ -37,6 +39,7 @@ export class MessageServer implements DeliveryContext {
     private readonly timeoutMs: () => number,
   ) {
     this.#transport = findTransport(server);
+    this.#answers = watchAnswers(server);
     const [listen, close] = [server.listen.bind(server), server.close.bind(server)];
     server.listen = (...args) => {
       this.#prepare();
@@ -119,8 +122,9 @@ export class MessageServer implements DeliveryContext {
   }
 
   #deliver(pattern: unknown, handler: MessageHandler, self: unknown, args: unknown[]): Promise<unknown> {
-    const envelope = this.#transport.envelopeOf?.(args) ?? {};
-    const wantsAnswer = !this.#events.has(args[1] as object) && (envelope.hasReplyAddress ?? !handler.isEventHandler);
+    const context = args[1] as object;
+    const envelope = { answered: this.#answers.get(context), ...this.#transport.envelopeOf?.(args) };
+    const wantsAnswer = !this.#events.has(context) && (envelope.hasReplyAddress ?? !handler.isEventHandler);
     const route = { pattern, handlerCount: countHandlers(handler) };
     return new Delivery(this, route, args, envelope, wantsAnswer).run(() => handler.apply(self, args));
   }

@@ -13,6 +13,7 @@ import { freePort } from '../../support/free-port.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
+import { describeAnswers } from './answers.cases.js';
 import { connectPayments, PROTO_PATH, toCallback } from './grpc-client.js';
 import { describeAcknowledgments } from './rabbitmq.cases.js';
 import type { ShopSettings } from './shop.js';
@@ -194,4 +195,5 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
 });
 
 describeAcknowledgments(() => rabbitMq.url);
+describeAnswers(() => ({ RabbitMQ: rabbitMq.url, NATS: nats.url, Redis: redis.url }));
 describeShutdowns(() => ({ rabbitMqUrl: rabbitMq.url, natsUrl: nats.url }));

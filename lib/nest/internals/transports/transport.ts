@@ -18,6 +18,8 @@ export interface Acknowledgment {
 export interface Envelope {
   /** Whether the message says where an answer should go. Undefined if the transport doesn't tell that. */
   readonly hasReplyAddress?: boolean | undefined;
+  /** Resolves when no part of the answer is left to send. Undefined if the server doesn't tell that. */
+  readonly answered?: Promise<void> | undefined;
   readonly acknowledgment?: Acknowledgment | undefined;
   /** Whether the broker delivers an event again if its handler throws. */
   readonly isRetriedAfterError?: boolean;
