@@ -2,7 +2,7 @@ import { formatTime } from '../../common/errors.js';
 import { findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { findNextCatchUp } from '../planning/job-planner.js';
 import { findResolvedSpans, findWaitingSpans } from '../planning/waiting-runs.js';
-import { findTime, type JobRecord } from '../record/job-record.js';
+import { findTime, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
@@ -42,6 +42,23 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
   return `${subject} does not start again, because a later scheduled time has come.`;
 }
 
+/**
+ * Only an instance knows the times of a schedule, so `--resolve` can't reach those of a downtime that still lasts.
+ * Begins with a space, or is empty.
+ * @param last the latest time that the operator wants to resolve
+ */
+export function describeUnrecordedTimes(job: WatchedJob, last: Date, now: number, flags: string): string {
+  const { nextAt = Infinity, catchesUpAll } = job.record.schedules[0]!;
+  const dueUntil = Math.min(now - START_GRACE_MS, Number(job.paused?.since ?? Infinity));
+  if (!catchesUpAll || nextAt >= Math.min(Number(last), dueUntil)) return '';
+  const pause = job.paused ? '' : `run \`${commandFor(job.name, flags)} --pause\`, `;
+  return (
+    ` No instance has recorded a scheduled time after ${formatTime(new Date(nextAt))} yet, so no later run is resolved. ` +
+    `To resolve such runs before they start, ${pause}start an instance, repeat this command, and then run \`--resume\`. ` +
+    'The times in the pause are not caught up.'
+  );
+}
+
 /** Names the runs that are left after `--resolve`. Begins with a space, or is empty. */
 export function describeOpenRun(job: WatchedJob, now: number, flags: string): string {
   const { record, paused, incomplete } = job;
@@ -70,8 +87,10 @@ export function describeStartAfterPause({ record }: WatchedJob, now: number): st
   const latest = latestEntry(record, now);
   const isLatestRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
   const retries = [...(isLatestRequested ? [latest] : []), ...findRequests(record, 'waiting')];
+  const isReplaceable = Boolean(runs) && !record.schedules[0]!.catchesUpAll;
   const starts = [
     ...(runs ? [`\`catchUp\` first starts ${runs}.`] : []),
+    ...(isReplaceable ? ['If the next scheduled time comes first, only the run for that time starts.'] : []),
     ...retries.map(({ time }) => `The requested retry for ${formatTime(new Date(time))} can start now.`),
   ];
   return starts.length > 0 ? starts.join(' ') : 'The job runs at its next scheduled time.';

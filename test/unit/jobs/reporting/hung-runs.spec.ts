@@ -81,6 +81,15 @@ describe('After a run has hung past later scheduled times', () => {
     expect(starts).toEqual([0, 60]);
   });
 
+  it('--resume says that the next scheduled time can replace that run', async () => {
+    const starts = await pauseAndRestart();
+    await passUntil(149_900);
+    expect(await run('jobs', NAME, '--resume')).toContain('If the next scheduled time comes first');
+    await passUntil(200_000);
+    expect(starts).not.toContain(60);
+    expect(starts).toContain(180);
+  });
+
   it('`release` names the run that starts', async () => {
     const { starts, addInstance } = await startHungJob();
     await addInstance();

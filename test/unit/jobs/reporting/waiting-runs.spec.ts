@@ -1,0 +1,60 @@
+import { describe, expect, it } from '@jest/globals';
+import { jobs } from '../../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../../lib/cli/usage.js';
+import { DUE, pass } from '../job-application.js';
+import { cronJob, follow, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
+
+const startInstance = () => world.start(cronJob(RARE, { catchUp: { within: '1d', times: 'all', retryErrors: true } }));
+
+/** @param minutes the time, or the first and the last one, in minutes after `DUE` */
+async function resolve(...minutes: number[]): Promise<string> {
+  const at = minutes.map((each) => new Date(Number(DUE) + each * 60_000).toISOString()).join('/');
+  let said = '';
+  await jobs(world.operator, parseArguments(['jobs', NAME, '--resolve', '--at', at])!, (text) => void (said += text));
+  return said;
+}
+
+describe("With `times: 'all'`, during a downtime,", () => {
+  async function missFourRuns(): Promise<void> {
+    const instance = await startInstance();
+    await passUntil(60_000);
+    await instance.stop();
+    await passUntil(4 * PERIOD_MS + 60_000);
+  }
+
+  it.each([
+    { minutes: [60], done: ['0', '20', '40', '80'] },
+    { minutes: [20, 60], done: ['0', '80'] },
+  ])('--resolve says how to reach the unrecorded times of $minutes', async ({ minutes, done }) => {
+    await missFourRuns();
+    const answer = await resolve(...minutes);
+    expect(answer).toMatch(/after \S+ 03:20:00 UTC yet, so no later run is resolved/);
+    await follow(answer, '--pause');
+    expect(await resolve(...minutes)).toContain('before they start, start an instance');
+    await startInstance();
+    await pass(10_000);
+    expect(await resolve(...minutes)).toMatch(/^Resolved: (?!.*No instance has recorded)/);
+    await run('jobs', NAME, '--resume');
+    await pass(120_000);
+    expect(work.done).toEqual(done);
+    await run('jobs', '--check');
+  });
+
+  it('--resolve needs no instance for the first missed run', async () => {
+    await missFourRuns();
+    expect(await resolve(20)).toMatch(/^Resolved: (?!.*No instance has recorded)/);
+  });
+});
+
+describe("With `times: 'all'`, `jobs <name>`", () => {
+  it('names the runs that wait behind a long one, and none after they have run', async () => {
+    work.durationMs = 3 * PERIOD_MS + 300_000;
+    await startInstance();
+    await passUntil(3 * PERIOD_MS + 120_000);
+    work.durationMs = 100;
+    expect(await run('jobs', NAME)).toMatch(/`catchUp` starts the open runs .* up to \S+ 04:00:00 UTC, oldest first/);
+    await pass(300_000);
+    expect(work.done).toEqual(['0', '20', '40', '60']);
+    expect(await run('jobs', NAME)).not.toContain('`catchUp` starts');
+  });
+});
