@@ -1,7 +1,7 @@
 const PROMISE =
   /An instance that has the job (starts|repeats) it|another instance starts it again|`catchUp` starts them again/;
 const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g;
-/** A warning can come from a read that was made before the start. */
+/** A warning can come from a read that was made before the run started, or before another instance gave it up. */
 const STALE_MS = 5000;
 /** Longer than the `ttl` of a crashed holder and the lease of a loop. */
 const PATIENCE_MS = 45_000;
@@ -10,7 +10,8 @@ const PATIENCE_MS = 45_000;
 export class PromisedStarts {
   /** By the job and the scheduled time: until when the start has to come. */
   readonly #deadlines = new Map<string, number>();
-  readonly #starts = new Map<string, number>();
+  /** By the job and the scheduled time: when the run has last started, or was given up. */
+  readonly #changes = new Map<string, number>();
 
   /** @param limitMs how long a start can take. Default: as long as it does if the instances and the store are there. */
   warned(line: string, now: number, limitMs = PATIENCE_MS): void {
@@ -21,8 +22,9 @@ export class PromisedStarts {
       const runs = [...mention.matchAll(TIME)].map(([, day, clock]) => `${job} ${Date.parse(`${day}T${clock}Z`)}`);
       // An earlier time in a promise is that of the last success, or the first one of a downtime.
       const run = runs.at(-1);
+      if (line.includes('has given it up') && runs[0]) this.#noteChange(runs[0], now);
       if (!PROMISE.test(line)) for (const each of runs) this.#deadlines.delete(each);
-      else if (run && !this.#deadlines.has(run) && now - (this.#starts.get(run) ?? -Infinity) > STALE_MS)
+      else if (run && !this.#deadlines.has(run) && now - (this.#changes.get(run) ?? -Infinity) > STALE_MS)
         this.#deadlines.set(run, now + limitMs);
     }
   }
@@ -33,13 +35,17 @@ export class PromisedStarts {
   }
 
   started(job: string, time: number, now: number): void {
-    this.#starts.set(`${job} ${time}`, Math.max(now, this.#starts.get(`${job} ${time}`) ?? 0));
+    this.#noteChange(`${job} ${time}`, now);
     this.#deadlines.delete(`${job} ${time}`);
   }
 
   /** Returns the jobs whose promised start is overdue. */
   findBroken(now: number): string[] {
     return [...this.#deadlines].filter(([, deadline]) => deadline < now).map(([run]) => run.split(' ')[0]!);
+  }
+
+  #noteChange(run: string, now: number): void {
+    this.#changes.set(run, Math.max(now, this.#changes.get(run) ?? 0));
   }
 }
 
