@@ -1,5 +1,6 @@
 const PROMISE =
   /An instance that has the job (starts|repeats) it|another instance starts it again|`catchUp` starts them again/;
+const RETRY_ADVICE = /--retry --at ([\w:.-]+)`/;
 const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g;
 /** A warning can come from a read that was made before the run started, or before another instance gave it up. */
 const STALE_MS = 5000;
@@ -22,7 +23,8 @@ export class PromisedStarts {
       const runs = [...mention.matchAll(TIME)].map(([, day, clock]) => `${job} ${Date.parse(`${day}T${clock}Z`)}`);
       // An earlier time in a promise is that of the last success, or the first one of a downtime.
       const run = runs.at(-1);
-      if (line.includes('has given it up') && runs[0]) this.#noteChange(runs[0], now);
+      const givenUp = RETRY_ADVICE.exec(mention)?.[1];
+      if (givenUp) this.#noteChange(`${job} ${Date.parse(givenUp)}`, now);
       if (!PROMISE.test(line)) for (const each of runs) this.#deadlines.delete(each);
       else if (run && !this.#deadlines.has(run) && now - (this.#changes.get(run) ?? -Infinity) > STALE_MS)
         this.#deadlines.set(run, now + limitMs);
