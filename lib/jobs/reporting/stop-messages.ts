@@ -77,7 +77,9 @@ export function describeBacklog(
   now: number,
 ): string | undefined {
   const runs = describeWaitingRuns(record, now);
-  return runs && `${paused ? 'When you resume the job' : 'When the key is free'}, \`catchUp\` starts ${runs}.`;
+  if (!runs) return undefined;
+  // Without a pause, the runs can wait for the key, or for the delay after an error.
+  return paused ? `When you resume the job, \`catchUp\` starts ${runs}.` : `\`catchUp\` has yet to start ${runs}.`;
 }
 
 /** Returns what starts first after the end of a pause. */
