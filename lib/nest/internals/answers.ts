@@ -1,4 +1,10 @@
 import type { AnswerPacket, NestServer } from './microservices.js';
+import { findNestPrototype } from './nest-classes.js';
+
+const SERVER_METHODS = ['getHandlers', 'getRouteFromPattern', 'transformToObservable', 'handleRequest'];
+
+const answersOfServers = new WeakMap<NestServer, WeakMap<object, Promise<void>>>();
+const patchedPrototypes = new WeakSet<object>();
 
 /**
  * Nest sends the parts of an answer one by one, each when the broker has confirmed the one before. So the last part can
@@ -7,9 +13,20 @@ import type { AnswerPacket, NestServer } from './microservices.js';
  */
 export function watchAnswers(server: NestServer): WeakMap<object, Promise<void>> {
   const answers = new WeakMap<object, Promise<void>>();
-  const handleRequest = server.handleRequest?.bind(server);
-  if (!handleRequest) return answers;
-  server.handleRequest = (context, produce, respond, ...further) => {
+  answersOfServers.set(server, answers);
+  // The patch is on Nest's base class, because a custom transport can have an unrelated method with the same name.
+  const prototype = findNestPrototype<Required<NestServer>>(server, SERVER_METHODS);
+  if (prototype && !patchedPrototypes.has(prototype)) patchHandleRequest(prototype);
+  return answers;
+}
+
+function patchHandleRequest(prototype: Required<NestServer>): void {
+  patchedPrototypes.add(prototype);
+  const { handleRequest } = prototype;
+  prototype.handleRequest = function (context, produce, respond, ...further): unknown {
+    const answers = answersOfServers.get(this);
+    // A custom transport can pass any value as the context.
+    if (!answers || Object(context) !== context) return handleRequest.call(this, context, produce, respond, ...further);
     let end!: () => void;
     answers.set(context, new Promise((resolve) => (end = resolve)));
     const produceOrEnd = async (): Promise<unknown> => {
@@ -29,7 +46,6 @@ export function watchAnswers(server: NestServer): WeakMap<object, Promise<void>>
       }
     };
     const send = (packet: AnswerPacket): unknown => (packet.isDisposed ? respondAndEnd(packet) : respond(packet));
-    return handleRequest(context, produceOrEnd, send, ...further);
+    return handleRequest.call(this, context, produceOrEnd, send, ...further);
   };
-  return answers;
 }

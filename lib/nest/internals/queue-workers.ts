@@ -1,3 +1,5 @@
+import { instancesOf, type NestModule } from './container.js';
+
 /** `@Processor` of `@nestjs/bullmq` stores its options under this key. The package is optional, so it isn't imported. */
 export const PROCESSOR_METADATA = 'bullmq:processor_metadata';
 
@@ -34,11 +36,11 @@ interface BullExplorer {
 }
 
 /** Makes each worker run its jobs through `run`. Must be called before `onModuleInit` of `@nestjs/bullmq`. */
-export function wrapProcessors(instances: readonly object[], run: (process: () => unknown) => unknown): void {
+export function wrapProcessors(modules: Iterable<NestModule>, run: (process: () => unknown) => unknown): void {
   // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
   const wrap = (processor: Processor): Processor =>
     new Proxy(processor, { apply: (...call) => run(() => Reflect.apply(...call)) });
-  for (const explorer of instances.filter(isBullExplorer)) {
+  for (const explorer of instancesOf([...modules].filter(isBullMqModule)).filter(isBullExplorer)) {
     const service = explorer.processorDecoratorService;
     if (typeof service?.decorate !== 'function') {
       wrapInWorkers(explorer, wrap);
@@ -49,7 +51,10 @@ export function wrapProcessors(instances: readonly object[], run: (process: () =
   }
 }
 
-/** The explorer of `@nestjs/bull` also has `handleProcessor`, but no workers. */
+export function isBullMqModule({ metatype }: NestModule): boolean {
+  return 'registerQueue' in metatype && 'registerFlowProducer' in metatype;
+}
+
 function isBullExplorer(instance: object): instance is BullExplorer {
   return 'handleProcessor' in instance && 'registerWorkers' in instance;
 }

@@ -215,7 +215,14 @@ function waitsForRuns(orchestrator: Orchestrator): boolean {
 }
 
 function findRegistry(module: NestModule): Registry | undefined {
-  return findInstance<Registry>(module, 'getCronJobs', 'addCronJob', 'getIntervals');
+  return instancesOf([module]).find(isRegistry);
+}
+
+/** A service that manages jobs often has the public methods of the registry, but neither its name nor its fields. */
+function isRegistry(instance: object): instance is Registry {
+  const has = (member: string): boolean => member in instance;
+  if (!['getCronJobs', 'addCronJob', 'getIntervals'].every(has)) return false;
+  return instance.constructor.name === 'SchedulerRegistry' || ['doesExist', 'cronJobs', 'timeouts'].every(has);
 }
 
 function findInstance<T>(module: NestModule, ...members: string[]): T | undefined {

@@ -24,7 +24,7 @@ import {
 } from './handler-metadata.js';
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canFindMicroservices } from './microservices.js';
-import { PROCESSOR_METADATA } from './queue-workers.js';
+import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { knowsResponseParameters } from './response-argument.js';
 import { isSchedulerModule } from './scheduler.js';
 import { warnOfVersion } from './unsupported-version.js';
@@ -175,10 +175,6 @@ function readsMetadata(
 /** Of the modules of a package, only the one that looks for decorated methods reads their metadata. */
 function usesDiscovery({ imports }: NestModule): boolean {
   return [...imports].some(({ metatype }) => metatype === DiscoveryModule);
-}
-
-function isBullMqModule({ metatype }: NestModule): boolean {
-  return 'registerQueue' in metatype && 'registerFlowProducer' in metatype;
 }
 
 function isBullModule(module: NestModule): boolean {

@@ -51,9 +51,10 @@ export class MessageServer implements DeliveryContext {
     };
     const handleEvent = server.handleEvent?.bind(server);
     if (!handleEvent) return;
-    server.handleEvent = (pattern, packet, context, ...further) => {
+    server.handleEvent = (...args) => {
+      const context = args[2];
       if (typeof context === 'object' && context) this.#events.add(context);
-      return handleEvent(pattern, packet, context, ...further);
+      return handleEvent(...args);
     };
   }
 

@@ -1,3 +1,4 @@
+import { findNestPrototype } from '../nest-classes.js';
 import type { Transport } from './transport.js';
 
 interface Subscription {
@@ -11,14 +12,15 @@ interface NatsClient {
 }
 
 interface NatsServer {
-  createNatsClient: unknown;
   bindEvents: (client: NatsClient) => unknown;
   /** Called for each message with an id. Nest 10 passes no context. */
   getPublisher: (message: { readonly reply?: string }, id: unknown, context?: object) => unknown;
 }
 
+const SERVER_METHODS = ['createNatsClient', 'bindEvents', 'getPublisher', 'handleStatusUpdates'];
+
 export function isNatsServer(server: object): server is NatsServer {
-  return 'createNatsClient' in server && 'bindEvents' in server;
+  return findNestPrototype(server, SERVER_METHODS) !== undefined;
 }
 
 /** NATS keeps no messages. Only the members of a queue group can take them over from each other. */

@@ -1,3 +1,4 @@
+import { findNestPrototype } from '../nest-classes.js';
 import type { Acknowledgment, Envelope, Settlement, Transport } from './transport.js';
 
 interface Message {
@@ -32,8 +33,10 @@ interface RmqContext {
   getChannelRef(): Channel;
 }
 
+const SERVER_METHODS = ['createClient', 'setupChannel', 'sendMessage', 'parseMessageContent'];
+
 export function isRabbitMqServer(server: object): server is RabbitMqServer {
-  return 'setupChannel' in server && 'noAck' in server;
+  return findNestPrototype(server, SERVER_METHODS) !== undefined && 'noAck' in server;
 }
 
 export function rabbitMqTransport(server: RabbitMqServer): Transport {
