@@ -48,8 +48,8 @@ export interface DistributedLockModuleOptions {
   readonly failover?: FailoverOptions;
   /**
    * Separates the locks of this application from those of other applications on the same servers. Only locks with the
-   * same namespace exclude each other, so stop all instances before you change it. Up to 32 lower-case letters, digits
-   * and hyphens. Default: none.
+   * same namespace exclude each other, so an API and its worker need the same one. Stop all instances before you change
+   * it. Up to 32 lower-case letters, digits and hyphens. Default: none.
    */
   readonly namespace?: string;
   /** Options for all locks of this manager, such as `{ ttl: '10s' }`. Options of a single lock override them. */
@@ -96,6 +96,19 @@ const MODULE_OPTIONS = [
   ...['nodes', 'store', 'fallback', 'failover', 'namespace'],
   ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
+/** Other modules take their connection to Redis under these names. */
+const CONNECTION_OPTIONS = [
+  'host',
+  'port',
+  'url',
+  'username',
+  'password',
+  'db',
+  'tls',
+  'connection',
+  'redis',
+  'client',
+];
 
 interface Fallback {
   readonly source: StoreSource<FallbackStore>;
@@ -129,10 +142,7 @@ export function requireObject(options: unknown): asserts options is object {
 export function toSettings(options: DistributedLockModuleOptions | undefined): LockModuleSettings {
   requireObject(options);
   for (const name of Object.keys(options)) {
-    if (!MODULE_OPTIONS.includes(name)) {
-      const remedy = `known are ${MODULE_OPTIONS.join(', ')}; isGlobal and name go beside useFactory, not into its result.`;
-      throw new LockOptionsError('module option', name, remedy);
-    }
+    if (!MODULE_OPTIONS.includes(name)) throw new LockOptionsError('module option', name, adviseOnUnknown(name));
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
   const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false } = options;
@@ -166,6 +176,12 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     telemetry,
     shutdownTimeoutMs: shutdownTimeout === undefined ? undefined : toMs('shutdownTimeout', shutdownTimeout),
   };
+}
+
+function adviseOnUnknown(name: string): string {
+  if (CONNECTION_OPTIONS.includes(name))
+    return "the connection to Redis goes into `nodes`, as in `nodes: [{ host, port }]` or `nodes: ['redis://localhost:6379']`.";
+  return `known are ${MODULE_OPTIONS.join(', ')}; isGlobal and name go beside useFactory, not into its result.`;
 }
 
 function toFallback(

@@ -10,6 +10,7 @@ import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
 import { LeaderElections } from './leader-elections.js';
 import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
+import { StartupWarnings } from './startup-warnings.js';
 
 /**
  * An application has two modules whose hooks run before and after all others. Both have the same shutdown hooks, because
@@ -20,6 +21,7 @@ abstract class ShutdownHooks {
     @Inject(ApplicationShutdown) protected readonly shutdown: ApplicationShutdown,
     @Inject(ModulesContainer) protected readonly modules: ModulesContainer,
     @Inject(LeaderElections) protected readonly elections: LeaderElections,
+    @Inject(StartupWarnings) protected readonly warnings: StartupWarnings,
   ) {
     moveToEnd(modules, LockFirstHooksModule, 'startsFirst');
     moveToEnd(modules, LockLastHooksModule, 'startsLast');
@@ -36,8 +38,8 @@ abstract class ShutdownHooks {
 }
 
 @Module({
-  providers: [ApplicationShutdown, SchedulerObserver, LeaderElections, ...HOOK_ORDER_CHECK],
-  exports: [ApplicationShutdown, SchedulerObserver, LeaderElections],
+  providers: [ApplicationShutdown, SchedulerObserver, LeaderElections, StartupWarnings, ...HOOK_ORDER_CHECK],
+  exports: [ApplicationShutdown, SchedulerObserver, LeaderElections, StartupWarnings],
 })
 class LockFirstHooksModule extends ShutdownHooks {
   onModuleInit(): void {
@@ -54,6 +56,7 @@ class LockFirstHooksModule extends ShutdownHooks {
 export class LockLastHooksModule extends ShutdownHooks {
   onApplicationBootstrap(): Promise<void> {
     this.shutdown.setStartingUp(false);
+    this.warnings.applicationStarted();
     return this.elections.start();
   }
 }

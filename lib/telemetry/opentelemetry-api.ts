@@ -50,6 +50,10 @@ export interface OpenTelemetryApi {
   readonly metrics: { getMeter(name: string): Meter };
   readonly trace: { getTracer(name: string): Tracer };
   readonly SpanStatusCode: { readonly ERROR: number };
+  /** The class of all tracers while no tracer provider is registered. */
+  readonly ProxyTracer: new (...args: never[]) => object;
+  /** Returns the one meter that all scopes get while no meter provider is registered. */
+  createNoopMeter(): Meter;
 }
 
 /** Bundlers accept a missing package only if the `import()` is directly in the `try` block. */

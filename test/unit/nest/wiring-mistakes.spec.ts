@@ -35,3 +35,10 @@ describe.each([true, false])('The error names forRoot(), where the root module h
     );
   });
 });
+
+it.each<object>([{ host: 'redis', port: 6379 }, { url: 'redis://redis' }, { connection: {} }])(
+  'The error for forRoot(%j) shows `nodes`',
+  (options) => {
+    expect(() => DistributedLockModule.forRoot(options)).toThrow('`nodes: [{ host, port }]`');
+  },
+);
