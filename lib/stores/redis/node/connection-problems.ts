@@ -8,6 +8,8 @@ import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 /** A server that is up answers such a question at once. */
 const DIAGNOSIS_TIMEOUT_MS = 100;
+/** A new connection takes several round trips, and a process that starts is busy. */
+const REFUSAL_TIMEOUT_MS = 500;
 
 export function inTime(answer: Promise<string | undefined>, timers: Timers): Promise<string | undefined> {
   return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers).catch(() => undefined);
@@ -39,7 +41,9 @@ export function findRefusal(client: RedisClient, timers: Timers): Promise<string
     socket.once('data', (bytes) => resolve(/^-(.*)/.exec(bytes.toString())?.[1]));
     socket.once('error', () => resolve(undefined)).once('close', () => resolve(undefined));
   });
-  return inTime(refusal, timers).finally(() => socket.destroy());
+  return withTimeout(refusal, REFUSAL_TIMEOUT_MS, timers)
+    .catch(() => undefined)
+    .finally(() => socket.destroy());
 }
 
 /** Reads why a Cluster can't be reached. Its client discards the errors of the connection that asks for the slots. */

@@ -6,6 +6,7 @@ import { ClusterProbe, findRefusal, findStartupProblem, inTime } from './connect
 import { reconnectAfterFailover } from './connection.js';
 import { HangDetector } from './hang-detector.js';
 import {
+  adviseOnLocalRedis,
   CLIENT_CLOSED,
   CONNECTION_LOST,
   IN_MONITOR_MODE,
@@ -85,7 +86,12 @@ export class ConnectionState {
   get disconnectReason(): string {
     if (this.client.status === 'end') return CLIENT_CLOSED;
     if (this.client.status === 'monitoring') return IN_MONITOR_MODE;
-    return `not connected${this.#downReason ? ` (${this.#downReason})` : ''}`;
+    return this.#downReason ? `not connected (${this.#downReason})` : this.#withHint('not connected');
+  }
+
+  /** The options of a client that has been ready are right. */
+  #withHint(reason: string): string {
+    return this.#wasReady || this.client.isCluster ? reason : withConnectionHint(reason, this.client.options);
   }
 
   /** Whether a broken connection may be replaced in a moment: the node has worked until now, and no attempt has failed. */
@@ -218,10 +224,16 @@ export class ConnectionState {
       // An earlier probe may have found the cause.
       return this.#setDown(this.#downReason ?? reason);
     }
-    const mayNeedHint = !this.#wasReady && !this.client.isCluster;
-    this.#lastError = mayNeedHint ? withConnectionHint(reason, this.client.options) : reason;
+    this.#lastError = this.#withHint(reason);
+    // The connection closes next, and then the server is asked for the cause.
+    if (this.#isFirstStart && isConnectionError(reason)) return;
     this.#setDown(this.#lastError);
   };
+
+  /** Whether a single server has accepted the connection of a client that has never been ready. */
+  get #isFirstStart(): boolean {
+    return this.#isStarting && !this.#wasReady && !this.client.isCluster;
+  }
 
   /** An error of one server of a Cluster. Only a permanent one counts, because the client goes on to the next server. */
   readonly #onServerError = (error: unknown): void => {
@@ -236,9 +248,15 @@ export class ConnectionState {
     this.#databaseRefusal = undefined;
     // The application has closed its own client, as it does in a shutdown. A later request fails with that reason.
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
-    // An earlier error says more, such as a refused connection or a wrong password.
-    this.#setDown(this.#downReason ?? this.#lastError ?? CONNECTION_CLOSED);
-    if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
+    if (this.#isFirstStart) {
+      // A server with too many clients resets the connection like a port for TLS, so its own reason comes first.
+      const reason = this.#lastError ?? this.#downReason ?? CONNECTION_CLOSED;
+      void findRefusal(this.client, this.timers).then((refusal) => this.#setDown(refusal ?? reason));
+    } else {
+      // An earlier error says more, such as a refused connection or a wrong password.
+      this.#setDown(this.#downReason ?? this.#lastError ?? CONNECTION_CLOSED);
+      if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
+    }
     this.#isStarting = false;
     if (++this.#closesSinceReady > 1) this.#giveUpReconnect();
   };
@@ -249,7 +267,7 @@ export class ConnectionState {
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
     const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);
     if (needsAction || (this.#loggedReasons.size === 0 && !this.#mayBeIdleTimeout(reason))) {
-      this.log(`Redis node ${node} is unreachable: ${reason}`);
+      this.log(`Redis node ${node} is unreachable: ${reason}${this.#wasReady ? '' : adviseOnLocalRedis(reason)}`);
       this.#loggedReasons.add(reason);
     }
     this.#downReason = reason;

@@ -34,6 +34,8 @@ const ARGUMENTS = /, with args beginning with:.*/s;
 const DENIED = /ACL failure|The user executing the script can't|no permissions/i;
 const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|verify the first) certificate)[^:]*$/;
 const LACKS_IP = /^Hostname\/IP does not match certificate's altnames: IP: \S+ is not in the cert's list:[^`]*$/;
+const UNANSWERED_HANDSHAKE =
+  /^(?:not connected|connect ETIMEDOUT|Connection timeout)$|wrong version number|packet length too long/;
 
 /** Returns why a call failed, as a text for users. It contains no secrets. */
 export function reasonOf(error: unknown): string {
@@ -57,9 +59,18 @@ export function withConnectionHint(reason: string, options: object | undefined):
   // This is the default of older clients.
   if (family === 4 && /\bENOTFOUND\b/.test(reason))
     return `${reason}: if the name has only an IPv6 address, set the option \`family\` to 0`;
+  // A port without TLS waits for the end of a command, or answers in plain text.
+  if (tls && UNANSWERED_HANDSHAKE.test(reason))
+    return `${reason}: check that the server is reachable and has TLS on this port. If it has no TLS, use redis:// and remove the option \`tls\``;
   // A port for TLS resets a plain connection without a message.
   if (tls || !/\b(?:ECONNRESET|EPIPE)$/.test(reason)) return reason;
   return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\``;
+}
+
+/** Returns sentences for the log if no Redis runs on this machine, as on the first start of a new project. */
+export function adviseOnLocalRedis(reason: string): string {
+  if (!/ECONNREFUSED (?:127\.0\.0\.1|::1):\d+$/.test(reason)) return '';
+  return '. Start Redis, or correct its address. To develop without Redis, see "Local development" in docs/configuration.md.';
 }
 
 /** Whether the client can't send lock commands because of how the application uses it. */

@@ -1,0 +1,44 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { Redis } from 'ioredis';
+import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
+import { eventually } from '../../../support/eventually.js';
+import { freePort } from '../../../support/free-port.js';
+import { RedisFixture } from '../../../support/redis-fixture.js';
+import { RedisServer } from '../../../support/redis-server.js';
+
+describe('The first report of a connection to Redis that fails', () => {
+  const fixture = new RedisFixture();
+  const host = '127.0.0.1';
+  let server: RedisServer;
+  beforeAll(async () => void (server = await RedisServer.start()));
+  afterEach(() => fixture.reset());
+  afterAll(() => server.stop());
+
+  async function open(node: RedisNodeEntry) {
+    const log: string[] = [];
+    const locks = await fixture.createManager({ nodes: [node], log: (line) => log.push(line) });
+    return { log, error: await locks.acquire('key').catch(String) };
+  }
+
+  it('names TLS if the server has none', async () => {
+    const advice = 'If it has no TLS, use redis:// and remove the option `tls`';
+    const [usual, patient] = await Promise.all([
+      open(`rediss://${host}:${server.port}`),
+      open({ host, port: server.port, tls: {}, connectTimeout: 600_000 }),
+    ]);
+    for (const { error } of [usual, patient]) expect(error).toContain(advice);
+    await eventually(() => expect(usual.log[0]).toContain(advice));
+  });
+
+  it('points to the page for development if no local Redis runs', async () => {
+    const { log } = await open(`redis://localhost:${await freePort()}`);
+    expect(log).toEqual([expect.stringMatching(/ECONNREFUSED.*"Local development" in docs\/configuration\.md/)]);
+  });
+
+  it('names too many clients, and does not suggest TLS', async () => {
+    await fixture.closeAfterTest(new Redis(server.url)).call('CONFIG', 'SET', 'maxclients', '1');
+    // It is a matter of chance whether a client reads the error, or only sees the reset.
+    for (const { log } of await Promise.all(Array.from({ length: 10 }, () => open(server.url))))
+      expect(log).toEqual([expect.stringMatching(/is unreachable: ERR max number of clients reached$/)]);
+  });
+});
