@@ -80,7 +80,7 @@ describe('A request that a shutdown spares, and whose waiting call fails', () =>
 
   it('is not marked as done', async () => {
     const { runAround, stoppedCalls } = setUp(awaiting('request'));
-    expect(await runAround(stoppedCalls['waits for its key'])).toMatchObject({ outcome: INTERRUPTED, isDone: false });
+    expect(await runAround(stoppedCalls['waits for its key'])).toEqual({ outcome: { value: 'caught' }, isDone: false });
   });
 });
 
