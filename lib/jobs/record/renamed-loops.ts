@@ -24,8 +24,8 @@ function hasOpenRunBefore(record: JobRecord, nextAt: number): boolean {
 function isSuccessor({ label, schedules }: JobRecord, old: JobRecord): boolean {
   const { text, seenAt, nextAt = Infinity, catchesUpAll } = old.schedules[0]!;
   const schedule = schedules[0]!;
-  // Earlier releases store only when the first call was made.
-  const { since, lastRun = 0, knownSince = since - CLOCK_TOLERANCE_MS } = schedule;
+  // Earlier releases store no `knownSince`. `since` can't replace it, because a pause moves that on.
+  const { since, lastRun = 0, knownSince = 0 } = schedule;
   return (
     label.id === old.label.id &&
     label.variant !== old.label.variant &&

@@ -64,3 +64,29 @@ describe('An earlier release', () => {
     expect([runs, job!.incomplete, world.linesWith('No run of')]).toEqual([[DUE, at], undefined, []]);
   });
 });
+
+it("A loop with `times: 'all'` that was renamed under 0.6.0 reports no missed run after a pause", async () => {
+  async function start({ WithLock, DistributedLockModule: module }: Package, cronJob: string) {
+    const options = { oncePerTick: true, catchUp: { within: '3d', times: 'all' } } as const;
+    const Billing = jobClass(NAME, [WithLock('tenant:{0}', options)], () => sleep(20));
+    const cron = Cron('*/5 * * * *', { ...UTC, name: cronJob });
+    const Tasks = jobClass('Tasks.tick', [cron], (): unknown => instance.app.get(Billing).bill('a'));
+    const instance = await world.start([Billing, Tasks], { module });
+    return instance;
+  }
+  const release = await loadRelease('496572d');
+  for (const cronJob of ['old', 'new']) {
+    const instance = await start(release, cronJob);
+    await pass(4 * 60_000);
+    await instance.stop();
+  }
+  const { health } = await start(today, 'new');
+  await pass(4 * 60_000);
+  const [job] = await world.operator.jobs();
+  await world.operator.pauseJob(job!.name);
+  await pass(60_000);
+  await world.operator.resumeJob(job!.name);
+  await pass(10 * 60_000);
+  expect((await world.operator.jobs()).map(({ incomplete }) => incomplete)).toEqual([undefined]);
+  expect(await health()).toMatchObject({ status: 'up' });
+});
