@@ -36,8 +36,9 @@ export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[]
   const latest = findIncompleteRun(record, now);
   return record.ledger.open.flatMap((span) => {
     if (span.first < span.last) return toRun(record, span);
-    // In a pause, a retry still waits for a person.
-    if (!isPaused(record) && (isUnderWay(record, span.first, now) || isRequested(record, span.first))) return [];
+    // In a pause, and while the job is off, a retry still waits for a person.
+    const canStart = !isPaused(record) && !record.schedules[0]?.isOff;
+    if (canStart && (isUnderWay(record, span.first, now) || isRequested(record, span.first))) return [];
     return span.first === Number(latest?.scheduledAt) ? latest! : toRun(record, span);
   });
 }

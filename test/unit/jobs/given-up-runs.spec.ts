@@ -282,6 +282,22 @@ describe("With `times: 'all'`, no run is lost", () => {
     expect([billed, (await command('--check')).code]).toEqual([[0], 1]);
   });
 
+  it('if a retry waits while the job is off', async () => {
+    failing = [0];
+    const { app } = await start();
+    await passUntil(1.5);
+    const job = app.get(SchedulerRegistry).getCronJobs().values().next().value!;
+    void job.stop();
+    await passUntil(2.5);
+    failing = [];
+    await operator().retryJob(NAME);
+    await passUntil(4.5);
+    expect([billed, (await command('--check')).code]).toEqual([[1], 1]);
+    job.start();
+    await passUntil(6.5);
+    expect([billed.includes(0), (await command('--check')).code]).toEqual([true, 0]);
+  });
+
   it('if no instance has a frequent job', async () => {
     await stayAway(1.5);
     expect([(await status()).overdue, (await command('--check')).code]).toEqual([false, 1]);
