@@ -248,6 +248,8 @@ function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
   const [current] = record.schedules;
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
+  // No instance can start a cron job with a date again.
+  if (current.text === DATE_SCHEDULE) return false;
   // A clock that is ahead can have started a run for a time in a pause. Later times must not wait for its repetition.
   if (isInPause(record, time)) return false;
   if (hasFinalError(record, entry, now) || !hasAttemptsLeft(record, entry)) return false;

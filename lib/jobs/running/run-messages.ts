@@ -1,6 +1,6 @@
 import { formatTime } from '../../common/errors.js';
 import { messageOf, quote } from '../../common/redact.js';
-import type { Job } from '../job.js';
+import { DATE_SCHEDULE, type Job, type JobSchedule } from '../job.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 
 /* What an instance logs about its own runs. */
@@ -66,8 +66,15 @@ export function describeInterruptedCaller(name: string, time: number): string {
   );
 }
 
-export function describeOmittedCall({ name, catchUpMs }: Job, key: string, time: number): string {
+export function describeOmittedCall(
+  { name, catchUpMs }: Job,
+  schedule: JobSchedule,
+  key: string,
+  time: number,
+): string {
   const fact = `The call of ${name} with the key ${quote(key)} for ${formatTime(new Date(time))} was skipped here because its key was taken, and no other instance has completed it so far. `;
+  if (schedule.text === DATE_SCHEDULE)
+    return `${fact}Its cron job has a date, so nothing repeats it. Check what was done. If work is left, call the method yourself.`;
   if (catchUpMs)
     return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
   return (
