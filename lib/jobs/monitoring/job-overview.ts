@@ -113,17 +113,16 @@ export class JobOverview {
     }
     const job = await this.#find(name);
     if (!job) return undefined;
-    const shownTime = Number(job.status.incomplete?.scheduledAt);
-    const isShown = shownTime === Number(expected ?? shownTime);
-    if (isShown && job.status.incomplete?.requested) {
-      if (kind === 'retry') return this.#change(job, (record, now) => requested(record, shownTime, now));
-      return this.#change(job, (record, now) => requestEnded(record, findRequest(record, shownTime)!, 'resolved', now));
-    }
-    const time = Number(expected ?? shownTime);
+    const { incomplete } = job.status;
+    const time = Number(
+      expected ?? incomplete?.scheduledAt ?? latestEntry(withoutDecisions(job.record), job.now)?.time,
+    );
+    const isRequested = incomplete?.requested === true && Number(incomplete.scheduledAt) === time;
     const givenUp = job.status.givenUp?.find(({ scheduledAt }) => Number(scheduledAt) === time);
+    if (kind === 'resolved') return this.#resolve(job, givenUp && !isRequested ? spanOf(givenUp) : spanAt(time));
+    if (isRequested) return this.#change(job, (record, now) => requested(record, time, now));
     const isLatest = time === latestEntry(job.record, job.now)?.time;
-    if (givenUp && (givenUp.range || !isLatest)) return this.#decideOnGivenUp(job, kind, givenUp);
-    return this.#decideOnLatest(job, kind, expected);
+    return givenUp && (givenUp.range || !isLatest) ? this.#retryGivenUp(job, givenUp) : this.#retryLatest(job, time);
   }
 
   /** Records that an operator asks for a run for this time. Returns undefined if there is no job with this name. */
@@ -132,7 +131,7 @@ export class JobOverview {
     const job = await this.#find(name);
     if (Number.isNaN(time))
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
-    const record = job && (await this.#decideOnLatest(job, 'retry', scheduledAt));
+    const record = job && (await this.#retryLatest(job, time));
     if (record) return record;
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
@@ -142,7 +141,10 @@ export class JobOverview {
   /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */
   async resolve(name: string, span: Span): Promise<JobRecord | undefined> {
     const job = await this.#find(name);
-    if (!job) return undefined;
+    return job && this.#resolve(job, span);
+  }
+
+  async #resolve(job: ListedJob, span: Span): Promise<JobRecord | undefined> {
     const { record, status, now } = job;
     const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvablePart(run, span) ?? []);
     const requests = (record.requests ?? []).filter(
@@ -158,9 +160,7 @@ export class JobOverview {
     });
   }
 
-  #decideOnGivenUp(job: ListedJob, kind: Decision['kind'], run: IncompleteRun): Promise<JobRecord> {
-    const { scheduledAt, range } = run;
-    if (kind === 'resolved') return this.#change(job, (record, now) => spanResolved(record, spanOf(run), now));
+  #retryGivenUp(job: ListedJob, { scheduledAt, range }: IncompleteRun): Promise<JobRecord> {
     if (range?.includesCompleted) throw new LockOptionsError('retry of job', job.status.name, SUMMARY_RETRY);
     if (range && !range.count) throw new LockOptionsError('retry of job', job.status.name, UNCOUNTED_RETRY);
     return this.#requestEarlier(job, scheduledAt);
@@ -189,13 +189,9 @@ export class JobOverview {
     return record;
   }
 
-  async #decideOnLatest(
-    job: ListedJob,
-    kind: Decision['kind'],
-    expected: Date | undefined,
-  ): Promise<JobRecord | undefined> {
-    const time = latestEntry(withoutDecisions(job.record), job.now)?.time;
-    return time === undefined || time !== Number(expected ?? time) ? undefined : this.#decideOnTime(job, kind, time);
+  async #retryLatest(job: ListedJob, time: number): Promise<JobRecord | undefined> {
+    const isLatest = time === latestEntry(withoutDecisions(job.record), job.now)?.time;
+    return isLatest ? this.#decideOnTime(job, 'retry', time) : undefined;
   }
 
   /** The record must have an entry for this time. */

@@ -35,6 +35,19 @@ describe("Runs that wait with `times: 'all'`", () => {
     await expectEnd(instance);
   });
 
+  it('can be resolved with `resolveJob`, which refuses a time that is not open', async () => {
+    const instance = await startWithBacklog(3);
+    const resolve = (minute: number) => world.operator.resolveJob(NAME, new Date(toText(minute)));
+    expect([await resolve(2), await resolve(2), await resolve(0), await resolve(9)]).toEqual([
+      true,
+      false,
+      false,
+      false,
+    ]);
+    expect(await resume()).toEqual([1, 3, 4, 5]);
+    await expectEnd(instance);
+  });
+
   it('stay resolved when another one is retried', async () => {
     await startWithBacklog(3);
     await run(...resolving(1));
