@@ -124,6 +124,7 @@ export class LockWarnings {
     this.log(
       `Lock ${quote(key)} got the fencing token ${token}, which lies in the future, at ${formatEnd(timeOfToken(token))}. ` +
         'A clock is or was ahead, or the clock of this machine is behind. Check the clocks of all instances and of the lock store. ' +
+        'With a `fallback`, the clocks can be right, because each failover also moves the tokens ahead. ' +
         'If the store loses its data before that time, guarded writes are refused until you delete the tokens that they have stored (see docs/guarded-transactions.md).',
     );
   }

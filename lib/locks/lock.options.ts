@@ -28,7 +28,7 @@ export interface LockOptions {
   /**
    * Keeps the key locked for at least this long after it was acquired, even if the lock is released earlier. Default 0,
    * but nearly the whole interval for `@Interval` methods, which run once in each interval with it. It also delays all
-   * other callers.
+   * other callers. It has no effect if the holder crashes before the release.
    */
   readonly minHold?: Duration;
   /**
