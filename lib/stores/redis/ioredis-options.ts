@@ -33,6 +33,11 @@ const OTHERS = new Set([
   ...['maintNotifications', 'maintEndpointType'],
 ]);
 
+/** Options that decide where the locks are. */
+const LOCATION = new Set(['host', 'port', 'path', 'db', 'keyPrefix', 'name']);
+/** For these, 0 usually means no limit. But ioredis would fail each command at once. */
+const REPLY_TIMEOUTS = new Set(['commandTimeout', 'socketTimeout', 'sentinelCommandTimeout']);
+
 /** How other clients call an option, and what to do instead. */
 const REMEDIES = new Map([
   ['ssl', 'For TLS, begin the URL with rediss://, or give `tls: {}`.'],
@@ -56,7 +61,10 @@ export function toIoredisOptions({ url, ...beside }: RedisNodeOptions, warn: War
   for (const [name, value] of Object.entries({ ...parameters, ...partsOf(parsed) })) {
     const ignored = options[name];
     if (ignored === undefined || ignored === null || ignored === '' || isSame(ignored, value)) continue;
-    warn(`has \`${name}\` beside a URL that overrides it. Set it in only one place.`);
+    const remedy = LOCATION.has(name)
+      ? 'Remove it. If you change the URL instead, stop all instances first, because this moves their locks.'
+      : 'Set it in only one place.';
+    warn(`has \`${name}\` beside a URL that overrides it. ${remedy}`);
   }
   const merged = checkCombination({ ...options, ...parameters }, warn);
   return { ...merged, url: String(url).replace(/\?.*/s, '') };
@@ -83,7 +91,7 @@ function convert(given: Readonly<Record<string, unknown>>, warn: Warn): RedisNod
   const options: Record<string, unknown> = {};
   for (const [name, text] of Object.entries(given)) {
     const value = typeof text === 'string' ? fromText(name, text, warn) : text;
-    if (value === undefined) continue;
+    if (value === undefined || (value === 0 && REPLY_TIMEOUTS.has(name))) continue;
     if (NUMBERS.has(name) && name.endsWith('Timeout') && value !== null && !isTimeout(value)) {
       warn(`has a \`${name}\` that is not a number of milliseconds, which is ignored.`);
       continue;

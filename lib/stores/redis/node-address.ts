@@ -69,7 +69,10 @@ function parseOptions(given: RedisNodeOptions, warn: Warn): RedisNodeEntry {
   const { url, socket, connection, ...options } = given;
   if (options.host || options['path'] || options['sentinels'] || options['Connector']) {
     const ignored = ['url', 'connection', 'socket'].find((name) => given[name]);
-    if (ignored) warn(`has two addresses, and \`${ignored}\` is ignored. Remove one of them.`);
+    if (ignored)
+      warn(
+        `has two addresses, and \`${ignored}\` is ignored. Remove it. If you remove the other one instead, stop all instances first, because this moves their locks.`,
+      );
     return checkOptions(options);
   }
   if (connection) {

@@ -33,6 +33,20 @@ describe('A setting of a Redis connection', () => {
     });
   });
 
+  it.each(['commandTimeout', 'socketTimeout', 'sentinelCommandTimeout'])('does not give ioredis a %s of 0', (name) => {
+    for (const node of [{ url, [name]: '0' }, { url, [name]: 0 }, { url: `${url}?${name}=0` }])
+      expect(toIoredisOptions(node)).toEqual({ url });
+  });
+
+  it.each([{ db: 2 }, { host: 'other.test' }, { port: 6380 }, { keyPrefix: 'b' }])(
+    'warns that %j would move the locks if it replaced a part of the URL',
+    (beside) => {
+      expect(warningsFor({ url: `${url}:6379/1?keyPrefix=a`, ...beside })).toEqual([
+        expect.stringContaining('stop all instances first, because this moves their locks'),
+      ]);
+    },
+  );
+
   it.each<[RedisNodeEntry, string]>([
     [{ url: `redis://:secret@${host}`, password: 'other-secret' }, '`password` beside a URL'],
     [{ url: `redis://app@${host}`, password: 'secret' }, '`password` beside a URL'],
