@@ -1,7 +1,7 @@
 import type { DefaultTheme } from 'vitepress';
 import type { Contents } from './contents.js';
 
-const OPEN_FOR_NEWCOMERS = ['Start', 'Locks', 'Fencing', 'Scheduled jobs'];
+const OPEN_FOR_NEWCOMERS = ['Start', 'Production'];
 const INTERNALS = ['Design', 'Reports'];
 
 /** Returns the sidebar of the manual, and a separate one for the pages on how the package is built and tested. */

@@ -18,6 +18,8 @@ export class BillingService {
   /**
    * The schedule starts this job on every instance, and the lock lets one of them run it. `catchUp` completes each
    * month that was interrupted or missed. The bank charges the fee to the card of each account.
+   *
+   * The shop stores no invoices. If you do, let the database say which are missing, as docs/billing.md shows.
    */
   @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
   @WithLock('job:billing', { catchUp: { within: '90d', times: 'all' } })

@@ -26,8 +26,7 @@ describe('The page on the dashboard', () => {
 
   it('shows a guard that accepts only the correct password', async () => {
     process.env['DASHBOARD_PASSWORD'] = 'correct horse';
-    // The test replaces the lock manager, so nothing connects to this address.
-    process.env['REDIS_URL'] = 'redis://127.0.0.1:9';
+    // The test replaces the lock manager, so nothing connects to the address of the example.
     const { AppModule } = await snippets.claim('class AdminGuard').load<{ AppModule: Type }>();
     const testing = await Test.createTestingModule({ imports: [AppModule] })
       .overrideProvider(LockManager)

@@ -10,7 +10,7 @@ const snippets = new Snippets('docs/get-started.md');
 await snippets.write();
 
 afterEach(() => void jest.restoreAllMocks());
-await snippets.claim("from 'vitest'").load();
+await snippets.claim('expect(').load();
 
 describe('The page to get started', () => {
   afterAll(() => snippets.remove());

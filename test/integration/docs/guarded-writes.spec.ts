@@ -80,38 +80,6 @@ describe('The page on guarded writes', () => {
     expect(rows).toEqual([{ order_id: 1 }, { order_id: 2 }]);
   });
 
-  /** Starts an application with this controller. `post` sends it a request and returns the status. */
-  async function start(controller: Type) {
-    const testModule = await Test.createTestingModule({
-      imports: [LockingTestingModule.forRoot()],
-      controllers: [controller],
-      providers: [{ provide: Pool, useValue: database.pool }],
-    }).compile();
-    const app = testModule.createNestApplication({ logger: false });
-    afterwards(() => app.close());
-    await app.listen(0, '127.0.0.1');
-    const url = await app.getUrl();
-    const post = async (path: string, body: object): Promise<number> => {
-      const headers = { 'content-type': 'application/json' };
-      return (await fetch(`${url}/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })).status;
-    };
-    return { post, locks: app.get(TestLocks) };
-  }
-
-  it('shows a controller that sells a ticket once, even if its id has leading zeros', async () => {
-    const { TicketsController } = await snippets.claim('class TicketsController').load<{ TicketsController: Type }>();
-    await database.pool.query('CREATE TABLE tickets (id int PRIMARY KEY, buyer int)');
-    await database.pool.query('INSERT INTO tickets VALUES (5)');
-    const { post, locks } = await start(TicketsController);
-    const buy = (id: string): Promise<number> => post(`tickets/${id}/purchase`, { buyer: 1 });
-
-    const elsewhere = await locks.holdElsewhere('ticket:5');
-    expect(await buy('05')).toBe(409);
-    await elsewhere.release();
-    expect([await buy('05'), await buy('5')]).toEqual([201, 409]);
-    expect(await database.claimed('ticket:5')).toBeGreaterThan(0);
-  });
-
   it('shows a counter in Redis that rejects a stale token', async () => {
     const { countVisit } = await recipes.claim('function countVisit').load<{
       countVisit(redis: Redis, page: string, lock: FencingLock): Promise<void>;

@@ -33,6 +33,22 @@ it('The page on scheduled jobs shows a route that starts a job, and reports a re
   expect(log).toHaveBeenCalledTimes(1);
 });
 
+it('The page on scheduled jobs shows an `@Interval` job that three instances run once a minute', async () => {
+  const { RatesService } = await snippets.claim('class RatesService').load<{ RatesService: Type }>();
+  using log = jest.spyOn(console, 'log').mockReturnValue();
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });
+  onTestFinished(async () => void jest.useRealTimers());
+  const store = new MemoryStore();
+  for (let instance = 0; instance < 3; instance++) {
+    const app = await (await compile(store, { providers: [RatesService] })).init();
+    onTestFinished(() => app.close());
+    await jest.advanceTimersByTimeAsync(15_000);
+  }
+
+  await jest.advanceTimersByTimeAsync(3 * 60_000);
+  expect(log).toHaveBeenCalledTimes(3);
+});
+
 it('The page on scheduled jobs shows an added interval that runs on one instance, and survives an outage', async () => {
   const { PollingService } = await snippets.claim('class PollingService').load<any>();
   using errors = jest.spyOn(Logger, 'error').mockReturnValue();

@@ -36,15 +36,17 @@ export function relativeLinks(markdown: string): string[] {
   return targets.filter((target) => !/^[a-z]+:/.test(target));
 }
 
-/** Returns the anchors that GitHub generates for the headings. */
+/** Returns the anchors that GitHub generates for the headings, and those that keep the links to a former heading valid. */
 export function anchors(markdown: string): string[] {
   const headings = [...withoutCode(markdown).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => heading);
-  return headings.map((heading) =>
+  const explicit = [...markdown.matchAll(/<a id="(.+?)">/g)].map(([, id = '']) => id);
+  const generated = headings.map((heading) =>
     heading
       .toLowerCase()
       .replace(/[^\p{L}\p{N}\s_-]/gu, '')
       .replace(/\s/g, '-'),
   );
+  return [...generated, ...explicit];
 }
 
 function withoutCode(markdown: string): string {

@@ -59,7 +59,14 @@ export class Snippets {
 
 /** An end-to-end test of a page imports the reader's application from `../src`. The folder `shop` stands in for that. */
 function toRunnable(code: string): string {
-  return toJest(code).replaceAll("from '../src/", "from '../../integration/docs/shop/");
+  return toJest(importTestGlobals(code)).replaceAll("from '../src/", "from '../../integration/docs/shop/");
+}
+
+/** These functions are global in a generated Nest project, but not here. The import adds no line. */
+function importTestGlobals(code: string): string {
+  if (!/^(it|describe)\(/m.test(code) || /from '(vitest|node:test)'/.test(code)) return code;
+  const used = new Set(code.match(/\b(afterEach|beforeEach|describe|expect|it|vi)(?=[(.,])/g));
+  return `import { ${[...used].join(', ')} } from 'vitest'; ${code}`;
 }
 
 /**

@@ -1,16 +1,26 @@
-import { afterAll } from '@jest/globals';
+import { afterAll, expect, it } from '@jest/globals';
+import { LockBusyError, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/testing.md');
-// The examples define their tests when they are loaded.
-await snippets.write();
+const contract = new Snippets('docs/design/store-contract.md');
+await Promise.all([snippets.write(), contract.write()]);
 
-// These examples define tests.
-await snippets.claim('delivers an invoice').load();
-await snippets.claim('one of two services').load();
+// These examples define tests. Those with a mocking library run in packed-package/nest12-esm.spec.ts.
 await snippets.claim('loseLock').load();
 await snippets.claim('mockFences').load();
 await snippets.claim('processJob').load();
-await snippets.claim('defineStoreContract').load();
+await contract.claim('defineStoreContract').load();
 
-afterAll(() => snippets.remove());
+afterAll(() => Promise.all([snippets.remove(), contract.remove()]));
+
+it('lets two services compete for a key only if `withLocks` gives them the same manager', async () => {
+  const { InvoicesService } = await snippets.claim('class InvoicesService').load<any>();
+  const send = (locks?: LockManager): Promise<string> =>
+    withLocks(new InvoicesService({ deliver: async () => 'delivered' }), locks).send(5);
+  const shared = new LockManager(new MemoryStore());
+
+  expect(await Promise.all([send(), send()])).toEqual(['delivered', 'delivered']);
+  await expect(Promise.all([send(shared), send(shared)])).rejects.toThrow(LockBusyError);
+});

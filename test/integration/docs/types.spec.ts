@@ -9,7 +9,8 @@ import { Snippets } from './snippets.js';
 const all = ['README.md', 'CONTRIBUTING.md', 'sample/README.md', ...pages.map((name) => `docs/${name}`)].map(
   (page) => new Snippets(page),
 );
-const withCode = all.filter(({ blocks }) => blocks.length > 0);
+// libraries/types.spec.ts compiles the page on database libraries beside those libraries.
+const withCode = all.filter(({ blocks, page }) => blocks.length > 0 && page !== 'docs/database-libraries.md');
 
 describe('The TypeScript code of each page', () => {
   const faulty = join(root, `test/tmp/faulty-${process.pid}.ts`);
@@ -20,9 +21,10 @@ describe('The TypeScript code of each page', () => {
     const mistake = `import { WithLock } from 'nestjs-fenced-lock';\nexport const x = WithLock('a', { tll: 30 });\n`;
     await writeFile(faulty, mistake);
     // All pages share one program, because the compiler spends most of its time on the imported packages.
-    // libraries/types.spec.ts checks the example that needs TypeORM.
+    // libraries/types.spec.ts checks the example that needs TypeORM, and packed-package/nest12-esm.spec.ts those
+    // that need a mocking library.
     const files = withCode.flatMap(({ paths, blocks }) =>
-      paths.filter((_, index) => !blocks[index]!.code.includes("from 'typeorm'")),
+      paths.filter((_, index) => !/from '(typeorm'|@golevelup|@suites)/.test(blocks[index]!.code)),
     );
     errors = typeErrors([...files, faulty]);
   });

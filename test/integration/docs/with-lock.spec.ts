@@ -11,7 +11,7 @@ await snippets.write();
 afterAll(() => snippets.remove());
 
 // This example defines a test.
-await snippets.claim("from 'vitest'").load();
+await snippets.claim('expect(').load();
 
 describe('The page on @WithLock', () => {
   it('shows the responses for a busy key and for a missing field', async () => {

@@ -30,9 +30,10 @@ describe('A project that the latest `nest new` generates, after the first steps 
     const readme = await readFile(join(root, 'README.md'), 'utf8');
     const guide = await readFile(join(root, 'docs/get-started.md'), 'utf8');
     const [example] = codeBlocks(readme, 'ts');
-    const unitTest = codeBlocks(guide, 'ts').find(({ code }) => code.includes("from 'vitest'"));
+    const unitTest = codeBlocks(guide, 'ts').find(({ code }) => code.includes('expect('));
     const [appModule] = codeBlocks(readme, 'diff');
-    const [e2eTest] = codeBlocks(await readFile(join(root, 'docs/testing.md'), 'utf8'), 'diff');
+    const testing = await readFile(join(root, 'docs/testing.md'), 'utf8');
+    const e2eTest = codeBlocks(testing, 'diff').find(({ code }) => code.includes('AppModule'));
     const [hooks = ''] = /app\.enableShutdownHooks\(\);/.exec(guide) ?? [];
     const [install] = codeBlocks(readme, 'sh');
     await writeFile(join(folder, 'src/billing.service.ts'), example!.code);
