@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { npmInstall } from './application.js';
 
-/** The latest version of each supported major version. `docs/compatibility.md` lists them. */
+/** The latest version of each supported major version. `docs/reports/compatibility.md` lists them. */
 export const NODE_VERSIONS = ['20.20.2', '22.23.5', '24.22.3', '26.15.1'];
 
 const majorOf = (version: string): string => version.split('.')[0]!;
