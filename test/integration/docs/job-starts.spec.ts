@@ -73,7 +73,6 @@ it('The page on scheduled jobs shows an added interval that runs on one instance
 it('The page on scheduled jobs shows a random delay with which only one instance runs the job', async () => {
   const { DigestService } = await snippets.claim('class DigestService').load<{ DigestService: Type }>();
   using log = jest.spyOn(console, 'log').mockReturnValue();
-  using _random = jest.spyOn(Math, 'random').mockReturnValue(0.75);
   jest.useFakeTimers({
     now: new Date('2027-03-01T00:59:50Z'),
     doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
@@ -85,6 +84,8 @@ it('The page on scheduled jobs shows a random delay with which only one instance
     onTestFinished(() => app.close());
   }
 
+  // Not before the start, because Nest gives its providers random ids.
+  using _random = jest.spyOn(Math, 'random').mockReturnValue(0.75);
   // The delay of 45 s is longer than the ttl.
   await jest.advanceTimersByTimeAsync(50_000);
   expect(log).not.toHaveBeenCalled();
