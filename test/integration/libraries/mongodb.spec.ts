@@ -11,7 +11,6 @@ import {
   StaleTokenError,
 } from 'nestjs-fenced-lock';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
-import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
 import { testGuardedTransaction } from './guarded-transaction.js';
@@ -122,7 +121,7 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
         survivesErrors: false,
       });
 
-      const examples = codeBlocks(new Snippets('docs/database-libraries.md').text, 'js');
+      const examples = new Snippets('docs/database-libraries.md').blocks;
       it.each(examples.filter(({ code }) => code.includes('{ _id: id }')))(
         'runs the example of the docs in line $line',
         async ({ code }) => {

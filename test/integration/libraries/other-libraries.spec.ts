@@ -2,7 +2,6 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { fencedTransaction } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { inPlainNode } from '../../support/plain-node.js';
-import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 
@@ -18,7 +17,7 @@ describe('The recipe for @nestjs-cls/transactional', () => {
   );
 
   it('loses no update of a later holder, and refuses a stale token', async () => {
-    const blocks = codeBlocks(new Snippets('docs/database-libraries.md').text, 'js');
+    const { blocks } = new Snippets('docs/database-libraries.md');
     const { code } = blocks.find((block) => block.code.includes('txHost'))!;
     await database.pool.query('CREATE TABLE invoices AS SELECT 1 AS id, 0 AS total');
     const result = await application('overtake', load.resolve('./package.json'), database.server.url, code);

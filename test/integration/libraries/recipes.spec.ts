@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { transformSync } from '@swc/core';
 import { compileFunction } from 'node:vm';
 import { fencedTransaction, fencingSchemaSql, LockManager, StaleTokenError } from 'nestjs-fenced-lock';
 import { connectPostgres } from 'nestjs-fenced-lock/postgres';
@@ -14,10 +15,11 @@ const load = await installLibraries();
 const { text } = new Snippets('docs/database-libraries.md');
 let database: PostgresFixture;
 
-/** Returns the code blocks below a heading of the page. */
+/** Returns the code blocks below a heading of the page, without their types. */
 function blocksOf(heading: string): string[] {
   const [section] = text.split(`\n## ${heading}\n`)[1]!.split('\n##');
-  return codeBlocks(section!, 'js').map(({ code }) => code);
+  const jsc = { parser: { syntax: 'typescript' }, target: 'es2022' } as const;
+  return codeBlocks(section!, 'ts').map(({ code }) => transformSync(code, { jsc, swcrc: false }).code);
 }
 
 /** Runs a block of the page, and returns its exports. */

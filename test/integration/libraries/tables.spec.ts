@@ -6,7 +6,6 @@ import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError } from
 import { schemaSql } from 'nestjs-fenced-lock/postgres';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { inPlainNode } from '../../support/plain-node.js';
-import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { runCommand } from '../packed-package/run-command.js';
 import { installLibraries } from './application.js';
@@ -64,7 +63,7 @@ describe('The table of the tokens in the schema of the application', () => {
 describe('A schema tool without models', () => {
   /** Returns the configuration in the docs that contains this option. */
   function documented(option: string): any {
-    const blocks = codeBlocks(new Snippets('docs/database-libraries.md').text, 'js');
+    const { blocks } = new Snippets('docs/database-libraries.md');
     const { code } = blocks.find((block) => block.code.includes(option))!;
     return compileFunction(code.replace('export default', 'return'))();
   }

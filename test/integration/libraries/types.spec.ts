@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { typeErrors } from '../docs/compiler.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
+import { recipePrograms } from './recipe-programs.js';
 
 const load = await installLibraries();
 
@@ -72,7 +73,7 @@ export const onMysql = (pool: mysql.Pool, token: number) => fencedTransaction(po
 export const wrongCallback = (pool: pg.Pool, lock: Lock) => fencedTransaction(pool, lock, (tx: string) => tx);
 `;
 
-it('The work of fencedTransaction gets the transaction type of each library, also in the example of the docs, and the compiler blames the wrong argument', async () => {
+it('The work of fencedTransaction gets the transaction type of each library, also in the examples of the docs, and the compiler blames the wrong argument', async () => {
   // Beside the libraries, so that the imports find them.
   const folder = await mkdtemp(join(dirname(load.resolve('./package.json')), 'types-'));
   try {
@@ -82,6 +83,11 @@ it('The work of fencedTransaction gets the transaction type of each library, als
     for (const page of ['README.md', 'docs/get-started.md', 'docs/guarded-writes.md']) {
       const file = join(folder, `${page.replace('/', '-')}.ts`);
       await writeFile(file, new Snippets(page).claim("from 'typeorm'").code);
+      files.push(file);
+    }
+    for (const { line, program } of recipePrograms()) {
+      const file = join(folder, `recipe-in-line-${line}.ts`);
+      await writeFile(file, program);
       files.push(file);
     }
     expect(typeErrors(files)).toEqual([
