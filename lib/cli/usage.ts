@@ -34,7 +34,8 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock inspect <key> [--json]
   nestjs-fenced-lock status [--json]
   nestjs-fenced-lock release <key> [--yes] [--json]
-  nestjs-fenced-lock jobs [<name>] [--json] [--check | --forget | --pause | --resume]
+  nestjs-fenced-lock jobs [<name>] [--json]
+  nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
   nestjs-fenced-lock jobs <name> [--json] (--retry | --resolve) [--at <time>]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
   nestjs-fenced-lock --version
@@ -61,7 +62,8 @@ Options of ls:
 Options of all commands except run:
   --json                 print only JSON, with one lock, job or result per line.
 Options of jobs:
-  --check                exit with ${EXIT.needsAction} if a job needs a person.
+  --check                exit with ${EXIT.needsAction} if this job needs a person, or is not found. Without a name,
+                         it checks all jobs, and passes if it finds none, as in a wrong namespace.
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
