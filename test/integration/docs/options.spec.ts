@@ -1,14 +1,13 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import type { Type } from '@nestjs/common';
 import * as api from 'nestjs-fenced-lock';
-import { ManualRuntime } from 'nestjs-fenced-lock/testing';
+import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
-import { locksModule } from './scenarios/locks-module.js';
-import { ticketKeys } from './scenarios/tickets-controller.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/options.md');
@@ -24,8 +23,29 @@ describe('The examples of the page on options', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
-  locksModule(snippets);
-  ticketKeys(snippets);
+  it('lock both seats to swap them', async () => {
+    const { SeatsService } = await snippets.claim('class SeatsService').load<{ SeatsService: Type }>();
+    const store = new api.MemoryStore();
+    const acquire = jest.spyOn(store, 'acquire');
+    const seats = withLocks(new SeatsService(), new api.LockManager(store));
+
+    expect(await seats.swap(7, 8)).toEqual([8, 7]);
+    expect(acquire.mock.calls.map(([key]) => key)).toEqual(['seat:7', 'seat:8']);
+  });
+
+  it('return the body of a Response, because the Response itself is refused', async () => {
+    class PricesService {
+      @api.WithLock('prices')
+      async load(readsBody: boolean): Promise<unknown> {
+        const response = new Response('5');
+        return readsBody ? await response.json() : response;
+      }
+    }
+    const prices = withLocks(new PricesService());
+
+    await expect(prices.load(false)).rejects.toThrow(TypeError);
+    expect(await prices.load(true)).toBe(5);
+  });
 });
 
 describe('The tables of the page on options', () => {

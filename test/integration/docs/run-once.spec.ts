@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
@@ -59,6 +59,27 @@ describe('The page on work that runs once', () => {
     await clock.advance(3 * 86_400_000);
     expect(await deliver('a', 'secret')).toEqual([200, '']);
     expect(await deliver('b', 'secret')).toEqual([200, '{"processed":"b"}']);
+  });
+
+  it('shows a payment that is not repeated, although its first call never ends or throws', async () => {
+    const { payOut } = await snippets.claim('function payOut').load<{
+      payOut: (locks: LockManager, id: number, pay: () => Promise<void>) => Promise<void>;
+    }>();
+    const clock = new ManualRuntime();
+    const store = new MemoryStore(clock);
+    const other = new LockManager(store, {}, clock);
+    // The clock of this instance stands still, so it neither renews nor releases its lock, as after a crash.
+    const crashing = new LockManager(store, {}, new ManualRuntime());
+    await new Promise<void>((paid) => void payOut(crashing, 1, () => new Promise(() => paid())));
+    await expect(payOut(other, 2, () => Promise.reject(new Error('timeout')))).rejects.toThrow('timeout');
+    await clock.advance(29 * 86_400_000);
+
+    const pay = jest.fn(async () => undefined);
+    await payOut(other, 1, pay);
+    await payOut(other, 2, pay);
+    expect(pay).not.toHaveBeenCalled();
+    await payOut(other, 3, pay);
+    expect(pay).toHaveBeenCalledTimes(1);
   });
 
   it('shows work under a lock that the application acquires itself', async () => {
