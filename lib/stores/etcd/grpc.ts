@@ -1,3 +1,5 @@
+import { isIP } from 'node:net';
+import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 import { LockOptionsError } from '../../common/errors.js';
 import { messageOf } from '../../common/redact.js';
 import type { EtcdSettings } from './etcd.options.js';
@@ -44,7 +46,7 @@ interface GrpcModule {
   readonly Metadata: new () => Metadata;
   readonly credentials: {
     createInsecure(): object;
-    createSsl(ca: Buffer | null, key: Buffer | null, cert: Buffer | null): object;
+    createSsl(ca: Buffer | null, key: Buffer | null, cert: Buffer | null, checks: object): object;
   };
 }
 
@@ -60,6 +62,9 @@ const PING_INTERVAL_MS = 10_000;
 const MAX_REPLY_BYTES = 256 * 2 ** 20;
 /** The errors of Node.js, Jest and bundlers. Their code is the same if a dependency of the package is missing. */
 const NOT_INSTALLED = /(?:find \w+|resolve) ['"]@grpc\/grpc-js['"]/;
+
+/** The client would send an IP address as the server name of TLS, which Node.js 26 refuses. It can't send no name. */
+const PLACEHOLDER_NAME = { 'grpc.ssl_target_name_override': 'etcd.invalid' };
 
 /** With these headers, a server without a connection to the others refuses a request, instead of staying silent. */
 export function requireLeader(metadata: Metadata): Metadata {
@@ -87,12 +92,14 @@ export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<G
   const connect = ({ protocol, hostname, port }: URL): GrpcClient => {
     const isEncrypted = protocol === 'https:';
     const address = `${hostname}:${port || (isEncrypted ? 443 : 80)}`;
-    const { ca, key, cert } = tls;
-    return new Client(
-      address,
-      isEncrypted ? credentials.createSsl(toBuffer(ca), toBuffer(key), toBuffer(cert)) : credentials.createInsecure(),
-      options,
-    );
+    if (!isEncrypted) return new Client(address, credentials.createInsecure(), options);
+    const host = hostname.replace(/^\[|\]$/g, '');
+    const secure = credentials.createSsl(toBuffer(tls.ca), toBuffer(tls.key), toBuffer(tls.cert), {
+      checkServerIdentity: (_: string, peer: PeerCertificate) => checkServerIdentity(host, peer),
+    });
+    // Only versions before 1.13 have this method. Some of them would check the placeholder instead of the address.
+    const needsPlaceholder = isIP(host) !== 0 && !('_getConnectionOptions' in secure);
+    return new Client(address, secure, needsPlaceholder ? { ...options, ...PLACEHOLDER_NAME } : options);
   };
   return { connect, newMetadata: () => new Metadata() };
 }

@@ -1,4 +1,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { createSecureServer } from 'node:http2';
+import type { AddressInfo } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { connectEtcd, type EtcdOptions } from '../../../lib/stores/etcd/index.js';
 import { CertificateAuthority, type Certificate } from '../../support/certificates.js';
@@ -88,6 +92,28 @@ describe('EtcdStore with TLS', () => {
     const store = await connectEtcd({ endpoints: servers![0]!.url, tls });
     await checkLocking(store, 'key');
     await store.close();
+  });
+
+  /** Returns the server names with which requests reach a server whose certificate has these subjects. */
+  async function serverNamesFor(...subjects: string[]): Promise<unknown[]> {
+    const names = new Set<unknown>();
+    const server = createSecureServer(await authority.sign('other', ...subjects), ({ socket }, response) => {
+      names.add((socket as TLSSocket).servername);
+      response.writeHead(503).end();
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const endpoints = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const store = await connectEtcd({ endpoints, tls: { ca: authority.own.cert }, timeout: '20s' }).catch(
+      () => undefined,
+    );
+    await store?.close();
+    server.close();
+    return [...names];
+  }
+
+  it('checks the IP address of the server, but does not send it as the server name', async () => {
+    expect(await serverNamesFor('IP:127.0.0.1')).toEqual(['etcd.invalid']);
+    expect(await serverNamesFor('IP:127.0.0.2', 'DNS:etcd.invalid', 'DNS:localhost')).toEqual([]);
   });
 
   it('refuses a server with an untrusted certificate at the start', async () => {
