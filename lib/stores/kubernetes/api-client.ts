@@ -251,7 +251,8 @@ export class ApiClient {
     };
     return new Promise((resolve, reject) => {
       const url = `${this.#server.href.replace(/\/$/, '')}${path}`;
-      const sent = request(url, { method, headers, ca, signal, agent: this.#agent });
+      // As in client-go, the authority of the cluster need not be a root.
+      const sent = request(url, { method, headers, ca, allowPartialTrustChain: true, signal, agent: this.#agent });
       let hasResponse = false;
       sent.on('response', (response) => {
         hasResponse = true;

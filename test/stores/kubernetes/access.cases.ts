@@ -93,6 +93,13 @@ export function accessCases(lab: KubernetesLab): void {
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
   });
 
+  it('trusts a `ca.crt` that is not a root, but no other certificate of its root', async () => {
+    const store = await lab.open(await accountWith('ca.crt', lab.server.certificate.cert));
+    expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+    const sibling = await lab.server.authority.sign('other-cluster');
+    await expect(lab.open(await accountWith('ca.crt', sibling.cert))).rejects.toThrow('not trusted');
+  });
+
   it('names the certificate of another cluster', async () => {
     const other = await CertificateAuthority.create();
     await other.remove();
