@@ -33,7 +33,7 @@ const SERVER_SKEW_MS = 1000;
  *
  * The API server never ends a lease. So a key is free when this process has seen the same version of its object for the
  * whole duration. For versions from before its start, it asks the clock of the server how much of that has passed. The
- * wall clocks of clients don't matter.
+ * wall clocks of clients don't matter, because they follow that of the server.
  */
 export class LeaseClient {
   readonly #known = new Map<string, KnownLease>();

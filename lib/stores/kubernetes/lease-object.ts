@@ -40,7 +40,7 @@ export interface KeyLease {
   readonly protocol?: number;
   /** The work that was marked as done last. Its mark may have expired. */
   readonly lastDone?: string | undefined;
-  /** When the server has stored the last renewal, on its own clock and rounded down. */
+  /** The time of the last renewal, rounded down. The server and the holder each write one, and the later one counts. */
   readonly writtenAt?: number | undefined;
   /** Set for the release of a lock whose holder has read or written a mark. */
   readonly usesMarks?: boolean;
@@ -77,7 +77,7 @@ export function labelValue(namespace = ''): string {
   return namespace.replace(/^-/, 'X-').replace(/-$/, '-X');
 }
 
-/** Returns the object to send. `wallMs` is only for people who read the object. */
+/** Returns the object to send. `wallMs` is the present time, corrected by the clock of the server. */
 export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wallMs: number): LeaseObject {
   const { name, version, key, token, owner = '', isReleased, durationMs, lastDone, usesMarks } = lease;
   const isTaken = durationMs > 0;
@@ -110,6 +110,8 @@ export function toLeaseObject(lease: KeyLease, namespace: string | undefined, wa
 export function fromLeaseObject({ metadata, spec }: LeaseObject): KeyLease {
   const { name, uid, resourceVersion, annotations = {}, managedFields = [] } = metadata;
   const renewal = managedFields.findLast(({ fieldsV1 }) => 'f:renewTime' in (fieldsV1?.['f:spec'] ?? {}));
+  // Up to Kubernetes 1.24, a renewal leaves the server's time as it is. The holder's can only delay a takeover.
+  const renewedAt = Math.floor(Date.parse(spec?.renewTime ?? '') / 1000) * 1000 || 0;
   return {
     name,
     version: { uid: uid!, resourceVersion: resourceVersion! },
@@ -118,7 +120,7 @@ export function fromLeaseObject({ metadata, spec }: LeaseObject): KeyLease {
     protocol: toNumber(annotations[PROTOCOL]) || 1,
     owner: spec?.holderIdentity ?? annotations[RELEASED_BY],
     lastDone: annotations[LAST_DONE],
-    writtenAt: Date.parse(renewal?.time ?? '') || undefined,
+    writtenAt: Math.max(Date.parse(renewal?.time ?? ''), renewedAt) || undefined,
     isReleased: annotations[RELEASED_BY] !== undefined,
     // If an operator removes only the holder, the key stays taken until the holder has noticed that.
     durationMs: toNumber(annotations[KEPT] ?? annotations[DURATION]) || (spec?.leaseDurationSeconds ?? 0) * 1000,

@@ -29,12 +29,24 @@ export function expiryCases(lab: KubernetesLab): void {
   it('counts from the last renewal', async () => {
     const store = await lab.open();
     await store.acquire('k', 'a', TTL_MS);
+    const { metadata } = (await lab.server.objects())[0]!;
+    await lab.server.edit((lease) => ({ ...lease, spec: { ...lease.spec, renewTime: '2020-01-01T00:00:00.000000Z' } }));
     await lab.server.edit((lease) => {
-      const managedFields = lease.metadata.managedFields!.map((entry) => ({ ...entry, time: '2020-01-01T00:00:00Z' }));
+      const managedFields = metadata.managedFields!.map((entry) => ({ ...entry, time: '2020-01-01T00:00:00Z' }));
       return { ...lease, metadata: { ...lease.metadata, managedFields, generateName: 'edited' } };
     });
     expect(await (await lab.open()).inspect('k')).toMatchObject({ locked: false });
     expect(await store.renew('k', 'a', TTL_MS)).toBe(true);
+    expect(await tryOnce()).toBe(false);
+  });
+
+  it('respects a renewal that has not changed the time of the server, as up to Kubernetes 1.24', async () => {
+    const slowClock = { monotonic: () => performance.now(), wall: () => Date.now() - DAY_MS };
+    await (await lab.open({}, undefined, { ...systemRuntime, clock: slowClock })).acquire('k', 'a', TTL_MS);
+    await lab.server.edit((lease) => {
+      const managedFields = lease.metadata.managedFields!.map((entry) => ({ ...entry, time: '2020-01-01T00:00:00Z' }));
+      return { ...lease, metadata: { ...lease.metadata, managedFields, generateName: 'edited' } };
+    });
     expect(await tryOnce()).toBe(false);
   });
 
