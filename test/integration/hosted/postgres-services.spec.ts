@@ -166,6 +166,20 @@ describe('A database with the default grants of Supabase', () => {
   });
 });
 
+describe('A role without the right to delete', () => {
+  it('gets locks, and a warning with a working remedy', async () => {
+    const url = await createDatabase(
+      `${schemaSql()}; create role writer login; grant select, insert, update on all tables in schema public to writer`,
+    );
+    const asWriter = url.replace('postgres@', 'writer@');
+    const { locks, logged } = await open(asWriter);
+    expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
+    expect(logged).toEqual([expect.stringMatching(/can't delete old rows.*_fence, .*_done, .*_log /)]);
+    await sql(url, /`(.*)`/.exec(logged[0]!)![1]!.replace('<its role>', 'writer'));
+    expect((await open(asWriter)).logged).toEqual([]);
+  });
+});
+
 describe('A server that answers, but grants no locks', () => {
   it.each([
     ['reader', 'revoke update on distributed_lock_fence from reader', 'update on distributed_lock_fence'],

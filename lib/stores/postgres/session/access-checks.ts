@@ -40,6 +40,8 @@ with exposed as (
 )
 select string_agg(distinct name, ', ') as tables, string_agg(distinct role, ', ') as roles,
   ${missingRights(names.done)} as done, ${missingRights(names.logs)} as logs,
+  (select string_agg(name, ', ') from unnest(array['${names.fences}', '${names.done}', '${names.logs}']) as name
+    where has_table_privilege(to_regclass(name), 'insert') and not has_table_privilege(to_regclass(name), 'delete')) as growing,
   (select string_agg(name, ', ') from unnest(array[${SHARED_FUNCTIONS}]) as name
     where not has_function_privilege(name, 'execute')) as functions
 from exposed`,
@@ -55,10 +57,12 @@ export async function findObstacle(session: Session): Promise<string | undefined
 export async function findAccessProblems(session: Session): Promise<string[]> {
   const obstacle = await findObstacle(session);
   if (obstacle !== undefined) return [`grants no locks: ${obstacle}.`];
-  const [{ tables, roles, done, logs, functions } = {}] = await session.query(FIND_RISKS);
+  const [{ tables, roles, done, logs, growing, functions } = {}] = await session.query(FIND_RISKS);
   const problems: string[] = [];
   if (done) problems.push(`does not support the option \`once\`: its role needs the rights ${done}.`);
   if (logs) problems.push(`keeps no history of scheduled jobs: its role needs the rights ${logs}.`);
+  if (growing)
+    problems.push(`can't delete old rows, so its tables grow. Run \`grant delete on ${growing} to <its role>\`.`);
   if (functions) {
     problems.push(
       `can fail for waiting calls, shared locks and a failover. Run \`grant execute on function ${functions} to <its role>\`.`,

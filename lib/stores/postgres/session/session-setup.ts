@@ -97,12 +97,14 @@ export function setIdleLimit(ms: number | '$1'): string {
 
 /**
  * Returns SQL that lets a statement that waits for a table or a row fail shortly before `timeoutMs`, after which the
- * session would count as broken. A shorter `lock_timeout` of the role or the connection stays.
+ * session would count as broken. A shorter `lock_timeout` of the role or the connection stays. The wait also ends before
+ * their `statement_timeout`, because only a lock timeout shows that the statement had no effect.
  */
 export function limitLockWaits(timeoutMs: number, scope: 'session' | 'transaction'): string {
   const limitMs = Math.min(Math.ceil(timeoutMs * 0.9), 2 ** 31 - 1);
-  const presentMs = `nullif(extract(epoch from current_setting('lock_timeout')::interval) * 1000, 0)`;
-  return `select set_config('lock_timeout', least(${presentMs}, ${limitMs})::int::text, ${scope === 'transaction'})`;
+  const msOf = (name: string): string => `nullif(extract(epoch from current_setting('${name}')::interval) * 1000, 0)`;
+  const shortest = `least(${msOf('lock_timeout')}, ${msOf('statement_timeout')} * 0.9, ${limitMs})`;
+  return `select set_config('lock_timeout', ${shortest}::int::text, ${scope === 'transaction'})`;
 }
 
 /** @throws LockOptionsError for a version that is too old, Error for a standby. */

@@ -3,6 +3,8 @@ import type { BatchedStatement, Sql, Statement, Values } from './statement.js';
 
 /** The timeout of the batch, that of the call whose row is locked, and one that shows that further rows are locked. */
 const MAX_LOCK_TIMEOUTS = 3;
+/** Each conflict means that another session has written the row, so a few repetitions are enough. */
+const MAX_CONFLICTS = 10;
 
 /** One use of a statement. Times are on the monotonic clock. */
 export interface Call {
@@ -25,6 +27,7 @@ export class StatementBatch {
   /** The calls without an answer. Each part is one query, and the first one is sent next. */
   #parts: (readonly Call[])[];
   #lockTimeouts = 0;
+  #conflicts = 0;
 
   constructor(calls: readonly Call[]) {
     const { statement, queuedAt, limitMs } = calls[0]!;
@@ -72,9 +75,10 @@ export class StatementBatch {
     calls.forEach(({ resolve }, index) => resolve(rowsOfCalls[index]!));
   }
 
-  /** Rejects the calls of the query, or divides them if one of them may have caused the error. */
+  /** Rejects the calls of the query, repeats them after a conflict, or divides them if one may have caused the error. */
   failed(error: Error): void {
-    if (this.size > 1 && isCausedByValues(error)) return this.limitTo(Math.ceil(this.size / 2));
+    if (this.size === 1 && isConflict(error) && ++this.#conflicts < MAX_CONFLICTS) return;
+    if (this.size > 1 && (isCausedByValues(error) || isConflict(error))) return this.limitTo(Math.ceil(this.size / 2));
     if (isLockTimeout(error) && ++this.#lockTimeouts === MAX_LOCK_TIMEOUTS) return this.reject(error);
     const calls = this.#parts.shift()!;
     // Each half with the locked row would take another timeout, so the calls are sent one by one.
@@ -102,6 +106,11 @@ export function hadNoEffect(error: unknown): boolean {
  */
 function isCausedByValues({ code = '', constraint }: Error & { code?: string; constraint?: string }): boolean {
   return code.startsWith('22') || code === '40P01' || constraint !== undefined;
+}
+
+/** A concurrent write to a row. In transaction mode, a statement outside of a lock has the default isolation level. */
+function isConflict({ code }: Error & { readonly code?: string }): boolean {
+  return code === '40001';
 }
 
 /** The server names the position of the row for which it has waited, such as `(0,1)`. A table has none. */
