@@ -1,6 +1,6 @@
 import { LockOptionsError, refuseUrls } from '../../common/errors.js';
 import { isAddress } from '../../common/redact.js';
-import { parseServerUrl, unquote, urlText, type UrlFormat } from '../support/server-url.js';
+import { parseServerUrl, urlText, withoutComment, type UrlFormat } from '../support/server-url.js';
 import { refuseIgnoredAddress } from './ignored-options.js';
 
 /** The most common connection options of `pg`. All other options of its `ClientConfig` are accepted as well. */
@@ -30,6 +30,22 @@ export function parseConnection(connection: unknown): PostgresConnectionOptions 
   const options = toOptionsOfPg(connection);
   refuseIgnoredAddress({ ...options });
   return withTypesOfPg(options);
+}
+
+/** Replaces the parameters that `pg` would misread. The others keep their exact text. */
+export function toUrlOfPg(url: string): string {
+  return url.replace(/(?<=\?)[^#]*/, (query) => {
+    // This timeout would override the one that the store sets.
+    const given = query.split('&').filter((pair) => !pair.startsWith('query_timeout='));
+    if (!given.includes('sslrootcert=system')) return given.join('&');
+    // `pg` would read a file with that name. Public authorities sign for everybody, so the host name must be checked.
+    return [...given.filter((pair) => !/^ssl(?:rootcert|mode)=/.test(pair)), 'sslmode=verify-full'].join('&');
+  });
+}
+
+/** `pg` has an option for channel binding, but doesn't read this parameter of a URL. */
+export function asksForChannelBinding({ connectionString = '' }: PostgresConnectionOptions): boolean {
+  return /[?&]channel_binding=require\b/.test(connectionString);
 }
 
 /** `pg` takes 'false' for true. For a name that is not text, it throws in a listener, which ends the process. */
@@ -75,8 +91,9 @@ function toOptionsOfPg(connection: unknown): PostgresConnectionOptions {
 }
 
 function parseUrl(given: string): string {
+  const text = withoutComment(given);
   // The form without a host, such as socket:/run/postgresql?db=app
-  if (/^(?:postgres|postgresql|socket):(?!\/\/)[^@]*(?:\?\w+=|$)/.test(unquote(given))) return unquote(given);
+  if (/^(?:postgres|postgresql|socket):(?!\/\/)[^@]*(?:\?\w+=|$)/.test(text)) return text;
   if (!given.includes('://')) throw new LockOptionsError('connection', 'text', FORMAT.remedy);
   return parseServerUrl(given, FORMAT).text;
 }

@@ -1,15 +1,19 @@
 import { findCertificateDoubt } from '../support/option-checks.js';
-import type { PostgresConnectionOptions } from './connection-address.js';
+import { isHostList } from '../support/server-url.js';
+import { asksForChannelBinding, type PostgresConnectionOptions } from './connection-address.js';
 import type { PgClient } from './session/pg-client.js';
 
 type Connection = PostgresConnectionOptions & Readonly<Record<string, unknown>>;
 /** What `pg` has made of the URL, the options beside it, and the environment. */
-type ResolvedOptions = Pick<PgClient, 'host' | 'port' | 'user' | 'password' | 'database' | 'ssl'>;
+type ResolvedOptions = Pick<
+  PgClient,
+  'host' | 'port' | 'user' | 'password' | 'database' | 'ssl' | 'enableChannelBinding'
+>;
 
 const KNOWN_PARAMETERS = new Set([
   ...['host', 'port', 'user', 'password', 'options', 'client_encoding', 'binary', 'replication'],
   ...['ssl', 'sslmode', 'sslrootcert', 'sslcert', 'sslkey', 'sslnegotiation', 'uselibpqcompat'],
-  ...['application_name', 'fallback_application_name', 'statement_timeout', 'lock_timeout', 'query_timeout'],
+  ...['application_name', 'fallback_application_name', 'statement_timeout', 'lock_timeout'],
   ...['idle_in_transaction_session_timeout', 'schema'],
   // These describe the pool of Prisma, and no connection.
   ...['connection_limit', 'pool_timeout', 'pgbouncer', 'statement_cache_size'],
@@ -18,12 +22,13 @@ const KNOWN_PARAMETERS = new Set([
 const SOCKET_PARAMETERS = ['db', 'encoding'];
 
 const USE_SSL = 'For TLS, give `ssl: true`, or `ssl: { ca }` for a private authority.';
+const USE_TIMEOUT = 'Use the option `timeout` of the store.';
 /** Options of other libraries that concern the login or TLS, and what to do instead. */
 const REMEDIES = new Map([
   ['username', 'Call it `user`.'],
   ['pass', 'Call it `password`.'],
   ...['tls', 'sslmode', 'sslrootcert', 'ca'].map((name) => [name, USE_SSL] as const),
-  ['query_timeout', 'Use the option `timeout` of the store.'],
+  ['query_timeout', USE_TIMEOUT],
 ]);
 /** TypeORM, Sequelize and MikroORM pass the content of these options on to `pg`. */
 const NESTED_OPTIONS = ['extra', 'dialectOptions', 'driverOptions'];
@@ -40,7 +45,7 @@ export function findDoubts(
   const doubts = [
     ...findOverridden(connection, client),
     ...findIgnored(connection),
-    ...findIgnoredParameters(connection),
+    ...findIgnoredParameters(connection, client),
   ];
   const certificateDoubt = findCertificateDoubt('ssl', client.ssl);
   if (certificateDoubt !== undefined) doubts.push(certificateDoubt);
@@ -55,6 +60,8 @@ export function findDoubts(
     ['host', 'connectionString', 'url'].some((name) => name in connection) && !connection.host && !connectionString;
   if (hasEmptyAddress && host === 'localhost')
     doubts.push('is used because `connection` has no host. Check that the variable with its address is set.');
+  if (isHostList(host))
+    doubts.push('has several hosts, which pg does not support. Give one host that always leads to the primary.');
   if (host.endsWith('.neon.tech')) {
     doubts.push(
       'never scales to zero while this application runs, because the store checks its connection every few seconds. To avoid that, keep the locks in Redis.',
@@ -104,12 +111,17 @@ function findIgnored(connection: Connection): string[] {
   return doubts;
 }
 
-function findIgnoredParameters({ connectionString = '' }: Connection): string[] {
+function findIgnoredParameters(connection: Connection, client: ResolvedOptions): string[] {
+  const { connectionString = '' } = connection;
   const names = new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys();
   const isSocket = connectionString.startsWith('socket:');
   return [...new Set(names)]
     .filter((name) => !KNOWN_PARAMETERS.has(name) && !(isSocket && SOCKET_PARAMETERS.includes(name)))
+    .filter((name) => !(name === 'channel_binding' && asksForChannelBinding(connection) && client.enableChannelBinding))
     .map((name) => {
+      if (name === 'query_timeout') return `ignores \`${name}\` in its URL. ${USE_TIMEOUT}`;
+      if (name === 'channel_binding')
+        return `ignores \`${name}\` in its URL. It needs the value \`require\`, TLS, and pg 8.14 or later.`;
       // Any other text can be a part of a password.
       const shown = /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
       return `ignores ${shown} in its URL, because pg doesn't read it there. Check its name, or remove it.`;

@@ -36,6 +36,22 @@ export function unquote(text: string): string {
   return /^(["'`]).*\1$/s.test(trimmed) ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
+/** Like `unquote`, and removes a `# comment`, which `docker run --env-file` leaves in a value. */
+export function withoutComment(url: string): string {
+  const text = unquote(url);
+  const start = text.search(/\s#/);
+  // Before an `@`, the `#` can be a part of the password.
+  if (start < 0 || text.includes('@', start)) return text;
+  const address = text.slice(0, start);
+  // Running instances have the space in their prefix, so removing it would move the locks.
+  return /^\w.*[?&]keyPrefix=[^&]*$/.test(address) ? text : unquote(address);
+}
+
+/** Whether it is a list such as `db-1,db-2`, which clients take for one name. The path of a socket can have a comma. */
+export function isHostList(host: unknown): boolean {
+  return typeof host === 'string' && host.includes(',') && !/[/=]/.test(host);
+}
+
 /** A `URL` object has encoded all special characters of its password, except for `%`. */
 export function urlText(url: string | URL): string {
   return typeof url === 'string' ? url : url.href.replace(/%(?![\da-f]{2})/gi, '%25');
@@ -57,7 +73,8 @@ export function parseServerUrl(given: string, format: UrlFormat): ServerUrl {
   const refusal = (remedy: string, shown = given): LockOptionsError =>
     new LockOptionsError(format.option, shown, remedy);
   if (given.length > MAX_LENGTH) throw refusal(`a URL has at most ${MAX_LENGTH} characters.`, '…');
-  const [, typedScheme = '', authority = '', path = '', query = '', fragment = ''] = PARTS.exec(unquote(given)) ?? [];
+  const [, typedScheme = '', authority = '', path = '', query = '', fragment = ''] =
+    PARTS.exec(withoutComment(given)) ?? [];
   const scheme = typedScheme.toLowerCase();
   if (!format.schemes.includes(scheme)) throw refusal(format.remedy);
   if (splitUrls(given).length > 1) throw refusal('it contains several URLs. Give each server on its own.', '…');
@@ -71,12 +88,10 @@ export function parseServerUrl(given: string, format: UrlFormat): ServerUrl {
     .split('&')
     .some((pair) => pair.includes('@') && !TEXT_PARAMETER.test(pair.split('=')[0]!));
   if ((path.includes('@') && !isDatabaseName) || endsInQuery || fragment.includes('@'))
-    throw refusal(ENCODE_PASSWORD, '…');
+    throw refusal(/\s#/.test(given) ? `remove the comment after it, or ${ENCODE_PASSWORD}` : ENCODE_PASSWORD, '…');
   if (!URL.canParse(`${scheme}://${host}`)) {
-    throw refusal(
-      'its host or port is not valid. Give one host, and encode the password with encodeURIComponent().',
-      '…',
-    );
+    const problem = isHostList(host) ? 'it has several hosts' : 'its host or port is not valid';
+    throw refusal(`${problem}. Give one host, and encode the password with encodeURIComponent().`, '…');
   }
   const login = format.repairsPercent?.(credentials)
     ? credentials

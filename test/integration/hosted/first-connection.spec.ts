@@ -229,6 +229,27 @@ describe('The setup of docs/production.md for PostgreSQL', () => {
     }
   });
 
+  it('gives working advice if the certificate does not name the address', async () => {
+    const url = databaseUrl().replace(host, '127.0.0.1');
+    const [, advice] = /write `(.*?)`/.exec((await open(url)).logged.join())!;
+    const { locks, logged } = await open(url.replace('sslmode=verify-full', advice!));
+    expect(await locks.withLock('report', async () => 'done')).toBe('done');
+    expect(logged).toEqual([]);
+  });
+
+  it.each(['&channel_binding=require', ' # the primary'])('works without a warning with "%s"', async (end) => {
+    const { locks, logged } = await open(databaseUrl() + end);
+    expect(await locks.withLock('report', async () => 'done')).toBe('done');
+    expect(logged).toEqual([]);
+  });
+
+  it('trusts only the authorities of Node.js with `sslrootcert=system`', async () => {
+    const url = databaseUrl().replace(/\?.*/, '?sslrootcert=system');
+    const { logged } = await open(`${url}&sslmode=require&uselibpqcompat=true`);
+    expect(logged).toEqual([expect.stringMatching(UNTRUSTED)]);
+    await expectOutput(code, { DATABASE_URL: url, NODE_EXTRA_CA_CERTS: authority.own.certFile }, 'got the lock');
+  });
+
   it('warns that `sslmode` overrides the option `ssl`', async () => {
     const connectionString = databaseUrl().replace(/&sslrootcert.*/, '');
     const { logged } = await open({ connectionString, ssl: { ca: authority.own.cert } });

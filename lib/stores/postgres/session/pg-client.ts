@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
-import type { PostgresConnectionOptions } from '../postgres.options.js';
+import { asksForChannelBinding, toUrlOfPg, type PostgresConnectionOptions } from '../connection-address.js';
 
 export interface PgResult {
   readonly rows: readonly Row[];
@@ -24,6 +24,8 @@ export interface PgClient {
   readonly user?: unknown;
   readonly password?: unknown;
   readonly ssl?: unknown;
+  /** Undefined if this version of `pg` has no channel binding. */
+  readonly enableChannelBinding?: boolean;
   /** The process id that the server, or a proxy in front of it, sent when connecting. */
   readonly processID?: number | null;
   connect(): Promise<unknown>;
@@ -54,23 +56,28 @@ export async function clientFactory(connection: PostgresConnectionOptions): Prom
   const { Client } = ('Client' in loaded ? loaded : (loaded as { default: object }).default) as unknown as {
     Client: new (options: object) => PgClient;
   };
-  const create: ClientFactory = () =>
+  const { connectionString } = connection;
+  const create = (enableChannelBinding: boolean): PgClient =>
     new Client({
       application_name: 'nestjs-fenced-lock',
       keepAlive: true,
+      enableChannelBinding,
       ...connection,
+      ...(typeof connectionString === 'string' && { connectionString: toUrlOfPg(connectionString) }),
       types: TEXT_ONLY,
       // After a timeout, `pg` keeps using the connection. `Session` has its own timeout, which ends it.
       query_timeout: undefined,
     });
   let client: PgClient;
   try {
-    client = create();
+    client = create(false);
   } catch (error) {
     throw new LockOptionsError('connection', 'options', `pg does not accept them: ${(error as Error).message}`);
   }
   refuseFatalOptions(client);
-  return create;
+  // Without TLS, `pg` would fail behind a proxy that adds it.
+  const bindsChannel = Boolean(client.ssl) && asksForChannelBinding(connection);
+  return () => create(bindsChannel);
 }
 
 /** For these values, from the URL or beside it, `pg` throws in a listener of its socket, which ends the process. */
@@ -99,8 +106,12 @@ export function explainConnectError(error: Error): Error {
     const remedy = 'to trust it, set `sslrootcert` in the URL or NODE_EXTRA_CA_CERTS to the file of its CA';
     return new CertificateError(`${error.message}: ${remedy}`);
   }
-  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
-    return new CertificateError(`${error.message.replace(/:\s*$/, '')}: connect by the host name of the server`);
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
+    const remedy =
+      'connect by the host name of the server. If it has none, and its CA signs no other server, as by default in ' +
+      'Cloud SQL, write `sslmode=verify-ca&uselibpqcompat=true` beside `sslrootcert` in the URL (pg 8.16 or later)';
+    return new CertificateError(`${error.message.replace(/:\s*$/, '')}: ${remedy}`);
+  }
   return code === 'CERT_HAS_EXPIRED' ? new CertificateError(error.message) : error;
 }
 

@@ -25,6 +25,10 @@ describe('A setting of a PostgreSQL connection', () => {
     [{ ...address, extra: { ssl: true } }, '`extra`'],
     [{ ...address, ssl: { ca: '/etc/ca.pem' } }, '`ssl.ca`'],
     [{ ...address, query_timeout: 100 }, '`query_timeout`'],
+    [`${connectionString}?query_timeout=100`, '`timeout` of the store'],
+    [`${connectionString}?channel_binding=require`, 'TLS'],
+    ['postgres://app:secret@db-1.test,db-2.test/shop', 'several hosts'],
+    [{ ...address, host: 'db-1.test,db-2.test' }, 'several hosts'],
     [`${connectionString}?sslaccept=strict`, '`sslaccept`'],
   ])('is named if it has no effect: %j', async (connection, text) => {
     const doubts = await doubtsOf(connection);
@@ -50,6 +54,13 @@ describe('A setting of a PostgreSQL connection', () => {
     [{ ...address, user: {} }, 'Invalid user object'],
   ])('is refused if pg would end the process: %j', async (connection, message) => {
     await expect(doubtsOf(connection)).rejects.toThrow(message);
+  });
+
+  it('reaches pg with channel binding, and without the `query_timeout` of its URL', async () => {
+    const url = `${connectionString}?query_timeout=100&sslmode=verify-full&channel_binding=require`;
+    const client = (await clientFactory(parseConnection(url)))();
+    expect(client).toHaveProperty('enableChannelBinding', true);
+    expect(client).toHaveProperty('connectionParameters.query_timeout', false);
   });
 
   it('is converted to the type that pg needs', () => {

@@ -30,6 +30,18 @@ describe.each<[string, (url: string) => object, object]>([
     { database: '2' },
   ],
 ])('A %s URL as typed', (scheme, read, expected) => {
+  it.each(['URL # the primary', '"URL"\t#why?', "'URL  # a # b'"])('can have a comment, as in %s', (typed) => {
+    const outcome = read(typed.replace('URL', `${scheme}://app:a%2Fb@db.invalid:7000/2`));
+    expect(outcome).toMatchObject({ host: 'db.invalid', password: 'a/b', ...expected });
+  });
+
+  it.each([
+    ['db.invalid/2 # ask ops@example.com', 'remove the comment'],
+    ['a.invalid:7000,b.invalid:7000/2', 'several hosts'],
+  ])('is refused with its cause for %s', (rest, cause) => {
+    expect(() => read(`${scheme}://${rest}`)).toThrow(cause);
+  });
+
   it('reaches the client like the clean one, or is refused without a part of its password', () => {
     const property = fc.property(passwords, typings, fc.boolean(), (password, [space, quote, isUpper], isEncoded) => {
       const url = `${isUpper ? scheme.toUpperCase() : scheme}://app:${isEncoded ? encodeURIComponent(password) : password}@db.invalid:7000/2`;
@@ -71,6 +83,10 @@ describe('A list of URLs', () => {
 });
 
 describe('An entry of nodes', () => {
+  it('keeps the prefix that earlier releases read before a comment', () => {
+    expect(new URL(parseRedisUrl('redis://a?keyPrefix=shop # ours')).searchParams.get('keyPrefix')).toBe('shop ');
+  });
+
   it.each<[RedisNodeEntry, string]>([
     ['redis://a/0,redis://b/0,redis://c/0', 'several URLs'],
     ['redis://a/myapp', '`namespace`'],
@@ -87,6 +103,8 @@ describe('An entry of nodes', () => {
     [{ socket: { host: undefined } }, 'no host'],
     [{ host: 'a', url: 'redis://b' }, '`url` is ignored'],
     ['redis://a/0,b', 'text after'],
+    ['redis://a,b:7000', 'several hosts'],
+    [{ host: 'a,b' }, 'several hosts'],
     ['redis://a?ssl=true', 'rediss://'],
   ])('%j is accepted with a warning', (node, doubt) => {
     const logged: string[] = [];
