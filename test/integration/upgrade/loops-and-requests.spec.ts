@@ -26,7 +26,7 @@ async function startLoop({ WithLock, DistributedLockModule: module }: Package, t
 }
 
 describe('An earlier release', () => {
-  it.each([LAST_RELEASE, 'cde5270', '18894c3', '31cea94'] as const)(
+  it.each([LAST_RELEASE, '496572d', 'cde5270', '18894c3', '31cea94'] as const)(
     'completes a loop that has thrown in this one: %s',
     async (name) => {
       const release = await loadRelease(name);
