@@ -10,11 +10,18 @@ import { ReleaseNotifications } from './release-notifications.js';
 import { IdleLimit } from './session/idle-limit.js';
 import { isLockTimeout, NotSentError, type ClientFactory, type Row } from './session/pg-client.js';
 import { ReconnectingSession, type SessionListener } from './session/reconnecting-session.js';
-import type { Session } from './session/session.js';
+import type { QueryOptions, Session } from './session/session.js';
 import { hadNoEffect } from './session/statement-batch.js';
-import type { CallStatement } from './session/statement.js';
+import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import { UNMARK_POSTGRES_ONLY } from './sql/failover-statements.js';
-import { PASS_ON, RELEASE, RELEASE_COUNTING, RELEASE_KEEPING, UNDO_ACQUIRE } from './sql/lock-statements.js';
+import {
+  PASS_ON,
+  RELEASE,
+  RELEASE_COUNTING,
+  RELEASE_KEEPING,
+  UNDO_ACQUIRE,
+  type AttemptValues,
+} from './sql/lock-statements.js';
 import { readableKey, type AdvisoryId, type LockId } from './sql/schema.js';
 import { UnusedHeadStarts } from './unused-head-starts.js';
 
@@ -23,9 +30,7 @@ const BUSY_COUNT_INTERVAL_MS = 1000;
 
 /** How to acquire a key. Calls with the same object share a refusal. */
 export interface Attempt {
-  readonly statement: CallStatement;
-  /** The values that follow the id, the readable key and the owner. */
-  readonly values?: readonly unknown[];
+  readonly send: (session: Session, values: AttemptValues, options: QueryOptions) => Promise<readonly Row[]>;
   /** Whether the statement marks a granted lock as held by Postgres only. Default false. */
   readonly postgresOnly?: boolean;
 }
@@ -105,14 +110,15 @@ export class AdvisoryLocks implements SessionListener {
   }
 
   async #attempt(key: string, id: LockId, owner: string, ttlMs: number, attempt: Attempt): Promise<AttemptOutcome> {
-    const { statement, values = [], postgresOnly = false } = attempt;
+    const { send, postgresOnly = false } = attempt;
     const releasing = this.#releasing.get(id.lock);
     if (releasing) await settled(releasing);
     const session = this.connection.sessionFor(key);
     try {
-      const parameters = [id.lock, readableKey(key), owner, ...values];
+      const values = { id: id.lock, key: readableKey(key), owner };
+      const options = { neededMs: ttlMs };
       const passing = this.#passing?.lock === id.lock ? this.#passing : undefined;
-      const answer = session.query(passing ? PASS_ON : statement, parameters, { neededMs: ttlMs });
+      const answer = passing ? session.query(PASS_ON, values, options) : send(session, values, options);
       if (passing) passing.answer = answer;
       const [row = {}] = await answer;
       // The answer and the end of the connection can arrive in one packet.
@@ -177,8 +183,9 @@ export class AdvisoryLocks implements SessionListener {
   #sendReleaseKeeping({ key, id, owner }: HeldAdvisoryLock, keepForMs: number): Promise<readonly Row[]> {
     const { clock } = this.connection.runtime;
     const keptUntil = clock.monotonic() + keepForMs;
+    const values = { id: id.lock, key: readableKey(key), owner, ms: keepForMs };
     return this.#onSession(key, (session) =>
-      session.query(RELEASE_KEEPING, [id.lock, readableKey(key), owner, keepForMs]).catch((error: unknown) => {
+      session.query(RELEASE_KEEPING, values).catch((error: unknown) => {
         if (isLockTimeout(error) && !session.lostReason) {
           this.held.add({ key, id, owner: `released/${owner}`, postgresOnly: false }, keptUntil - clock.monotonic());
         }
@@ -193,16 +200,19 @@ export class AdvisoryLocks implements SessionListener {
   }
 
   #sendRelease({ key, id, postgresOnly }: HeldAdvisoryLock, needsCount: boolean): Promise<readonly Row[]> {
-    const release = (): Promise<readonly Row[]> => this.query(key, RELEASE, [id.lock, id.waiters, postgresOnly]);
+    const release = (): Promise<readonly Row[]> =>
+      this.query(key, RELEASE, { id: id.lock, waiters: id.waiters, marked: postgresOnly });
     if (!needsCount || !this.#mayCountWaiters || postgresOnly) return release();
     this.#countedAt = this.connection.runtime.clock.monotonic();
     const released = this.#onSession(key, (session) =>
-      session.query(RELEASE_COUNTING, [id.lock, id.waiters]).catch((error: Error & { readonly code?: string }) => {
-        // The role may not read `pg_locks`, and the statement has not begun.
-        if (error.code !== '42501') throw error;
-        this.#mayCountWaiters = false;
-        return release();
-      }),
+      session
+        .query(RELEASE_COUNTING, { id: id.lock, waiters: id.waiters })
+        .catch((error: Error & { readonly code?: string }) => {
+          // The role may not read `pg_locks`, and the statement has not begun.
+          if (error.code !== '42501') throw error;
+          this.#mayCountWaiters = false;
+          return release();
+        }),
     );
     // An attempt between the two statements would take the lock a second time.
     return this.attempts.block(id.lock, released);
@@ -241,7 +251,7 @@ export class AdvisoryLocks implements SessionListener {
     // A mark that stays would keep Redis from taking over again, so the session is closed. No statement waits for a
     // table or a row after it has set or removed a mark.
     if (postgresOnly && !hadNoEffect(error)) session.abort(error);
-    else session.query(UNDO_ACQUIRE, [lock]).catch((reason: Error) => session.abort(reason));
+    else session.query(UNDO_ACQUIRE, { id: lock }).catch((reason: Error) => session.abort(reason));
   }
 
   sessionOpened(session: Session): void {
@@ -313,10 +323,14 @@ export class AdvisoryLocks implements SessionListener {
   }
 
   async #unmarkPostgresOnly(session: Session, { id }: HeldAdvisoryLock): Promise<void> {
-    await session.query(UNMARK_POSTGRES_ONLY, [id.lock]).catch((error: Error) => session.abort(error));
+    await session.query(UNMARK_POSTGRES_ONLY, { id: id.lock }).catch((error: Error) => session.abort(error));
   }
 
-  query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
+  query<P extends ParameterTypes>(
+    key: string,
+    statement: CallStatement<P>,
+    values: Values<P>,
+  ): Promise<readonly Row[]> {
     return this.#onSession(key, (session) => session.query(statement, values));
   }
 

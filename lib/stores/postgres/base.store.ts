@@ -4,7 +4,7 @@ import type { LogArchive, SharedLogs } from '../support/shared-logs.js';
 import { LogTable } from './log-table.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
-import type { CallStatement } from './session/statement.js';
+import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import { RAISE_FENCE } from './sql/lock-statements.js';
 import { IS_DONE, IS_DONE_UNDER_LOCK, MARK_DONE } from './sql/mark-statements.js';
 
@@ -31,7 +31,11 @@ export abstract class BasePostgresStore {
    * Sends a statement. Rejects with a `LockUnavailableError` for `key`.
    * @internal
    */
-  protected abstract query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]>;
+  protected abstract query<P extends ParameterTypes>(
+    key: string,
+    statement: CallStatement<P>,
+    values: Values<P>,
+  ): Promise<readonly Row[]>;
 
   /** The address of the database, for the log. */
   get description(): string {
@@ -47,14 +51,14 @@ export abstract class BasePostgresStore {
   async raiseFence(key: string, owner: string, fencingToken: number): Promise<boolean> {
     const held = this.findOwned(key, owner);
     if (!held) return false;
-    return (await this.query(key, RAISE_FENCE, [held.id.lock, owner, fencingToken])).length > 0;
+    return (await this.query(key, RAISE_FENCE, { id: held.id.lock, owner, token: fencingToken })).length > 0;
   }
 
   /** Remembers that this work is done. Returns false if this owner does not hold the key. */
   async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
     const held = this.findOwned(key, owner);
     if (!held) return false;
-    const values = [held.id.lock, Buffer.from(work), rememberForMs, owner];
+    const values = { id: held.id.lock, work: Buffer.from(work), ms: rememberForMs, owner };
     return (await this.query(key, MARK_DONE, values)).length > 0;
   }
 
@@ -62,7 +66,7 @@ export abstract class BasePostgresStore {
   async isDone(key: string, work: string): Promise<boolean> {
     const { lock } = this.connection.idOf(key);
     const statement = this.held.find(lock) ? IS_DONE_UNDER_LOCK : IS_DONE;
-    const read = (): Promise<readonly Row[]> => this.query(key, statement, [lock, Buffer.from(work)]);
+    const read = (): Promise<readonly Row[]> => this.query(key, statement, { id: lock, work: Buffer.from(work) });
     return (await this.connection.acrossReconnect(read)).length > 0;
   }
 

@@ -4,7 +4,7 @@ import { addGracePeriods, gracePeriodOf } from './instance-registrations.js';
 import type { Row } from './session/pg-client.js';
 import { limitLockWaits } from './session/session-setup.js';
 import type { Session } from './session/session.js';
-import type { SessionStatement } from './session/statement.js';
+import { sessionStatement, type SessionStatement } from './session/statement.js';
 import { COLUMNS, createRowSql, HEADROOM_US, highestKnownToken, isBehind, MAX_LEAD_US } from './sql/failover-row.js';
 import type { AdvisoryId, SqlNames } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
@@ -19,12 +19,19 @@ select count(*) as instances,
 /**
  * Writes the report of this instance, and reads the failover state. It writes to that row only if a value must be
  * raised, because locks can't be granted meanwhile.
- * $1: instance, $2: whether it can reach Redis, $3: how long the report counts, in ms, $4: lease in ms, $5: ttl in ms,
- * $6: highest known token, $7: expired instances and when they last reported, as a JSON object.
+ * `redis`: whether the instance can reach Redis. `expired`: the expired instances, and when they last reported.
  */
-const SEND_REPORT: SessionStatement = {
-  scope: 'session',
+const SEND_REPORT = sessionStatement({
   name: 'lock_send_report',
+  parameters: {
+    instance: 'text',
+    redis: 'text',
+    counts_for_ms: 'float8',
+    lease_ms: 'bigint',
+    ttl_ms: 'bigint',
+    highest_token: 'bigint',
+    expired: 'json',
+  },
   text: (names) => `
 with report as (
   insert into ${names.instances} (instance, redis, seen_at, counts_until)
@@ -72,7 +79,7 @@ counts as (
 )
 select latest.*, counts.*, (select json_agg(silent) from silent) as silent
 from latest cross join counts`,
-};
+});
 
 /** Locks the row of the state, so that no statement that depends on the state is under way. */
 const lockState = (names: SqlNames): string => `select from ${names.failover} where id = 1 for update;`;
@@ -187,9 +194,16 @@ export async function sendReport(session: Session, given: InstanceReport): Promi
 /** Returns undefined if the row with the state is missing, or is not the one that the instance has read last. */
 async function writeReport(session: Session, report: InstanceReport): Promise<FailoverRecord | undefined> {
   const { instance, redis, countsForMs, leaseMs, ttlMs, highestToken, expired, last } = report;
-  const numbers = [countsForMs, leaseMs, ttlMs, highestToken].map(Math.ceil);
   const lastReports = Object.fromEntries(expired.map(({ instance: name, seenAt }) => [name, seenAt]));
-  const [row] = await session.query(SEND_REPORT, [instance, redis, ...numbers, JSON.stringify(lastReports)]);
+  const [row] = await session.query(SEND_REPORT, {
+    instance,
+    redis,
+    counts_for_ms: Math.ceil(countsForMs),
+    lease_ms: Math.ceil(leaseMs),
+    ttl_ms: Math.ceil(ttlMs),
+    highest_token: Math.ceil(highestToken),
+    expired: JSON.stringify(lastReports),
+  });
   const record = row && toFailoverRecord(row);
   return record && !isBehind(record, last) ? record : undefined;
 }
@@ -223,26 +237,26 @@ export async function confirmDrained(
   return record;
 }
 
-/** Reads at most $1 keys. If the ceiling itself lies in the future, only tokens far above it count. */
-export const LIST_FUTURE_TOKENS: SessionStatement = {
-  scope: 'session',
+/** Reads at most `limit` keys. If the ceiling itself lies in the future, only tokens far above it count. */
+export const LIST_FUTURE_TOKENS = sessionStatement({
+  parameters: { limit: 'int' },
   text: (names) => `
 select key, token from ${names.fences}
 where token > (select greatest(token_ceiling + ${HEADROOM_US}, ${CLOCK_US} + ${MAX_LEAD_US}) from ${names.failover})
 order by token desc limit $1::int`,
-};
+});
 
-export const LIST_KEPT_KEYS: SessionStatement = {
-  scope: 'session',
+export const LIST_KEPT_KEYS = sessionStatement({
+  parameters: { except_owner_prefix: 'text' },
   text: (names) => `
 select id, key from ${names.fences} where kept_until > clock_timestamp() and not starts_with(owner, $1::text)`,
-};
+});
 
 /** Removes the row of an instance that has stopped. */
-export const SIGN_OFF: SessionStatement = {
-  scope: 'session',
+export const SIGN_OFF = sessionStatement({
+  parameters: { instance: 'text' },
   text: (names) => `delete from ${names.instances} where instance = $1::text`,
-};
+});
 
 export const LISTEN_FOR_STATE_CHANGES: SessionStatement = {
   scope: 'session',

@@ -1,7 +1,7 @@
 import type { Runtime } from '../../common/runtime.js';
 import type { Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
-import type { SessionStatement } from './session/statement.js';
+import { sessionStatement, type SessionStatement } from './session/statement.js';
 import { MIN_ADVISORY_ID } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
 
@@ -17,13 +17,13 @@ const BECOME_CLEANER: SessionStatement = {
 };
 
 /**
- * Deletes old rows of one batch after the id $1. `delete` checks its conditions again once it has locked a row. It waits
+ * Deletes old rows of one batch. `delete` checks its conditions again once it has locked a row. It waits
  * for none, because a statement that grants several keys may wait for this one.
  */
-const DELETE_OLD_ROWS: SessionStatement = {
-  scope: 'session',
+const DELETE_OLD_ROWS = sessionStatement({
   name: 'lock_delete_old_rows',
   priority: 'low',
+  parameters: { after_id: 'bigint' },
   text: (names) => `
 with batch as materialized (select id from ${names.fences} where id > $1::bigint order by id limit ${BATCH}),
 unused as materialized (
@@ -41,13 +41,13 @@ deleted as (
   returning 1
 )
 select max(id) as last from batch`,
-};
+});
 
-/** Deletes the forgotten work of one batch, after the id $1 and the work $2 in hexadecimal. It waits for no row either. */
-const DELETE_FORGOTTEN_WORK: SessionStatement = {
-  scope: 'session',
+/** Deletes the forgotten work of one batch, and waits for no row either. `after_work` is hexadecimal. */
+const DELETE_FORGOTTEN_WORK = sessionStatement({
   name: 'lock_delete_forgotten_work',
   priority: 'low',
+  parameters: { after_id: 'bigint', after_work: 'text' },
   text: (names) => `
 with batch as materialized (
   select id, work from ${names.done} where (id, work) > ($1::bigint, decode($2::text, 'hex'))
@@ -59,7 +59,7 @@ forgotten as materialized (
 ),
 deleted as (delete from ${names.done} where (id, work) in (select id, work from forgotten))
 select id, encode(work, 'hex') as work from batch order by batch.id desc, batch.work desc limit 1`,
-};
+});
 
 const DELETE_EXPIRED_LOGS: SessionStatement = {
   scope: 'session',
@@ -100,9 +100,10 @@ export class FenceCleanup {
       this.#cleaner = session;
     }
     let last: string | null = MIN_ADVISORY_ID;
-    while (last !== null) last = (await session.query(DELETE_OLD_ROWS, [last]))[0]?.['last'] ?? null;
+    while (last !== null) last = (await session.query(DELETE_OLD_ROWS, { after_id: last }))[0]?.['last'] ?? null;
     let work: Row | undefined = { id: MIN_ADVISORY_ID, work: '' };
-    while (work) [work] = await session.query(DELETE_FORGOTTEN_WORK, [work['id'], work['work']]);
+    while (work)
+      [work] = await session.query(DELETE_FORGOTTEN_WORK, { after_id: work['id']!, after_work: work['work']! });
     await session.query(DELETE_EXPIRED_LOGS);
   }
 

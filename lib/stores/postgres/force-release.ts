@@ -4,7 +4,7 @@ import type { HeldKey } from '../support/held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { Session } from './session/session.js';
-import { batched, ifSameValues, type SessionStatement } from './session/statement.js';
+import { batched, ifSameValues, sessionStatement, type SessionStatement } from './session/statement.js';
 import { advisoryLocks, lockFences, notifyWaiters } from './sql/expressions.js';
 import type { SqlNames } from './sql/schema.js';
 
@@ -28,7 +28,7 @@ holder as materialized (select * from (${advisoryLocks(mode)}) as held where id 
 /** Ends the lock of a key, or its time after a release. Returns a row if the key was locked. */
 const END_LOCK = batched({
   name: 'lock_end_lock',
-  parameters: { id: 'bigint', waiters: 'bigint', expected_owner: 'text' },
+  parameters: { id: 'bigint', waiters: 'bigint', expected_owner: 'text or null' },
   key: 'id',
   text: (requested, names) => {
     const isLocked = 'kept_until > clock_timestamp() or fence.id in (select id from holder)';
@@ -46,7 +46,7 @@ select place, ${notifyWaiters(names, 'true')} from ended`;
  */
 const NOTIFY_HOLDER = batched({
   name: 'lock_notify_holder',
-  parameters: { id: 'bigint', first_pid: 'int' },
+  parameters: { id: 'bigint', first_pid: 'int or null' },
   key: 'id',
   text: (requested, names) => `
 with ${requested}, ${holders('ExclusiveLock')}
@@ -82,12 +82,12 @@ with ${requested}
 select place, (extract(epoch from kept_until) * 1000000)::bigint as ended_at from requested join ${names.fences} using (id)`,
 });
 
-/** Returns those of the locks $1 that have ended. */
-const FIND_ENDED: SessionStatement = {
-  scope: 'session',
+/** Returns those of the locks that have ended. */
+const FIND_ENDED = sessionStatement({
   name: 'lock_find_ended',
+  parameters: { ids: 'bigint[]' },
   text: (names) => `select id from ${names.fences} where id = any($1::bigint[]) and kept_until is not null`,
-};
+});
 
 export const LISTEN_FOR_FORCE_RELEASES: SessionStatement = {
   scope: 'session',
@@ -106,15 +106,16 @@ export async function forceRelease(
   sender: Pick<ReconnectingSession, 'query'> = connection,
 ): Promise<boolean> {
   const id = connection.idOf(key);
-  if (expectedOwner === undefined && (await sender.query(key, END_READERS, [id.lock])).length > 0) return true;
-  const wasLocked = (await sender.query(key, END_LOCK, [id.lock, id.waiters, expectedOwner])).length > 0;
+  if (expectedOwner === undefined && (await sender.query(key, END_READERS, { id: id.lock })).length > 0) return true;
+  const values = { id: id.lock, waiters: id.waiters, expected_owner: expectedOwner };
+  const wasLocked = (await sender.query(key, END_LOCK, values)).length > 0;
   if (!wasLocked && expectedOwner !== undefined) return false;
-  let pid: string | null | undefined;
+  let pid: number | undefined;
   const backoff = new Backoff(10, Infinity);
   for (let count = 0, waitedMs = 0; ; waitedMs += backoff.pauseMs(count++)) {
-    const [holder] = await sender.query(key, NOTIFY_HOLDER, [id.lock, pid]);
+    const [holder] = await sender.query(key, NOTIFY_HOLDER, { id: id.lock, first_pid: pid });
     if (!holder) return wasLocked;
-    pid = holder['pid'];
+    pid = holder['pid'] ? Number(holder['pid']) : undefined;
     if (waitedMs >= connection.settings.timeoutMs) {
       throw connection.toUnavailable(key, new Error(describeUnresponsive(holder)));
     }
@@ -146,7 +147,7 @@ export class ForceReleaseListener {
       while (this.#unchecked.size > 0) {
         const locks = [...this.#unchecked];
         this.#unchecked.clear();
-        const rows = await session.query(FIND_ENDED, [locks.map(({ id }) => id.lock)]);
+        const rows = await session.query(FIND_ENDED, { ids: locks.map(({ id }) => id.lock) });
         const ended = new Set(rows.map((row) => row['id']));
         for (const lock of locks) if (ended.has(lock.id.lock)) this.release(lock);
       }

@@ -5,7 +5,7 @@
 import { withClockDrift } from '../../common/deadline.js';
 import type { RedisIdentity, SilentInstance } from '../fallback-store.js';
 import type { Session } from './session/session.js';
-import type { SessionStatement } from './session/statement.js';
+import { sessionStatement, type SessionStatement } from './session/statement.js';
 import type { SqlNames } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
 
@@ -16,26 +16,27 @@ const gracePeriodId = (instance: string): string => `hashtextextended('the grace
 export const gracePeriodOf = (names: SqlNames, instance: string): string =>
   `(select owner::bigint from ${names.fences} where id = ${gracePeriodId(instance)})`;
 
+const REGISTRATION = { instance: 'text', value: 'text', version: 'text' } as const;
+
 /**
  * A statement of a connection that has timed out can arrive after those of the next connection. So the column `key` has
- * a version, and an older registration never replaces a newer one. $2: the value, $3: its version.
+ * a version, and an older registration never replaces a newer one.
  */
 const register = (names: SqlNames, id: string): string => `
 insert into ${names.fences} as fence (id, key, token, owner) values (${id}, $3::text, ${CLOCK_US}, $2::text)
 on conflict (id) do update set key = excluded.key, token = excluded.token, owner = excluded.owner
 where fence.key < excluded.key collate "C"`;
 
-/** $1: instance. */
-const REGISTER_GRACE_PERIOD: SessionStatement = {
-  scope: 'session',
+const REGISTER_GRACE_PERIOD = sessionStatement({
   name: 'lock_register_grace_period',
+  parameters: REGISTRATION,
   text: (names) => register(names, gracePeriodId('$1::text')),
-};
+});
 
-/** $1: instance. The value is a JSON array. */
-const REGISTER_SERVERS: SessionStatement = {
-  scope: 'session',
+/** The value is a JSON array. */
+const REGISTER_SERVERS = sessionStatement({
   name: 'lock_register_servers',
+  parameters: REGISTRATION,
   text: (names) => `
 with registered as (${register(names, serversId('$1::text'))})
 select distinct fence.owner as servers
@@ -43,13 +44,13 @@ from ${names.instances} as other join ${names.fences} as fence on fence.id = ${s
 where other.instance <> $1::text and other.seen_at > clock_timestamp() - (
   select coalesce(${gracePeriodOf(names, 'other.instance')}, lease_ms + ttl_ms) from ${names.failover}
 ) * ${withClockDrift(1000) / 1000} * interval '1 ms'`,
-};
+});
 
-const READ_GRACE_PERIODS: SessionStatement = {
-  scope: 'session',
+const READ_GRACE_PERIODS = sessionStatement({
+  parameters: { instances: 'text[]' },
   text: (names) => `
 select instance, ${gracePeriodOf(names, 'instance')} as ms from unnest($1::text[]) as silent (instance)`,
-};
+});
 
 const FIND_UNGUARDED_INSTANCE: SessionStatement = {
   scope: 'session',
@@ -67,7 +68,8 @@ export class InstanceRegistrations {
   #count = 0;
 
   async registerGracePeriod(session: Session, instance: string, gracePeriodMs: number): Promise<void> {
-    await session.query(REGISTER_GRACE_PERIOD, [instance, Math.ceil(gracePeriodMs), this.#nextVersion()]);
+    const value = String(Math.ceil(gracePeriodMs));
+    await session.query(REGISTER_GRACE_PERIOD, { instance, value, version: this.#nextVersion() });
   }
 
   async registerServers(
@@ -75,7 +77,8 @@ export class InstanceRegistrations {
     instance: string,
     servers: readonly RedisIdentity[],
   ): Promise<RedisIdentity[]> {
-    const rows = await session.query(REGISTER_SERVERS, [instance, JSON.stringify(servers), this.#nextVersion()]);
+    const value = JSON.stringify(servers);
+    const rows = await session.query(REGISTER_SERVERS, { instance, value, version: this.#nextVersion() });
     return rows.flatMap((row) => JSON.parse(row['servers']!) as RedisIdentity[]);
   }
 
@@ -88,7 +91,7 @@ export class InstanceRegistrations {
 export async function addGracePeriods(session: Session, silent: readonly SilentInstance[]): Promise<SilentInstance[]> {
   const instances = silent.map(({ instance }) => instance);
   // Without a grace period, the longest ttl of all instances counts.
-  const rows = await session.query(READ_GRACE_PERIODS, [instances]).catch(() => []);
+  const rows = await session.query(READ_GRACE_PERIODS, { instances }).catch(() => []);
   return silent.map((one) => {
     const ms = rows.find(({ instance }) => instance === one.instance)?.['ms'];
     return ms ? { ...one, gracePeriodMs: Number(ms) } : one;

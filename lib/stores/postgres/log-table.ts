@@ -1,6 +1,6 @@
 import type { ArchiveQuery, LogArchive, SharedLogs } from '../support/shared-logs.js';
 import type { Row } from './session/pg-client.js';
-import type { CallStatement, Values } from './session/statement.js';
+import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import {
   ADD_TO_ARCHIVE,
   ARCHIVE_PREFIX,
@@ -13,7 +13,11 @@ import {
   ROWS_PER_PAGE,
 } from './sql/log-statements.js';
 
-type Query = (key: string, statement: CallStatement, values: Values) => Promise<readonly Row[]>;
+type Query = <P extends ParameterTypes>(
+  key: string,
+  statement: CallStatement<P>,
+  values: Values<P>,
+) => Promise<readonly Row[]>;
 
 /** The table with the shared logs and the archive. Reads take pages, between which the statements of locks are sent. */
 export class LogTable implements LogArchive {
@@ -24,17 +28,17 @@ export class LogTable implements LogArchive {
   }
 
   async replace(log: string, removed: readonly string[], added: readonly string[], keepForMs: number): Promise<void> {
-    if (added.length === 0) await this.#query(log, REMOVE, [log, removed]);
-    else await this.#query(log, REPLACE, [log, added, keepForMs, removed]);
+    if (added.length === 0) await this.#query(log, REMOVE, { name: log, removed });
+    else await this.#query(log, REPLACE, { name: log, added, ms: keepForMs, removed });
   }
 
   async add(log: string, entries: readonly string[], keepForMs: number): Promise<void> {
-    await this.#query(log, ADD_TO_ARCHIVE, [ARCHIVE_PREFIX + log, latestOf(entries), keepForMs]);
+    await this.#query(log, ADD_TO_ARCHIVE, { name: ARCHIVE_PREFIX + log, added: latestOf(entries), ms: keepForMs });
   }
 
   async read(queries: readonly ArchiveQuery[]): Promise<SharedLogs> {
     const reads = queries.map(({ log, since, count }) =>
-      this.#readLog(log, READ_ARCHIVE, [ARCHIVE_PREFIX + log, since, count]),
+      this.#readLog(log, READ_ARCHIVE, { name: ARCHIVE_PREFIX + log, since, most: count }),
     );
     return withoutMissing(await Promise.all(reads));
   }
@@ -43,11 +47,11 @@ export class LogTable implements LogArchive {
   async readShared(names: readonly string[] | undefined): Promise<SharedLogs> {
     if (!names) return this.#readAllShared();
     const shared = names.filter((name) => !name.startsWith(ARCHIVE_PREFIX));
-    return withoutMissing(await Promise.all(shared.map((name) => this.#readLog(name, READ_SHARED, [name]))));
+    return withoutMissing(await Promise.all(shared.map((name) => this.#readLog(name, READ_SHARED, { name }))));
   }
 
   /** Asks again if the page was full before this log. Each page has at least its first log. */
-  async #readLog(name: string, statement: CallStatement, values: Values): Promise<Log> {
+  async #readLog<P extends ParameterTypes>(name: string, statement: CallStatement<P>, values: Values<P>): Promise<Log> {
     for (;;) {
       const [row] = await this.#query('', statement, values);
       if (row) return [name, entriesOf(row)];
@@ -57,7 +61,7 @@ export class LogTable implements LogArchive {
   async #readAllShared(): Promise<SharedLogs> {
     const rows: Row[] = [];
     for (;;) {
-      const page = await this.#query('', READ_ALL_SHARED, [rows.at(-1)?.['name'] ?? null]);
+      const page = await this.#query('', READ_ALL_SHARED, { after_name: rows.at(-1)?.['name'] ?? undefined });
       rows.push(...page);
       const candidates = Number(page[0]?.['candidates'] ?? 0);
       const isLast = page.length === candidates && candidates < ROWS_PER_PAGE;

@@ -17,29 +17,22 @@ import {
 import { REMEMBER_DONE } from './sql/mark-statements.js';
 import { readableKey } from './sql/schema.js';
 
-const ATTEMPT_IN_STATE: Readonly<Record<'POSTGRES' | 'BOTH', Attempt>> = {
-  POSTGRES: { statement: ACQUIRE_IN_STATE, values: ['POSTGRES'], postgresOnly: true },
-  BOTH: { statement: ACQUIRE_IN_STATE, values: ['BOTH'] },
-};
-
-/** How PostgreSQL takes over a lock from Redis. */
-interface Migration {
-  /** The expected epoch of the state DRAINING. */
-  readonly epoch: number;
-  readonly fencingToken: number;
-  /** Whether the statement marks the lock as held by Postgres only. */
-  readonly needsMark: boolean;
-}
+const attemptIn = (state: 'POSTGRES' | 'BOTH'): Attempt => ({
+  send: (session, values, options) => session.query(ACQUIRE_IN_STATE, { ...values, expected_state: state }, options),
+  postgresOnly: state === 'POSTGRES',
+});
+const ATTEMPT_IN_STATE = { POSTGRES: attemptIn('POSTGRES'), BOTH: attemptIn('BOTH') };
 
 /** The methods that a `PostgresStore` needs only as the fallback of Redis. `FallbackStore` describes them. */
 export class PostgresFallback {
   readonly futureTokens: FutureTokens = {
     record: async (epoch, key, fencingToken) => {
-      const values = [this.locks.connection.idOf(key).lock, readableKey(key), fencingToken, epoch];
+      const { lock } = this.locks.connection.idOf(key);
+      const values = { id: lock, key: readableKey(key), token: fencingToken, expected_epoch: epoch };
       return (await this.locks.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
     },
     list: async (limit) => {
-      const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, [limit]));
+      const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, { limit }));
       return rows.map(({ key, token }) => ({ key: key!, token: Number(token) }));
     },
   };
@@ -49,7 +42,7 @@ export class PostgresFallback {
 
   async rememberDone(key: string, work: string, rememberForMs: number): Promise<void> {
     const { lock } = this.locks.connection.idOf(key);
-    await this.locks.query(key, REMEMBER_DONE, [lock, Buffer.from(work), rememberForMs]);
+    await this.locks.query(key, REMEMBER_DONE, { id: lock, work: Buffer.from(work), ms: rememberForMs });
   }
 
   async acquireInState(
@@ -69,15 +62,18 @@ export class PostgresFallback {
     ttlMs: number,
     fencingToken: number,
   ): Promise<boolean | undefined> {
-    const values = toMigrationValues({ epoch, fencingToken, needsMark: true });
-    const attempt: Attempt = { statement: MIGRATE, values, postgresOnly: true };
+    const migration = { expected_epoch: epoch, redis_token: fencingToken, needs_mark: true };
+    const attempt: Attempt = {
+      send: (session, values, options) => session.query(MIGRATE, { ...values, ...migration }, options),
+      postgresOnly: true,
+    };
     const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
     if ('row' in outcome) return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
     const { heldHere } = outcome;
     if (heldHere.owner !== owner) return false;
     return this.locks.renewMarked(heldHere, ttlMs, async (session, isMarked) => {
-      const migration = toMigrationValues({ epoch, fencingToken, needsMark: !isMarked });
-      const [row = {}] = await session.query(MIGRATE_HELD, [heldHere.id.lock, readableKey(key), owner, ...migration]);
+      const values = { ...migration, id: heldHere.id.lock, key: readableKey(key), owner, needs_mark: !isMarked };
+      const [row = {}] = await session.query(MIGRATE_HELD, values);
       return row['token'] != null;
     });
   }
@@ -89,8 +85,10 @@ export class PostgresFallback {
     ttlMs: number,
     fencingToken: number,
   ): Promise<boolean | undefined> {
-    const values = toMigrationValues({ epoch, fencingToken, needsMark: false });
-    const attempt: Attempt = { statement: MIGRATE, values };
+    const migration = { expected_epoch: epoch, redis_token: fencingToken, needs_mark: false };
+    const attempt: Attempt = {
+      send: (session, values, options) => session.query(MIGRATE, { ...values, ...migration }, options),
+    };
     const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
     if ('heldHere' in outcome) return outcome.heldHere.owner === owner;
     return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
@@ -103,7 +101,7 @@ export class PostgresFallback {
     if (!held) return false;
     if (!postgresOnly) return this.locks.renewUnmarked(held, ttlMs);
     return this.locks.renewMarked(held, ttlMs, async (session, isMarked) => {
-      const [row] = await session.query(MARK_POSTGRES_ONLY, [held.id.lock, isMarked]);
+      const [row] = await session.query(MARK_POSTGRES_ONLY, { id: held.id.lock, is_marked: isMarked });
       return row?.['marked'] === 't';
     });
   }
@@ -141,12 +139,14 @@ export class PostgresFallback {
   }
 
   async listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {
-    const rows = await this.#onFailoverTable((session) => session.query(LIST_KEPT_KEYS, [exceptOwnerPrefix]));
+    const rows = await this.#onFailoverTable((session) =>
+      session.query(LIST_KEPT_KEYS, { except_owner_prefix: exceptOwnerPrefix }),
+    );
     return rows.map(({ id, key }) => toExactKey(key!, id!, this.locks.connection));
   }
 
   async signOff(instance: string): Promise<void> {
-    await this.#onFailoverTable((session) => session.query(SIGN_OFF, [instance]));
+    await this.#onFailoverTable((session) => session.query(SIGN_OFF, { instance }));
   }
 
   onStateChange(listener: () => void): void {
@@ -162,11 +162,6 @@ export class PostgresFallback {
       throw new Error(`${connection.name}: ${(error as Error).message}`, { cause: error });
     }
   }
-}
-
-/** Returns the parameters of `MIGRATE` that follow the owner. */
-function toMigrationValues({ epoch, fencingToken, needsMark }: Migration): readonly unknown[] {
-  return [epoch, fencingToken, needsMark];
 }
 
 /** Whether the failover state is not the expected one, or is just changing to REDIS. */

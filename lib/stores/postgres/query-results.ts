@@ -30,7 +30,7 @@ export async function readLock(
   { lock, waiters }: LockId,
   sender: Pick<ReconnectingSession, 'query'>,
 ): Promise<Row> {
-  const values = [lock, waiters];
+  const values = { id: lock, waiters };
   // The table of completed work may be missing. After any other error, the second statement does no harm.
   const rows = await sender.query(key, INSPECT, values).catch(() => sender.query(key, INSPECT_LOCK, values));
   return rows[0] ?? {};
@@ -74,7 +74,7 @@ export async function listKeys(
   let after = checkCursor(cursor);
   for (let queries = 0; queries < MAX_QUERIES; queries++) {
     const missing = limit - keys.length;
-    const rows = await sender.query(prefix, LIST, [after, readableKey(prefix), missing]);
+    const rows = await sender.query(prefix, LIST, { after_id: after, prefix: readableKey(prefix), limit: missing });
     const found = rows.filter((row) => row['id'] != null);
     for (const row of found) {
       const key = toExactKey(row['key']!, row['id']!, connection);

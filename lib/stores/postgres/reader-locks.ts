@@ -113,7 +113,8 @@ export class ReaderLocks implements SharedLocks, Readers {
     const session = connection.sessionFor(key);
     const neededMs = readers.reduce((longest, { ttlMs }) => Math.max(longest, ttlMs), 0);
     try {
-      const [row = {}] = await session.query(ACQUIRE_SHARED, [id.lock, readableKey(key), readers.length], { neededMs });
+      const values = { id: id.lock, key: readableKey(key), readers: readers.length };
+      const [row = {}] = await session.query(ACQUIRE_SHARED, values, { neededMs });
       // The answer and the end of the connection can arrive in one packet.
       throwIfLost(session);
       if (!row['token']) return { row };
@@ -134,7 +135,7 @@ export class ReaderLocks implements SharedLocks, Readers {
   #undo(session: Session, lock: AdvisoryId, error: Error): void {
     // If it has not, this would release the lock of another reader. So the session is closed.
     if (this.#byLock.has(lock)) session.abort(error);
-    else session.query(UNDO_ACQUIRE_SHARED, [lock]).catch((reason: Error) => session.abort(reason));
+    else session.query(UNDO_ACQUIRE_SHARED, { id: lock }).catch((reason: Error) => session.abort(reason));
   }
 
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
@@ -173,7 +174,7 @@ export class ReaderLocks implements SharedLocks, Readers {
     const announcement: Announcement = { isActive: false, isAnswered: false, cancelEnd: () => undefined };
     this.#announcements.set(lock, announcement);
     this.#keepAnnouncement(lock, announcement);
-    const [row] = await this.locks.query(key, ANNOUNCE_WRITER, [lock]);
+    const [row] = await this.locks.query(key, ANNOUNCE_WRITER, { id: lock });
     announcement.isAnswered = true;
     if (!row) return;
     announcement.isActive = row['announced'] === 't';
@@ -205,12 +206,13 @@ export class ReaderLocks implements SharedLocks, Readers {
   #stopAnnouncing(lock: AdvisoryId, wakesWaiters: boolean): void {
     const { connection } = this.locks;
     // A session that is lost keeps no readers away any more.
-    if (connection.isOpen) connection.session.query(STOP_ANNOUNCING, [lock, wakesWaiters]).catch(() => undefined);
+    if (connection.isOpen)
+      connection.session.query(STOP_ANNOUNCING, { id: lock, notifies: wakesWaiters }).catch(() => undefined);
   }
 
   async checkForcedRelease(session: Session, lock: AdvisoryId): Promise<void> {
     if (!this.#byLock.has(lock)) return;
-    const [row] = await session.query(FIND_END, [lock]);
+    const [row] = await session.query(FIND_END, { id: lock });
     const endedAt = Number(row?.['ended_at'] ?? 0);
     const ended = [...(this.#byLock.get(lock) ?? [])].filter((held) => held.grantedAt <= endedAt);
     // The releases are sent later. They come first here, because a listener of the loss may release its lock too.
@@ -237,7 +239,7 @@ export class ReaderLocks implements SharedLocks, Readers {
     // The server executes this statement before later attempts of this session.
     if (isLast) this.#byLock.delete(lock);
     try {
-      const [row] = await this.locks.query(key, RELEASE_SHARED, [lock, waiters, isLast]);
+      const [row] = await this.locks.query(key, RELEASE_SHARED, { id: lock, waiters, is_last: isLast });
       if (row?.['released'] !== 't') throw new Error('the session no longer had a lock that it was to release');
     } catch (error) {
       session.abort(error as Error); // whether the server still has the lock is unknown

@@ -59,7 +59,7 @@ export class ReleaseNotifications {
       session.query(LISTEN_FOR_RELEASES).catch(() => (this.#listeningSession = undefined));
     }
     for (let tries = 0; tries < MAX_TRIES && waiting.session !== session; tries++) {
-      const [row] = await session.query(START_WAITING, [waiting.id.waiters]);
+      const [row] = await session.query(START_WAITING, { id: waiting.id.waiters });
       if (row?.['locked'] === 't') waiting.session = session;
     }
     if (waiting.wakeCallbacks.size === 0) return this.#stopWaiting(waiting);
@@ -76,6 +76,6 @@ export class ReleaseNotifications {
   #stopWaiting(waiting: WaitingKey): void {
     const { session } = waiting;
     waiting.session = undefined;
-    session?.query(STOP_WAITING, [waiting.id.waiters]).catch(() => undefined); // a lost session waits no more
+    session?.query(STOP_WAITING, { id: waiting.id.waiters }).catch(() => undefined); // a lost session waits no more
   }
 }

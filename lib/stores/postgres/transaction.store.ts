@@ -10,7 +10,7 @@ import type { ClientFactory, Row } from './session/pg-client.js';
 import { whenReadyForLocks } from './session/primary-checks.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
 import { SharedQueries } from './session/shared-queries.js';
-import type { CallStatement } from './session/statement.js';
+import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import { TransactionPool, type LockTransaction } from './session/transaction-pool.js';
 import { readableKey, type LockId } from './sql/schema.js';
 import { KEEP, WRITE_TOKEN } from './sql/lock-statements.js';
@@ -26,9 +26,9 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   readonly #held: HeldKeys;
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
   /** Prefers a backend that a lock occupies already, because the pool may have no other. */
-  readonly #withoutLock = new SharedQueries((statement, values) => {
+  readonly #withoutLock = new SharedQueries((statement) => {
     const [transaction] = this.#transactions.values();
-    return transaction ? transaction.run(statement, values) : this.#connection.session.query(statement, values);
+    return transaction ? transaction.run(statement, {}) : this.#connection.session.query(statement);
   });
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {
@@ -82,7 +82,7 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   async #writeToken(transaction: LockTransaction, key: string, id: LockId, owner: string): Promise<Row> {
     const { session } = transaction;
     try {
-      const [row = {}] = await transaction.run(WRITE_TOKEN, [id.lock, readableKey(key), owner]);
+      const [row = {}] = await transaction.run(WRITE_TOKEN, { id: id.lock, key: readableKey(key), owner });
       if (!row['token']) await transaction.end();
       if (session.lostReason) throw session.lostReason;
       return row;
@@ -132,7 +132,7 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     const released = this.#connection.runFor(key, async () => {
       try {
         if (keepForMs > 0) {
-          await transaction.run(KEEP, [id.lock, readableKey(key), owner, keepForMs]);
+          await transaction.run(KEEP, { id: id.lock, key: readableKey(key), owner, ms: keepForMs });
         }
         await transaction.end();
       } catch (error) {
@@ -149,7 +149,11 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   /** @internal */
-  protected query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
+  protected query<P extends ParameterTypes>(
+    key: string,
+    statement: CallStatement<P>,
+    values: Values<P>,
+  ): Promise<readonly Row[]> {
     const held = this.#held.find(this.#connection.idOf(key).lock);
     const transaction = held && this.#transactions.get(held);
     return this.#connection.runFor(key, () =>

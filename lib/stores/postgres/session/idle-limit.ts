@@ -5,9 +5,10 @@ import type { Session } from './session.js';
 import type { CallStatement } from './statement.js';
 
 /** The last of the waiting changes replaces the others. */
-const SET_IDLE_LIMIT: CallStatement = {
+const SET_IDLE_LIMIT: CallStatement<{ ms: 'text' }> = {
   scope: 'call',
   priority: 'urgent',
+  parameters: { ms: 'text' },
   text: setIdleLimit('$1'),
   keyOf: () => 'idle limit',
   merge: (_, latest) => latest,
@@ -68,6 +69,8 @@ export class IdleLimit {
   #change(limitMs: number): void {
     const { session } = this;
     this.#limitMs = limitMs;
-    this.#lastChange = session.query(SET_IDLE_LIMIT, [limitMs]).catch((error: Error) => session.abort(error));
+    this.#lastChange = session
+      .query(SET_IDLE_LIMIT, { ms: String(limitMs) })
+      .catch((error: Error) => session.abort(error));
   }
 }

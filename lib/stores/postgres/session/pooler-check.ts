@@ -31,7 +31,7 @@ export async function refuseTransactionPooling(
   let pid = (await session.readBackendPid()) ?? '';
   // A server sends its own process id when a client connects. A proxy invents one.
   if (String(session.client.processID) !== pid) {
-    await session.query(PIN_SESSION, [], { limitMs: ANSWER_LIMIT_MS });
+    await session.query(PIN_SESSION, {}, { limitMs: ANSWER_LIMIT_MS });
     pid = await backendOf(session);
     const probe = newSession();
     try {
@@ -65,7 +65,7 @@ async function isShared(pid: string, session: Session, probe: Session, timers: T
 }
 
 async function backendOf(session: Session): Promise<string> {
-  const [row] = await session.query(BACKEND_PID, [], { limitMs: ANSWER_LIMIT_MS });
+  const [row] = await session.query(BACKEND_PID, {}, { limitMs: ANSWER_LIMIT_MS });
   return row?.['pid'] ?? '';
 }
 

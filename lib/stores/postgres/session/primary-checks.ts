@@ -3,7 +3,7 @@ import type { Runtime } from '../../../common/runtime.js';
 import type { PostgresSettings } from '../postgres.options.js';
 import { isLockTimeout, type Row } from './pg-client.js';
 import { IS_READ_ONLY, type Session } from './session.js';
-import type { SessionStatement } from './statement.js';
+import { sessionStatement, type ParameterTypes, type SessionStatement, type Values } from './statement.js';
 
 /*
  * Advisory locks are not replicated, and a primary that was replaced keeps answering its sessions. So the holders on the
@@ -38,14 +38,14 @@ const COMMIT_A_MESSAGE: SessionStatement = {
 
 const FIND_READ_ONLY: SessionStatement = { scope: 'session', text: `select ${IS_READ_ONLY} as read_only` };
 
-/** Finds commits of this application that have waited for the standby for $1 ms, also those of closed connections. */
-const FIND_BLOCKED_COMMITS: SessionStatement = {
-  scope: 'session',
+/** Finds commits of this application that have waited for the standby for `ms`, also those of closed connections. */
+const FIND_BLOCKED_COMMITS = sessionStatement({
+  parameters: { ms: 'float8' },
   text: `
 select from pg_stat_activity
 where wait_event = 'SyncRep' and usename = session_user and application_name = current_setting('application_name')
   and coalesce(query_start, backend_start) < clock_timestamp() - $1::float8 * interval '1 ms'`,
-};
+});
 
 /** On a promoted standby, the time of the last commit of the old primary that arrived here. Otherwise empty. */
 export const LAST_REPLICATED_COMMIT = `coalesce(case when pg_last_wal_receive_lsn() is not null
@@ -130,7 +130,7 @@ export async function whenReadyForLocks(
  * would soon take all connections of the server. Those that already wait keep their keys until the standby is back.
  */
 async function refuseBlockedCommits(session: Session, { timeoutMs }: PostgresSettings): Promise<void> {
-  const blocked = await queryIfOffered(session, FIND_BLOCKED_COMMITS, [timeoutMs / 2]);
+  const blocked = await queryIfOffered(session, FIND_BLOCKED_COMMITS, { ms: timeoutMs / 2 });
   if (blocked.length === 0) return;
   throw new CommitsBlockedError(
     'the server commits nothing, because its synchronous standby does not answer. Start the standby, or remove it from synchronous_standby_names',
@@ -146,7 +146,7 @@ async function outwaitOldPrimary(
   settings: PostgresSettings,
   runtime: Runtime,
 ): Promise<string | undefined> {
-  const [row] = await queryIfOffered(session, FIND_PROMOTION);
+  const [row] = await queryIfOffered(session, FIND_PROMOTION, {});
   const lastCommit = row?.['last_commit'] ?? undefined;
   if (!lastCommit) return lastCommit;
   // The time is negative if the clock of the old primary was ahead.
@@ -157,10 +157,10 @@ async function outwaitOldPrimary(
 }
 
 /** Returns no rows if the server refuses the statement. Some services withhold the state of their replication. */
-export function queryIfOffered(
+export function queryIfOffered<P extends ParameterTypes>(
   session: Session,
-  statement: SessionStatement,
-  values?: readonly unknown[],
+  statement: SessionStatement<P>,
+  values: Values<P>,
 ): Promise<readonly Row[]> {
   return session.query(statement, values).catch((error: unknown) => {
     if (session.lostReason) throw error;

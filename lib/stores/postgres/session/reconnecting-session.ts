@@ -18,7 +18,7 @@ import { CommitsBlockedError, isReadOnly, lookForPrimary, requirePrimary } from 
 import { newerTableRemedy, setUpSession } from './session-setup.js';
 import { OverloadError, Session, type SessionSettings } from './session.js';
 import { findStandbyRisk } from './standby-settings.js';
-import type { CallStatement } from './statement.js';
+import type { CallStatement, ParameterTypes, Values } from './statement.js';
 import { TableRestorer } from './table-restorer.js';
 
 export interface SessionListener {
@@ -140,7 +140,11 @@ export class ReconnectingSession {
   }
 
   /** Sends a statement about this key. Rejects with a `LockUnavailableError` if it fails. */
-  query(key: string, statement: CallStatement, values: readonly unknown[]): Promise<readonly Row[]> {
+  query<P extends ParameterTypes>(
+    key: string,
+    statement: CallStatement<P>,
+    values: Values<P>,
+  ): Promise<readonly Row[]> {
     return this.runFor(key, async () => this.session.query(statement, values));
   }
 

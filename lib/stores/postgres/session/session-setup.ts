@@ -141,7 +141,7 @@ select pg_advisory_xact_lock(${CREATE_TABLES_LOCK});
 select set_config('search_path', relnamespace::regnamespace::text, true) from pg_class where oid = to_regclass('${names.fences}');
 ${schemaSql({ namespace })}
 ${protectHeldLocksSql(names)}`;
-    await session.query({ scope: 'session', text }, [], { limitMs: CREATE_TABLES_LIMIT_MS });
+    await session.query({ scope: 'session', text }, {}, { limitMs: CREATE_TABLES_LIMIT_MS });
   } catch (error) {
     if (!['42501', '3F000'].includes(codeOf(error))) throw error;
     throw missingTables(name, namespace, (error as Error).message);

@@ -6,7 +6,14 @@ import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
 import { QueuePace } from './queue-pace.js';
 import type { StatementBatch } from './statement-batch.js';
-import { sharedRead, type Sql, type Statement, type Values } from './statement.js';
+import {
+  sharedRead,
+  type NoParameters,
+  type ParameterTypes,
+  type Sql,
+  type Statement,
+  type Values,
+} from './statement.js';
 
 export interface QueryOptions {
   /** How long the answer may take once the statement is sent. Default: `timeoutMs` of the session. */
@@ -154,7 +161,13 @@ export class Session {
   }
 
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
-  query(statement: Statement, values: Values = [], options: QueryOptions = {}): Promise<readonly Row[]> {
+  query(statement: Statement<NoParameters>): Promise<readonly Row[]>;
+  query<P extends ParameterTypes>(
+    statement: Statement<P>,
+    values: Values<P>,
+    options?: QueryOptions,
+  ): Promise<readonly Row[]>;
+  query(statement: Statement, values: Values = {}, options: QueryOptions = {}): Promise<readonly Row[]> {
     const { limitMs, neededMs = Number.POSITIVE_INFINITY } = options;
     if (this.lostReason) return Promise.reject(this.lostReason);
     if (statement.lockTable === 'frees') this.#budget.released();

@@ -1,6 +1,6 @@
 import { CallQueue, endOfTick } from './call-queue.js';
 import type { Row } from './pg-client.js';
-import type { CallStatement, SessionStatement, Values } from './statement.js';
+import type { CallStatement, ParameterTypes, SessionStatement, Values } from './statement.js';
 
 const WITHOUT_LIMITS = { queuedAt: 0, neededUntil: Number.POSITIVE_INFINITY };
 
@@ -12,9 +12,9 @@ export class SharedQueries {
   readonly #queue = new CallQueue();
   #isSending = false;
 
-  constructor(private readonly send: (statement: SessionStatement, values: Values) => Promise<readonly Row[]>) {}
+  constructor(private readonly send: (statement: SessionStatement) => Promise<readonly Row[]>) {}
 
-  query(statement: CallStatement, values: Values): Promise<readonly Row[]> {
+  query<P extends ParameterTypes>(statement: CallStatement<P>, values: Values<P>): Promise<readonly Row[]> {
     const rows = this.#queue.add(statement, values, WITHOUT_LIMITS);
     if (!this.#isSending) void this.#sendAll();
     return rows;
@@ -27,7 +27,7 @@ export class SharedQueries {
       const batch = this.#queue.take()!;
       const { sql, values } = batch.nextQuery;
       try {
-        batch.answered(await this.send({ scope: 'session', text: sql.text }, values));
+        batch.answered(await this.send({ scope: 'session', text: sql.text, boundValues: values }));
       } catch (error) {
         batch.failed(error as Error);
       }

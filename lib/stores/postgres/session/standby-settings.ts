@@ -24,7 +24,7 @@ const OTHERWISE = 'Otherwise, make sure that a failover stops this server first,
 
 /** Returns a warning if the server has synchronous standbys, but would still commit after one of them is promoted. */
 export async function findStandbyRisk(session: Session): Promise<string | undefined> {
-  const [{ names, level, connected } = {}] = await queryIfOffered(session, READ_SETTINGS);
+  const [{ names, level, connected } = {}] = await queryIfOffered(session, READ_SETTINGS, {});
   if (!names || !level || !connected) return undefined;
   return describeStandbyRisk({ names, level, connected: JSON.parse(connected) as string[] });
 }

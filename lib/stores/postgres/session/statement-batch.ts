@@ -42,12 +42,16 @@ export class StatementBatch {
     return this.#parts[0]?.length ?? 0;
   }
 
-  get nextQuery(): { readonly sql: Sql; readonly values: Values } {
+  get nextQuery(): { readonly sql: Sql; readonly values: readonly unknown[] } {
     const { statement } = this;
+    if (statement.scope === 'session' && statement.boundValues)
+      return { sql: statement, values: statement.boundValues };
     const calls = this.#parts[0]!;
     const { values } = calls[0]!;
-    if (calls.length === 1 || !hasFormForMany(statement)) return { sql: statement, values };
-    const columns = values.map((_, column) => calls.map((call) => toElement(call.values[column])));
+    const names = Object.keys(statement.parameters ?? {});
+    if (calls.length === 1 || !hasFormForMany(statement))
+      return { sql: statement, values: names.map((name) => values[name]) };
+    const columns = names.map((name) => calls.map((call) => toElement(call.values[name])));
     return { sql: statement.many, values: columns };
   }
 

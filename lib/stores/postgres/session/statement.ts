@@ -1,6 +1,27 @@
 import type { SqlNames } from '../sql/schema.js';
 
-export type Values = readonly unknown[];
+/** The types of parameters in SQL, and the values that they take. */
+interface ValueTypes {
+  /** The id of a lock is text, because a number can't hold its 64 bits. */
+  readonly bigint: string | number;
+  readonly 'bigint[]': readonly string[];
+  readonly boolean: boolean;
+  readonly bytea: Buffer;
+  readonly float8: number;
+  readonly int: number;
+  readonly 'int or null': number | undefined;
+  readonly json: string;
+  readonly text: string;
+  readonly 'text or null': string | undefined;
+  readonly 'text[]': readonly string[];
+}
+
+/** The names and types of the parameters of a statement, in the order of $1, $2 and so on. */
+export type ParameterTypes = Readonly<Record<string, keyof ValueTypes>>;
+export type NoParameters = Readonly<Record<string, never>>;
+
+/** The values of one call. They have names, so that two of the same type can't change places. */
+export type Values<P extends ParameterTypes = ParameterTypes> = { readonly [Name in keyof P]: ValueTypes[P[Name]] };
 
 /** The text of a query. One with a name is prepared once per connection. */
 export interface Sql {
@@ -24,44 +45,49 @@ interface Traits {
  * A statement whose number doesn't grow with the calls of the application: a session sends it once, or one at a time,
  * as for its setup, its heartbeat and its reports. Each one needs a round trip.
  */
-export interface SessionStatement extends Sql, Traits {
+export interface SessionStatement<P extends ParameterTypes = NoParameters> extends Sql, Traits {
   readonly scope: 'session';
+  readonly parameters?: P;
+  /** Instead of `parameters`: the values of a query that was put together outside of the session. */
+  readonly boundValues?: readonly unknown[];
 }
 
-interface Sharing {
+interface Sharing<P extends ParameterTypes> {
   /** Whether one query may have several calls for the same key. Otherwise they take one query each. */
   readonly repeatsKey?: true;
   /** Returns the values of one call that replaces two successive calls for a key, or undefined if there is none. */
-  readonly merge?: (first: Values, second: Values) => Values | undefined;
+  merge?(first: Values<P>, second: Values<P>): Values<P> | undefined;
 }
 
-interface SharedStatement extends Sql, Traits, Sharing {
+interface SharedStatement<P extends ParameterTypes> extends Sql, Traits, Sharing<P> {
   readonly scope: 'call';
+  readonly parameters?: P;
   /** Calls of the same priority that have the same key keep their order, also those of different statements. */
   readonly keyOf: (values: Values) => string;
 }
 
-export interface BatchedStatement extends SharedStatement {
+export interface BatchedStatement<P extends ParameterTypes = ParameterTypes> extends SharedStatement<P> {
   /** The form for many calls. Each parameter is an array, and the column `place` assigns each row to its call. */
   readonly many: Sql;
+}
+
+interface MergedStatement<P extends ParameterTypes> extends SharedStatement<P> {
+  merge(first: Values<P>, second: Values<P>): Values<P> | undefined;
 }
 
 /**
  * A statement that a call, a job or a shutdown can cause. Its waiting calls share a query: through its form for many
  * calls, or because `merge` makes one call of them.
  */
-export type CallStatement = BatchedStatement | (SharedStatement & Required<Pick<Sharing, 'merge'>>);
+export type CallStatement<P extends ParameterTypes = ParameterTypes> = BatchedStatement<P> | MergedStatement<P>;
 
-export type Statement = SessionStatement | CallStatement;
+export type Statement<P extends ParameterTypes = ParameterTypes> = SessionStatement<P> | CallStatement<P>;
 
-type ParameterType = 'bigint' | 'int' | 'float8' | 'boolean' | 'text' | 'bytea' | 'text[]';
-
-interface BatchDefinition<Parameter extends string> extends Traits, Sharing {
+interface BatchDefinition<P extends ParameterTypes> extends Traits, Sharing<NoInfer<P>> {
   readonly name: string;
-  /** The values of one call, in their order. */
-  readonly parameters: Readonly<Record<Parameter, ParameterType>>;
+  readonly parameters: P;
   /** The parameter that identifies the lock or the log. */
-  readonly key: NoInfer<Parameter>;
+  readonly key: keyof NoInfer<P> & string;
   /**
    * `requested` defines a table with that name for a `with` clause. It has a row for each call, with the parameters
    * and `place`, ordered by the key. Each statement locks rows in this order, so that two sessions never deadlock.
@@ -75,17 +101,17 @@ interface BatchDefinition<Parameter extends string> extends Traits, Sharing {
 }
 
 /** Returns a statement whose forms for one call and for many calls come from the same text. */
-export function batched<Parameter extends string>(definition: BatchDefinition<Parameter>): CallStatement {
+export function batched<P extends ParameterTypes>(definition: BatchDefinition<P>): CallStatement<P> {
   const { name, parameters, key, text, textForOne, ...traits } = definition;
-  const columns = Object.entries<ParameterType>(parameters);
-  const keyIndex = Object.keys(parameters).indexOf(key);
+  const columns = Object.entries(parameters).map(([column, type]): Column => [column, type.replace(' or null', '')]);
   return {
     ...traits,
     scope: 'call',
     name,
+    parameters,
     text: textForOne ?? ((names): string => text(oneRequest(columns), names)),
     many: { name: `${name}_many`, text: (names) => text(manyRequests(columns, key), names) },
-    keyOf: (values) => values[keyIndex] as string,
+    keyOf: (values) => String(values[key]),
   };
 }
 
@@ -93,7 +119,9 @@ export function batched<Parameter extends string>(definition: BatchDefinition<Pa
  * Returns a statement that reads about the whole server, or a page of a whole table. Several such pages in one query
  * would delay the renewals, so only calls with the same values share it.
  */
-export function sharedRead(definition: Sql & Traits & { readonly name: string }): CallStatement {
+export function sharedRead<P extends ParameterTypes = NoParameters>(
+  definition: Sql & Traits & { readonly name: string; readonly parameters?: P },
+): CallStatement<P> {
   return {
     ...definition,
     scope: 'call',
@@ -102,9 +130,16 @@ export function sharedRead(definition: Sql & Traits & { readonly name: string })
   };
 }
 
+/** Returns a `SessionStatement` whose type follows from its parameters. */
+export function sessionStatement<P extends ParameterTypes>(
+  definition: Sql & Traits & { readonly parameters: P },
+): SessionStatement<P> {
+  return { ...definition, scope: 'session' };
+}
+
 /** The `merge` of a read. */
-export function ifSameValues(first: Values, second: Values): Values | undefined {
-  return first.every((value, index) => value === second[index]) ? first : undefined;
+export function ifSameValues<V extends Values>(first: V, second: V): V | undefined {
+  return Object.keys(first).every((name) => first[name] === second[name]) ? first : undefined;
 }
 
 /** A condition that is always true. The server completes these parts of a `with` clause before it evaluates a row. */
@@ -112,7 +147,7 @@ export function after(...parts: readonly string[]): string {
   return parts.map((part) => `(select count(*) from ${part}) >= 0`).join(' and ');
 }
 
-type Column = readonly [name: string, type: ParameterType];
+type Column = readonly [name: string, type: string];
 
 function oneRequest(columns: readonly Column[]): string {
   const values = columns.map(([name, type], index) => `$${index + 1}::${type} as ${name}`);

@@ -3,7 +3,7 @@ import type { Row } from './pg-client.js';
 import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
 import { limitLockWaits } from './session-setup.js';
 import type { Session } from './session.js';
-import type { SessionStatement, Statement } from './statement.js';
+import type { ParameterTypes, SessionStatement, Statement, Values } from './statement.js';
 
 /** The settings of a transaction that holds a lock. */
 interface Limits {
@@ -151,7 +151,7 @@ export class LockTransaction {
     private limits: Limits,
     private readonly returnToPool: () => void,
   ) {
-    requirePrimary(session, (statement) => this.run(statement, []));
+    requirePrimary(session, (statement) => this.run(statement, {}));
   }
 
   /** Makes the server keep the idle transaction for at least this long. */
@@ -171,7 +171,7 @@ export class LockTransaction {
    * Runs a statement and commits it, while the lock stays held. On another connection, it would need a second backend,
    * and holders that occupy a whole pool would wait for each other.
    */
-  run(statement: Statement, values: readonly unknown[]): Promise<readonly Row[]> {
+  run<P extends ParameterTypes>(statement: Statement<P>, values: Values<P>): Promise<readonly Row[]> {
     return this.#inOrder(async () => {
       const { session } = this;
       const rows = await session.query(statement, values).catch(async (error: Error) => {

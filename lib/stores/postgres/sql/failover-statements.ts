@@ -47,16 +47,23 @@ ${grant(names, `select id, key, owner, ${TOKEN_ABOVE_CEILING} from attempt where
 ${markAndLock(names, "expected_state = 'POSTGRES'")}`,
 });
 
+const MIGRATION_PARAMETERS = {
+  ...ATTEMPT_PARAMETERS,
+  expected_epoch: 'bigint',
+  redis_token: 'bigint',
+  needs_mark: 'boolean',
+} as const;
+
 /**
  * Returns a statement that takes over a lock that its owner holds on Redis, with its token, in the expected epoch of
  * DRAINING. With `needs_mark`, it marks the lock as held by Postgres only. If this session holds the lock already and it
  * was released by force, its row has a `kept_until`, and it stays released.
  */
-function migrate(name: string, isHeld: boolean): CallStatement {
+function migrate(name: string, isHeld: boolean): CallStatement<typeof MIGRATION_PARAMETERS> {
   return batched({
     name,
     ...(isHeld ? {} : { lockTable: 'takes' }),
-    parameters: { ...ATTEMPT_PARAMETERS, expected_epoch: 'bigint', redis_token: 'bigint', needs_mark: 'boolean' },
+    parameters: MIGRATION_PARAMETERS,
     key: 'id',
     text: (requested, names) => `
 with ${requested}, ${checkState(names, "state = 'DRAINING' and epoch = expected_epoch")}, ${ATTEMPT},

@@ -3,7 +3,10 @@ import { advisoryLocks, KEPT_MS } from './expressions.js';
 import type { SqlNames } from './schema.js';
 
 /** Reads `pg_locks` only twice for all keys, because that briefly blocks the lock table. */
-function inspect(name: string, lastDone: (names: SqlNames) => string): CallStatement {
+function inspect(
+  name: string,
+  lastDone: (names: SqlNames) => string,
+): CallStatement<{ id: 'bigint'; waiters: 'bigint' }> {
   return batched({
     name,
     priority: 'low',
@@ -43,11 +46,11 @@ const LIST_BATCH = 5000;
 /**
  * Lists locked keys, in the order of their ids. Every granted or kept key has a row in the table. The result has at
  * least one row, with the last id that was read (`last`) and whether more may follow (`more`).
- * $1: the id to continue after, $2: prefix of the keys, $3: maximum number of keys.
  */
 export const LIST = sharedRead({
   name: 'lock_list',
   priority: 'low',
+  parameters: { after_id: 'bigint', prefix: 'text', limit: 'int' },
   text: (names) => `
 with batch as materialized (
   select id, key, owner, token, kept_until from ${names.fences} where id > $1::bigint order by id limit ${LIST_BATCH}

@@ -1,9 +1,17 @@
-import { after, batched, type CallStatement, type SessionStatement } from '../session/statement.js';
+import {
+  after,
+  batched,
+  sessionStatement,
+  type CallStatement,
+  type SessionStatement,
+  type Values,
+} from '../session/statement.js';
 import { advisoryLocks, CLOCK_US, grant, inMs, keptMsOf, lockFences, notifyWaiters } from './expressions.js';
 import type { SqlNames } from './schema.js';
 
 /** `key` is the readable key. */
 export const ATTEMPT_PARAMETERS = { id: 'bigint', key: 'text', owner: 'text' } as const;
+export type AttemptValues = Values<typeof ATTEMPT_PARAMETERS>;
 
 const grantOne = (names: SqlNames, from = ''): string =>
   grant(names, `select $1::bigint, $2::text, $3::text, ${CLOCK_US} ${from}`);
@@ -69,7 +77,7 @@ export function forEachId(
   name: string,
   expression: string,
   traits: Pick<CallStatement, 'priority' | 'lockTable' | 'repeatsKey'> = {},
-): CallStatement {
+): CallStatement<{ id: 'bigint' }> {
   return batched({
     ...traits,
     name,
@@ -156,19 +164,19 @@ returning place`,
 });
 
 /** Like `ACQUIRE`, for a lock that is a transaction, and so has a session of its own. */
-export const WRITE_TOKEN: SessionStatement = {
-  scope: 'session',
+export const WRITE_TOKEN = sessionStatement({
+  parameters: ATTEMPT_PARAMETERS,
   text: (names) => `with ${grantOne(names)} select (select token from granted) as token, ${keptMsOfOne(names)}`,
-};
+});
 
-/** Keeps the key of a lock that is a transaction, before that ends. Parameters are those of `RELEASE_KEEPING`. */
-export const KEEP: SessionStatement = {
-  scope: 'session',
+/** Keeps the key of a lock that is a transaction, before that ends. */
+export const KEEP = sessionStatement({
+  parameters: { ...ATTEMPT_PARAMETERS, ms: 'float8' },
   text: (names) => `
 insert into ${names.fences} as fence (id, key, owner, token, kept_until)
 values ($1::bigint, $2::text, $3::text, ${CLOCK_US}, ${inMs('$4::float8')})
 on conflict (id) do update set kept_until = excluded.kept_until`,
-};
+});
 
 export const LISTEN_FOR_RELEASES: SessionStatement = { scope: 'session', text: (names) => `listen ${names.releases}` };
 

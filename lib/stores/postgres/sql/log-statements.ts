@@ -1,5 +1,5 @@
 import { MAX_LOG_ENTRIES, PAGE_BYTES } from '../../support/shared-logs.js';
-import { batched, ifSameValues, sharedRead, type Values } from '../session/statement.js';
+import { batched, ifSameValues, sharedRead } from '../session/statement.js';
 import { inMs } from './expressions.js';
 import type { SqlNames } from './schema.js';
 
@@ -14,10 +14,6 @@ const MAX_MERGED_REMOVALS = 200;
 
 const UNEXPIRED_ENTRIES = "case when log.expires_at > clock_timestamp() then log.entries else '{}' end";
 
-type Entries = readonly string[];
-type Addition = readonly [name: string, added: Entries, ms: number];
-type Replacement = readonly [...Addition, removed: Entries];
-
 const upsert = (names: SqlNames): string => `
 insert into ${names.logs} as log (name, entries, expires_at) select name, added, ${inMs('ms')} from requested
 on conflict (name) do update`;
@@ -28,7 +24,11 @@ export const REPLACE = batched({
   priority: 'background',
   parameters: { name: 'text', added: 'text[]', ms: 'float8', removed: 'text[]' },
   key: 'name',
-  merge: mergeReplacements,
+  merge: (first, { name, added, ms, removed }) => {
+    if (first.removed.length > MAX_MERGED_REMOVALS) return undefined;
+    const allAdded = [...first.added.filter((entry) => !removed.includes(entry)), ...added];
+    return { name, added: allAdded.slice(-MAX_LOG_ENTRIES), ms, removed: [...first.removed, ...removed] };
+  },
   text: (requested, names) => `
 with ${requested} ${upsert(names)} set expires_at = excluded.expires_at, entries = array(
   select entry from (
@@ -41,21 +41,16 @@ with ${requested} ${upsert(names)} set expires_at = excluded.expires_at, entries
 )`,
 });
 
-function mergeReplacements(first: Values, second: Values): Replacement | undefined {
-  const [, firstAdded, , firstRemoved] = first as Replacement;
-  const [name, added, ms, removed] = second as Replacement;
-  if (firstRemoved.length > MAX_MERGED_REMOVALS) return undefined;
-  const allAdded = [...firstAdded.filter((entry) => !removed.includes(entry)), ...added];
-  return [name, allAdded.slice(-MAX_LOG_ENTRIES), ms, [...firstRemoved, ...removed]];
-}
-
 /** Removes entries from a log. A log without entries expires. */
 export const REMOVE = batched({
   name: 'lock_remove_from_log',
   priority: 'background',
   parameters: { name: 'text', removed: 'text[]' },
   key: 'name',
-  merge: mergeRemovals,
+  merge: (first, second) => {
+    const removed = [...first.removed, ...second.removed];
+    return removed.length > MAX_MERGED_REMOVALS ? undefined : { name: first.name, removed };
+  },
   text: (requested, names) => `
 with ${requested},
 found as materialized (
@@ -72,18 +67,17 @@ update ${names.logs} as log set
 from found where log.name = found.name`,
 });
 
-function mergeRemovals([name, first]: Values, [, second]: Values): Values | undefined {
-  const removed = [...(first as Entries), ...(second as Entries)];
-  return removed.length > MAX_MERGED_REMOVALS ? undefined : [name, removed];
-}
-
 /** Adds entries to a log, and keeps it for at least `ms`. Entries begin with their time, which orders them. */
 export const ADD_TO_ARCHIVE = batched({
   name: 'lock_add_to_archive',
   priority: 'background',
   parameters: { name: 'text', added: 'text[]', ms: 'float8' },
   key: 'name',
-  merge: mergeAdditions,
+  merge: (first, { name, added, ms }) => ({
+    name,
+    added: latestOf([...first.added, ...added]),
+    ms: Math.max(first.ms, ms),
+  }),
   text: (requested, names) => `
 with ${requested} ${upsert(names)} set expires_at = greatest(log.expires_at, excluded.expires_at), entries = array(
   select distinct entry collate "C" from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) as entry
@@ -91,14 +85,8 @@ with ${requested} ${upsert(names)} set expires_at = greatest(log.expires_at, exc
 )`,
 });
 
-function mergeAdditions(first: Values, second: Values): Addition {
-  const [, firstAdded, firstMs] = first as Addition;
-  const [name, added, ms] = second as Addition;
-  return [name, latestOf([...firstAdded, ...added]), Math.max(firstMs, ms)];
-}
-
 /** Returns those of the entries that the archive keeps. */
-export function latestOf(entries: Entries): string[] {
+export function latestOf(entries: readonly string[]): string[] {
   return [...new Set(entries)].sort().slice(-MAX_LOG_ENTRIES);
 }
 
@@ -110,10 +98,11 @@ select ${order}, entries, candidates from (
   from (${candidates}) as candidate
 ) as measured where bytes_before < ${PAGE_BYTES} order by ${order}`;
 
-/** Reads a page of the shared logs after the name $1, or the first page for null. */
+/** Reads a page of the shared logs after a name, or the first page. */
 export const READ_ALL_SHARED = sharedRead({
   name: 'lock_read_page_of_logs',
   priority: 'low',
+  parameters: { after_name: 'text or null' },
   text: (names) =>
     pageOf(
       `select name, to_json(entries)::text as entries from ${names.logs}

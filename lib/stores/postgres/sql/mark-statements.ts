@@ -1,4 +1,4 @@
-import { after, batched, type CallStatement } from '../session/statement.js';
+import { after, batched } from '../session/statement.js';
 import { inMs, lockFences } from './expressions.js';
 import type { SqlNames } from './schema.js';
 
@@ -49,4 +49,4 @@ where (select forgotten_at from ${names.done} as done where (done.id, done.work)
 });
 
 /** `IS_DONE` after a grant. A refusal would waste that grant, and the next attempt would add to the overload. */
-export const IS_DONE_UNDER_LOCK: CallStatement = { ...IS_DONE, priority: 'background' };
+export const IS_DONE_UNDER_LOCK: typeof IS_DONE = { ...IS_DONE, priority: 'background' };

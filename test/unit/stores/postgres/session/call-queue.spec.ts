@@ -10,7 +10,7 @@ const read = batched({ ...definition, name: 'read', repeatsKey: true, merge: ifS
 /** Returns the queries for these calls, each with its name and its keys. */
 function queriesOf(calls: readonly (readonly [Statement, key: string, detail?: string])[]): string[] {
   const queue = new CallQueue();
-  for (const [statement, key, detail] of calls) void queue.add(statement, [detail, key], TIMING);
+  for (const [statement, key, detail] of calls) void queue.add(statement, { id: key, detail }, TIMING);
   const queries: string[] = [];
   while (queue.length > 0) {
     const { sql, values } = queue.take()!.nextQuery;
@@ -49,7 +49,7 @@ describe('CallQueue', () => {
 
   it('rejects the calls that wait behind their key too', async () => {
     const queue = new CallQueue();
-    const calls = [write, release, write].map((statement) => queue.add(statement, ['', 'a'], TIMING));
+    const calls = [write, release, write].map((statement) => queue.add(statement, { id: 'a', detail: '' }, TIMING));
     queue.rejectAll(new Error('lost'));
     for (const call of calls) await expect(call).rejects.toThrow('lost');
   });

@@ -1,8 +1,9 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import type { PgClient, PgResult } from '../../../../../lib/stores/postgres/session/pg-client.js';
 import { NotSentError } from '../../../../../lib/stores/postgres/session/pg-client.js';
 import { Session } from '../../../../../lib/stores/postgres/session/session.js';
+import { ACQUIRE, WRITE_TOKEN } from '../../../../../lib/stores/postgres/sql/lock-statements.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
 const HEARTBEAT_MS = 100;
@@ -55,6 +56,22 @@ describe('Session', () => {
     expect(client.sent).toEqual(['a', 'b']);
     client.answer();
     await answers[1];
+  });
+
+  it('takes the values of a statement by name, and sends them in the order of its parameters', () => {
+    const query = jest.spyOn(client, 'query');
+    void session.query(WRITE_TOKEN, { owner: 'owner', key: 'key', id: '1' });
+    expect(query.mock.calls).toMatchObject([[{ values: ['1', 'key', 'owner'] }]]);
+    // @ts-expect-error In a list, the key and the owner could change places.
+    void session.query(ACQUIRE, ['1', 'owner', 'key']);
+    // @ts-expect-error The owner is missing.
+    void session.query(ACQUIRE, { id: '1', key: 'key' });
+    // @ts-expect-error The owner is missing.
+    void session.query(WRITE_TOKEN, { id: '1', key: 'key' });
+    // @ts-expect-error The owner is no text.
+    void session.query(ACQUIRE, { id: '1', key: 'key', owner: 1 });
+    // @ts-expect-error All values are missing.
+    void session.query(WRITE_TOKEN);
   });
 
   it('sends a ping first, and statements of low priority when no other statement waits', async () => {
@@ -156,8 +173,8 @@ describe('Session', () => {
 
   it('does not send a low-priority statement after its answer is no longer needed', async () => {
     const first = session.query({ scope: 'session', text: 'first' });
-    const late = session.query({ scope: 'session', text: 'late', priority: 'low' }, [], { neededMs: 50 });
-    const next = session.query({ scope: 'session', text: 'next', priority: 'low' }, [], { neededMs: 51 });
+    const late = session.query({ scope: 'session', text: 'late', priority: 'low' }, {}, { neededMs: 50 });
+    const next = session.query({ scope: 'session', text: 'next', priority: 'low' }, {}, { neededMs: 51 });
     await runtime.advance(50);
     client.answer();
     await first;
