@@ -317,7 +317,7 @@ export class AdvisoryLocks implements SessionListener {
     while (held.pendingMarkChange) await held.pendingMarkChange;
     // A release in the meantime has removed the mark. Removing it again would remove the mark of another lock.
     if (this.held.findOwned(held.id.lock, held.owner) !== held) return false;
-    if (!held.postgresOnly) return this.renew(held, ttlMs, (session) => session.ping());
+    if (!held.postgresOnly) return this.renew(held, ttlMs, (session) => session.heartbeat.ping());
     held.postgresOnly = false;
     return this.renew(held, ttlMs, (session) => this.#unmarkPostgresOnly(session, held));
   }

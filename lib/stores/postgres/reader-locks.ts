@@ -141,7 +141,7 @@ export class ReaderLocks implements SharedLocks, Readers {
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     const held = this.#find(key, owner);
     if (!held) return false;
-    await this.locks.extendSession(held, ttlMs, (session) => session.ping());
+    await this.locks.extendSession(held, ttlMs, (session) => session.heartbeat.ping());
     if (this.#find(key, owner) !== held) return false;
     this.#held.renew(held, ttlMs);
     return true;

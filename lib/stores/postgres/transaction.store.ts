@@ -109,7 +109,7 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     const transaction = held && this.#transactions.get(held);
     if (!transaction) return false;
     await transaction.raiseIdleLimit(idleLimitMs(this.#connection.settings, ttlMs));
-    await this.#connection.runFor(key, () => transaction.session.ping());
+    await this.#connection.runFor(key, () => transaction.session.heartbeat.ping());
     if (this.#held.findOwned(lock, owner) !== held) return false;
     this.#held.renew(held, ttlMs);
     return true;

@@ -80,8 +80,8 @@ describe('PostgresStore behind PgBouncer', () => {
       prepare: false,
     });
     await session.connect();
-    session.expectBackend('1');
-    await expect(session.ping()).rejects.toThrow(/transaction-pooling proxy/);
+    session.heartbeat.expectBackend('1');
+    await expect(session.heartbeat.ping()).rejects.toThrow(/transaction-pooling proxy/);
     expect(session.lostReason).toBeDefined();
   });
 

@@ -28,7 +28,7 @@ export async function refuseTransactionPooling(
   newSession: () => Session,
   timers: Timers,
 ): Promise<void> {
-  let pid = (await session.readBackendPid()) ?? '';
+  let pid = (await session.heartbeat.readBackendPid()) ?? '';
   // A server sends its own process id when a client connects. A proxy invents one.
   if (String(session.client.processID) !== pid) {
     await session.query(PIN_SESSION, {}, { limitMs: ANSWER_LIMIT_MS });
@@ -47,7 +47,7 @@ export async function refuseTransactionPooling(
       await probe.close(new Error('the check for a proxy has ended'), QUEUED_AFTER_MS);
     }
   }
-  session.expectBackend(pid);
+  session.heartbeat.expectBackend(pid);
 }
 
 async function isShared(pid: string, session: Session, probe: Session, timers: Timers): Promise<boolean> {

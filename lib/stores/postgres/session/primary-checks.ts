@@ -2,7 +2,8 @@ import { pause } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import type { PostgresSettings } from '../postgres.options.js';
 import { isLockTimeout, type Row } from './pg-client.js';
-import { IS_READ_ONLY, type Session } from './session.js';
+import { IS_READ_ONLY } from './heartbeat.js';
+import type { Session } from './session.js';
 import { sessionStatement, type ParameterTypes, type SessionStatement, type Values } from './statement.js';
 
 /*
@@ -64,7 +65,7 @@ type Commit = (statement: SessionStatement) => Promise<unknown>;
  * @param commit runs a statement and commits it
  */
 export function requirePrimary(session: Session, commit: Commit = (statement) => session.query(statement)): void {
-  session.checkEachPing(async (ping) => {
+  session.heartbeat.checkEachPing(async (ping) => {
     if (ping['read_only'] === 't') {
       const reason = new Error('the server has become read-only, as it does in a switchover');
       session.abort(reason);
@@ -99,7 +100,7 @@ export function lookForPrimary(session: Session, newSession: () => Session): voi
     probe?.abort(new Error('the search for the primary has ended'));
     probe = undefined;
   };
-  session.checkEachPing(async (ping) => {
+  session.heartbeat.checkEachPing(async (ping) => {
     if (ping['read_only'] !== 't') return requirePrimary(session);
     // If the probe fails, the next ping starts another one.
     if (!probe) void compare((probe = newSession())).then(endProbe, endProbe);

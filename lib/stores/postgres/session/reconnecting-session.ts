@@ -181,7 +181,7 @@ export class ReconnectingSession {
     const { clock } = this.runtime;
     const sentAt = clock.monotonic();
     try {
-      await this.session.ping();
+      await this.session.heartbeat.ping();
       const latencyMs = clock.monotonic() - sentAt;
       const obstacle = await findObstacle(this.session);
       if (obstacle !== undefined) return { node: this.name, state: 'down', reason: obstacle };

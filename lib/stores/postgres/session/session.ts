@@ -1,19 +1,12 @@
 import { systemRuntime, runInBackground, type Runtime } from '../../../common/runtime.js';
-import type { ServerClock } from '../../support/server-clock.js';
 import { sqlNames, type SqlNames } from '../sql/schema.js';
 import { CallQueue, endOfTick } from './call-queue.js';
+import { Heartbeat, PING, type HeartbeatSettings } from './heartbeat.js';
 import { LockBudget } from './lock-budget.js';
 import { closeClient, destroyClient, NotSentError, rowsOf, TEXT_ONLY, type PgClient, type Row } from './pg-client.js';
 import { QueuePace } from './queue-pace.js';
 import type { StatementBatch } from './statement-batch.js';
-import {
-  sharedRead,
-  type NoParameters,
-  type ParameterTypes,
-  type Sql,
-  type Statement,
-  type Values,
-} from './statement.js';
+import type { NoParameters, ParameterTypes, Sql, Statement, Values } from './statement.js';
 
 export interface QueryOptions {
   /** How long the answer may take once the statement is sent. Default: `timeoutMs` of the session. */
@@ -22,17 +15,13 @@ export interface QueryOptions {
   readonly neededMs?: number;
 }
 
-export interface SessionSettings {
-  /** How long the connection may be idle before the session sends a ping. */
-  readonly heartbeatMs: number;
+export interface SessionSettings extends HeartbeatSettings {
   /** How long an answer may take before the connection counts as broken. */
   readonly timeoutMs: number;
   /** Whether named statements are prepared. Must be false behind a transaction-pooling proxy. Default true. */
   readonly prepare?: boolean;
   /** The names of tables and channels. Default: those without a namespace. */
   readonly names?: SqlNames;
-  /** Gets the time of the server with each ping. */
-  readonly clock?: ServerClock;
   /** Gets the error of each statement, before its caller does. */
   readonly onError?: (error: Error) => void;
 }
@@ -57,22 +46,8 @@ export class OverloadError extends NotSentError {
   }
 }
 
-/** The default also counts, because an open transaction keeps the mode that it began with. */
-export const IS_READ_ONLY =
-  "(current_setting('transaction_read_only')::boolean or current_setting('default_transaction_read_only')::boolean)";
-
-const PING = sharedRead({
-  name: 'lock_ping',
-  priority: 'urgent',
-  text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
-  ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
-});
 /** Connecting resolves the host name, negotiates TLS and logs in, and a loaded server has to start a new process. */
 const CONNECT_LIMIT_MS = 5000;
-/** After the event loop was blocked, an answer may have arrived that was not read yet. */
-const RECHECK_DELAY_MS = 1;
-/** The error for a query that has waited behind a statement that failed within a transaction. */
-const IN_FAILED_TRANSACTION = '25P02';
 
 /**
  * One connection to the server. It sends one query at a time, by priority, and all waiting calls of a statement share a
@@ -80,6 +55,7 @@ const IN_FAILED_TRANSACTION = '25P02';
  * network, and the locks on the session can't be relied on.
  */
 export class Session {
+  readonly heartbeat: Heartbeat;
   readonly #urgentQueue = new CallQueue();
   readonly #queue = new CallQueue();
   readonly #lowPriorityQueue = new CallQueue();
@@ -93,16 +69,8 @@ export class Session {
   /** Whether the next query waits for further calls of this tick. */
   #isCollecting = false;
   #callsOfLastQuery = 0;
-  #lastSentAt = 0;
-  #lastPingAt = 0;
-  #lastPing: { readonly rows: Promise<readonly Row[]>; readonly checked: Promise<void> } | undefined;
   /** Whether only urgent queries were sent since the last ping. */
   #followsPing = false;
-  #checkPing: ((ping: Row) => Promise<void>) | undefined;
-  #isOverdue = false;
-  #checkAt = Number.POSITIVE_INFINITY;
-  #cancelTimer: (() => void) | undefined;
-  #expectedPid: string | undefined;
   /** Why the session has ended. Undefined while it is open. */
   lostReason: Error | undefined;
   /** Called once, before the pending queries are rejected. */
@@ -114,6 +82,7 @@ export class Session {
     private readonly settings: SessionSettings,
     private readonly runtime: Runtime = systemRuntime,
   ) {
+    this.heartbeat = new Heartbeat(this, settings, runtime);
     this.#names = settings.names ?? sqlNames();
     this.#budget = new LockBudget(client, runtime.clock);
     client.on('error', this.#onError);
@@ -141,25 +110,6 @@ export class Session {
     });
   }
 
-  /** Ends the session when another backend process answers a ping: a proxy may have several. Undefined accepts any. */
-  expectBackend(pid: string | undefined): void {
-    this.#expectedPid = pid;
-  }
-
-  /**
-   * Lets `check` complete each ping. It gets the columns `read_only` and `synchronous`. Other queries don't replace it,
-   * so the session then sends a ping with each heartbeat, also while it is busy.
-   */
-  checkEachPing(check: ((ping: Row) => Promise<void>) | undefined): void {
-    if (!this.#checkPing) this.#lastPingAt = this.#lastSentAt;
-    this.#checkPing = check;
-  }
-
-  /** Returns the process id of the backend. Prepares no statement, because the backend may belong to a proxy. */
-  async readBackendPid(): Promise<string | undefined> {
-    return (await this.#readPing(this.query({ scope: 'session', text: PING.text })))['pid'] ?? undefined;
-  }
-
   /** Rejects with the error of the server, with the reason why the session was lost, or with `NotSentError`. */
   query(statement: Statement<NoParameters>): Promise<readonly Row[]>;
   query<P extends ParameterTypes>(
@@ -183,13 +133,6 @@ export class Session {
     return rows;
   }
 
-  /** Resolves when the server has answered a query that was sent after this call. Waiting calls share a query. */
-  ping(): Promise<void> {
-    const rows = this.query(PING);
-    if (this.#lastPing?.rows !== rows) this.#lastPing = { rows, checked: this.#completePing(rows) };
-    return this.#lastPing.checked;
-  }
-
   /** Ends the session as broken, without waiting for the server. */
   abort(reason: Error): void {
     if (this.#end(reason)) destroyClient(this.client);
@@ -211,7 +154,7 @@ export class Session {
   #end(reason: Error): boolean {
     if (this.lostReason) return false;
     this.lostReason = reason;
-    this.#cancelCheck();
+    this.heartbeat.stop();
     this.client.off('error', this.#onError);
     this.client.off('end', this.#onEnd);
     this.client.off('notification', this.#onNotification);
@@ -279,9 +222,7 @@ export class Session {
 
   #send(query: CurrentQuery, send: () => Promise<readonly Row[]>): void {
     this.#current = query;
-    this.#lastSentAt = this.runtime.clock.monotonic();
-    const checkAt = this.#lastSentAt + Math.min(query.limitMs, this.settings.heartbeatMs);
-    if (this.#checkAt > checkAt) this.#scheduleCheck(checkAt);
+    this.heartbeat.querySent(query.limitMs);
     send().then(
       (rows) => this.#answered(query, () => query.answered(rows)),
       (error: Error) => {
@@ -312,65 +253,9 @@ export class Session {
   #answered(query: CurrentQuery, settle: () => void): void {
     if (this.#current !== query) return;
     this.#current = undefined;
-    this.#isOverdue = false;
+    this.heartbeat.queryAnswered();
     settle();
     this.#planNext();
-  }
-
-  async #completePing(rows: Promise<readonly Row[]>): Promise<void> {
-    this.#lastPingAt = this.runtime.clock.monotonic();
-    const ping = await this.#readPing(rows).catch((error: Error & { readonly code?: string }) => {
-      if (error.code !== IN_FAILED_TRANSACTION) throw error;
-      return this.#readPing(this.query(PING)); // the rollback has been sent in the meantime
-    });
-    if (this.#expectedPid === undefined || ping['pid'] === this.#expectedPid) return this.#checkPing?.(ping);
-    const reason = new Error(
-      'another backend process answers than before, so there is a transaction-pooling proxy in front of the server',
-    );
-    this.abort(reason);
-    throw reason;
-  }
-
-  async #readPing(rows: Promise<readonly Row[]>): Promise<Row> {
-    const compareClock = this.settings.clock?.requestSent();
-    const [row = {}] = await rows;
-    if (row['time']) compareClock?.(Number(row['time']));
-    return row;
-  }
-
-  /** Starts the only timer of the session, for the answer that is due or for the next ping. */
-  #scheduleCheck(at: number): void {
-    this.#cancelCheck();
-    this.#checkAt = at;
-    const delayMs = Math.max(RECHECK_DELAY_MS, Math.ceil(at - this.runtime.clock.monotonic()));
-    this.#cancelTimer = this.runtime.timers.start(() => this.#checkConnection(), delayMs);
-  }
-
-  #cancelCheck(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#checkAt = Number.POSITIVE_INFINITY;
-  }
-
-  #checkConnection(): void {
-    this.#checkAt = Number.POSITIVE_INFINITY;
-    const now = this.runtime.clock.monotonic();
-    const sinceSentMs = now - this.#lastSentAt;
-    if (this.#current && sinceSentMs >= this.#current.limitMs) {
-      if (this.#isOverdue) return this.abort(new Error(`no answer within ${this.#current.limitMs} ms`));
-      this.#isOverdue = true;
-      return this.#scheduleCheck(now + RECHECK_DELAY_MS);
-    }
-    if (now >= this.#pingDueAt(now)) this.ping().catch(() => undefined); // `onLost` reports the loss
-    const answerDueAt = this.#current ? this.#lastSentAt + this.#current.limitMs : Number.POSITIVE_INFINITY;
-    this.#scheduleCheck(Math.min(this.#pingDueAt(now), answerDueAt));
-  }
-
-  #pingDueAt(now: number): number {
-    const { heartbeatMs } = this.settings;
-    if (this.#checkPing) return this.#lastPingAt + heartbeatMs;
-    // If the present answer arrives early, the next ping must not wait until the limit of that answer.
-    return (this.#current ? now : Math.max(this.#lastSentAt, this.#lastPingAt)) + heartbeatMs;
   }
 
   readonly #onError = (error: Error): void => this.abort(error);

@@ -79,7 +79,7 @@ export class TransactionPool {
         throw new Error('the proxy now leads to another server, as after a failover');
       }
       if (row?.['locked'] === 't') {
-        session.expectBackend(row['pid'] ?? '');
+        session.heartbeat.expectBackend(row['pid'] ?? '');
         const transaction = new LockTransaction(session, lock, row['pid'] ?? '', limits, () => this.#return(session));
         this.#transactions.set(session, transaction);
         return transaction;
@@ -188,10 +188,10 @@ export class LockTransaction {
   /** Commits, which releases the lock, and returns the connection to the pool. */
   end(): Promise<void> {
     // A ping must not commit after this, because that would take the lock again.
-    this.session.checkEachPing(undefined);
+    this.session.heartbeat.checkEachPing(undefined);
     return this.#inOrder(async () => {
       await this.session.query(COMMIT);
-      this.session.expectBackend(undefined);
+      this.session.heartbeat.expectBackend(undefined);
       this.returnToPool();
     });
   }

@@ -79,7 +79,7 @@ describe('Session', () => {
       session.query({ scope: 'session', text: 'a', priority: 'low' }),
       session.query({ scope: 'session', text: 'b', priority: 'low' }),
       session.query({ scope: 'session', text: 'c' }),
-      session.ping(),
+      session.heartbeat.ping(),
     ];
     for (const one of [answers[0], answers[3], answers[2], answers[1]]) {
       client.answer();
@@ -94,7 +94,7 @@ describe('Session', () => {
     const pings: Promise<void>[] = [];
     for (let answers = 0; answers < 6; answers++) {
       for (let renewals = 0; renewals < 3; renewals++) {
-        pings.push(session.ping());
+        pings.push(session.heartbeat.ping());
         await runtime.advance(1);
       }
       client.answer();
@@ -161,7 +161,7 @@ describe('Session', () => {
 
   it('sends a ping with each heartbeat also while it is busy, if the ping has a check', async () => {
     let checks = 0;
-    session.checkEachPing(async () => void checks++);
+    session.heartbeat.checkEachPing(async () => void checks++);
     for (let step = 0; step < 14; step++) {
       await answered('a');
       await runtime.advance(HEARTBEAT_MS / 4);
