@@ -16,6 +16,8 @@ export interface RedisClient {
   cluster?(subcommand: 'INFO'): Promise<unknown>;
   /** Only for a Cluster: the clients of its primaries. */
   nodes?(role: 'master'): any;
+  /** Only for a Cluster: finds out which primary has which slots at present. */
+  refreshSlotsCache?(): void;
   connect(): Promise<unknown>;
   quit(): Promise<unknown>;
   disconnect(reconnect?: boolean): void;

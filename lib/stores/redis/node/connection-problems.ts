@@ -15,6 +15,20 @@ export function inTime(answer: Promise<string | undefined>, timers: Timers): Pro
   return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers).catch(() => undefined);
 }
 
+/** Like `withTimeout`, and calls `onTimeout` if the server has sent neither a reply nor an error. */
+export async function awaitReply<T>(
+  reply: Promise<T>,
+  limitMs: number,
+  timers: Timers,
+  onTimeout?: () => void,
+): Promise<T> {
+  await withTimeout(Promise.allSettled([reply]), limitMs, timers).catch((error: unknown) => {
+    onTimeout?.();
+    throw error;
+  });
+  return reply;
+}
+
 /** Asks why a client does not get ready: it emits no error while a server loads its data, or a Cluster is down. */
 export async function findStartupProblem(client: RedisClient): Promise<string | undefined> {
   try {

@@ -19,6 +19,7 @@ import {
 
 const QUIT_TIMEOUT_MS = 500;
 const CONNECTION_CLOSED = 'connection closed';
+const NOT_ANSWERING = 'not answering';
 
 /** Follows the events of a client: whether its node is connected and answers, and otherwise why not. */
 export class ConnectionState {
@@ -137,7 +138,7 @@ export class ConnectionState {
     });
   }
 
-  requestTimedOut(reason = 'not answering'): void {
+  requestTimedOut(reason = NOT_ANSWERING): void {
     this.isHanging = true;
     if (this.isConnected) this.reachability.down(reason);
     this.#hangDetector?.requestTimedOut();
@@ -254,7 +255,7 @@ export class ConnectionState {
       void findRefusal(this.client, this.timers).then((refusal) => this.#setDown(refusal ?? reason));
     } else {
       // An earlier error says more, such as a refused connection or a wrong password.
-      this.#setDown(this.#downReason ?? this.#lastError ?? CONNECTION_CLOSED);
+      this.#setDown(this.#downReason ?? this.#lastError ?? (this.isHanging ? NOT_ANSWERING : CONNECTION_CLOSED));
       if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
     }
     this.#isStarting = false;

@@ -6,10 +6,12 @@ import { ignoreFurtherSocketErrors } from './socket-errors.js';
 const MAX_HANG_MS = 5000;
 /** The time for a late reply, before a second connection is opened and after that one is ready. */
 const GRACE_MS = 200;
+const OPEN_STATES = ['connecting', 'connect', 'ready'];
 
 /** Reconnects a client that is connected and does not get ready, or that does not answer after a timeout. */
 export class HangDetector {
   #cancelTimer: (() => void) | undefined;
+  #cancelHalfTime: (() => void) | undefined;
   #cancelGrace: (() => void) | undefined;
   #secondClient: RedisClient | undefined;
 
@@ -24,6 +26,8 @@ export class HangDetector {
 
   readonly start = (): void => {
     this.#cancelTimer ??= this.timers.start(this.#reconnect, MAX_HANG_MS);
+    // By then, the address may lead to another server, which only a new connection reaches.
+    this.#cancelHalfTime ??= this.timers.start(() => this.#openSecondClient(), MAX_HANG_MS / 2);
   };
 
   /**
@@ -32,19 +36,21 @@ export class HangDetector {
    */
   requestTimedOut(): void {
     this.start();
-    if (this.client.isCluster) return;
     this.#cancelGrace ??= this.timers.start(() => this.#openSecondClient(), GRACE_MS);
   }
 
   readonly stop = (): void => {
     this.#cancelTimer?.();
+    this.#cancelHalfTime?.();
     this.#cancelGrace?.();
     this.#secondClient?.disconnect();
-    this.#cancelTimer = this.#cancelGrace = this.#secondClient = undefined;
+    this.#cancelTimer = this.#cancelHalfTime = this.#cancelGrace = this.#secondClient = undefined;
   };
 
   #openSecondClient(): void {
-    if (this.client.status !== 'ready') return;
+    const { isCluster, status } = this.client;
+    if (isCluster || !OPEN_STATES.includes(status)) return;
+    this.#secondClient?.disconnect();
     const second = (this.#secondClient = this.client.duplicate?.() as RedisClient | undefined);
     if (second) ignoreFurtherSocketErrors(second);
     second?.on('error', () => undefined);

@@ -1,7 +1,7 @@
 import { LockOptionsError } from '../../../common/errors.js';
-import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { type RedisClient, serversOf } from '../redis-client.js';
+import { awaitReply } from './connection-problems.js';
 import { keyOf, lockPattern } from './key-names.js';
 import type { LockNode } from './lock-node.js';
 import { toText, unexpectedReply } from './reply-parser.js';
@@ -18,6 +18,7 @@ export function createKeyScan(
   root: string,
   timers: Timers,
   disconnectReason: () => string,
+  onTimeout?: () => void,
 ): NonNullable<LockNode['scan']> {
   return async (prefix, cursor, count) => {
     const [match, index = '0', from = '0'] = CURSOR.exec(cursor) ?? [];
@@ -27,7 +28,7 @@ export function createKeyScan(
     const server = servers[Number(index)];
     if (!server) return { keys: [], cursor: '' };
     const args = ['MATCH', lockPattern(root, prefix), 'COUNT', String(count)];
-    const [next, names] = parseScan(await withTimeout(server.scan!(from, ...args), TIMEOUT_MS, timers));
+    const [next, names] = parseScan(await awaitReply(server.scan!(from, ...args), TIMEOUT_MS, timers, onTimeout));
     const keys = names.map((name) => keyOf(root, name));
     if (next !== '0') return { keys, cursor: `${index}:${next}` };
     const nextIndex = Number(index) + 1;

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
-import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { MAX_LOG_ENTRIES, PAGE_BYTES, type SharedLogs } from '../../support/shared-logs.js';
 import type { RedisClient } from '../redis-client.js';
+import { awaitReply } from './connection-problems.js';
 import { logNames } from './key-names.js';
 import type { NodeLogs } from './lock-node.js';
 import { createNodeArchive, type RunScript } from './node-archive.js';
@@ -118,13 +118,14 @@ export function createNodeLogs(
   root: string,
   timers: Timers,
   warn: (message: string) => void,
+  onTimeout: () => void,
 ): NodeLogs {
   const parts = logNames(root);
   const keyOf = (log: string): string => parts[Number.parseInt(hash('sha256', log).slice(0, 8), 16) % parts.length]!;
   let hasWarned = false;
   const run: RunScript = async (script, keys, args) => {
     if (client.status !== 'ready') throw new Error('not connected (`npx nestjs-fenced-lock status` shows why)');
-    return withTimeout(client.eval(script, keys.length, ...keys, ...args), TIMEOUT_MS, timers);
+    return awaitReply(client.eval(script, keys.length, ...keys, ...args), TIMEOUT_MS, timers, onTimeout);
   };
   const replace: NodeLogs['archive']['replace'] = async (log, removed, added, keepForMs) => {
     const args = [log, String(Math.ceil(keepForMs)), String(added.length), ...added, ...removed];

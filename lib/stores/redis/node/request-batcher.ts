@@ -112,7 +112,7 @@ export class InFlightBatch {
     private readonly node: LockNode,
     private readonly timers: Timers,
     /** Called at the first timeout. */
-    private readonly onTimeout: (reason: string | undefined) => void,
+    private readonly onTimeout: (batch: InFlightBatch, reason: string | undefined) => void,
     /** Finds out why there is no reply. */
     private readonly diagnose?: () => Promise<string | undefined>,
   ) {
@@ -149,7 +149,7 @@ export class InFlightBatch {
       const cause = reason === undefined ? `${noAnswer} (${timeoutOption(pending)})` : `${reason} (${noAnswer})`;
       pending.handler.onFailure(this.node, cause);
     }
-    if (!this.hasTimedOut) this.onTimeout(reason);
+    if (!this.hasTimedOut) this.onTimeout(this, reason);
     this.hasTimedOut = true;
     if (!this.allTimedOut) this.#cancelTimer = this.#startTimer();
   }

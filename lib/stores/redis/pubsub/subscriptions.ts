@@ -65,13 +65,19 @@ export class Subscriptions {
    * tells them to leave, because they send no command that a replica refuses.
    */
   followClient(): void {
-    // A Cluster sends each message to all of its servers.
-    if (this.client.isCluster || this.#subscriber?.status !== 'ready') return;
+    // The client of a Cluster moves its subscriptions itself.
+    if (this.#subscriber?.status !== 'ready' || this.#subscriber.isCluster) return;
     this.#confirmed.clear();
     this.#subscriber.disconnect(true);
   }
 
+  /** The subscriptions may be on the server that the client has left. If that one is silent, nothing else ends them. */
+  readonly #followCluster = (): void => {
+    if (this.client.status === 'ready') this.#subscriber?.refreshSlotsCache?.();
+  };
+
   close(): void {
+    if (this.#subscriber?.isCluster) this.client.off('-node', this.#followCluster);
     this.#isClosed = true;
     this.#listeners.clear();
     this.#confirmed.clear();
@@ -105,13 +111,18 @@ export class Subscriptions {
     const { client } = this;
     if (this.#isClosed || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, lazyConnect: false };
+    // No request would show that a replica is silent.
+    const clusterOptions = { ...options, subscriberNodeRole: 'master' };
     const subscriber = (
-      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
+      client.isCluster
+        ? client.duplicate([], clusterOptions)
+        : client.duplicate({ ...timeoutsForCopy(client), ...options })
     ) as Subscriber;
     followLogin(subscriber, client);
     ignoreFurtherSocketErrors(subscriber);
     // A frozen primary accepts the connection, which then never gets ready.
-    if (!client.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
+    if (!subscriber.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
+    else client.on('-node', this.#followCluster);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
     subscriber.on('error', (error: unknown) => {
       const reason = reasonOf(error);

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
-import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { ReplicaHealth } from '../../lock-store.js';
+import { awaitReply } from '../node/connection-problems.js';
 import { timeoutsForCopy } from '../node/connection.js';
 import { probeName } from '../node/key-names.js';
 import { keyPrefixOf, type RedisClient, type Server } from '../redis-client.js';
@@ -118,7 +118,10 @@ export class Primary {
   }
 
   async #count(timeoutMs: number): Promise<void> {
-    const info = await withTimeout(this.#readInfo(), timeoutMs, this.timers).catch(() => '');
+    const findSuccessor = (): void => {
+      if (this.client.status === 'ready' && !this.#checks.isClosed) this.client.refreshSlotsCache?.();
+    };
+    const info = await awaitReply(this.#readInfo(), timeoutMs, this.timers, findSuccessor).catch(() => '');
     // A demoted primary has the id of its successor, although the client has not followed yet.
     const ofPrimary = /^role:master/m.test(info) ? info : '';
     const connected = /^connected_slaves:(\d+)/m.exec(ofPrimary)?.[1];

@@ -52,6 +52,7 @@ const SINGLE_CONNECTION = {
   failoverDetector: false,
   maintNotifications: 'disabled',
   commandTimeout: undefined,
+  socketTimeout: undefined,
 };
 
 /** Enough to pass over two Sentinels that hang. */

@@ -1,0 +1,147 @@
+import type { Timers } from '../../../common/runtime.js';
+import { keyPrefixOf, type RedisClient } from '../redis-client.js';
+import { addressOfSlot, slotOf } from '../replicas/cluster-slots.js';
+import { lockName, probeName } from './key-names.js';
+import type { NodeRequest } from './lock-node.js';
+import type { InFlightBatch } from './request-batcher.js';
+
+export interface OverdueSettings {
+  readonly name: string;
+  /** Whether the lock module opened the client, and so reconnects it. */
+  readonly own: boolean;
+  readonly root: string;
+  readonly log: (message: string) => void;
+}
+
+interface SilentServer {
+  readonly scripts: Set<InFlightBatch>;
+  /** The first request without a reply. In a Cluster, its key leads to the successor of the server. */
+  readonly request: NodeRequest | undefined;
+  /** For how long the server has answered none of its overdue scripts. */
+  silentMs: number;
+}
+
+const CHECK_INTERVAL_MS = 500;
+/** A shorter silence is often only a slow command of another client. */
+const WARN_AFTER_MS = 3000;
+const NEEDS_SOCKET_TIMEOUT =
+  'does not answer, and your client keeps its connection, even if another server has taken over. ' +
+  'Give the client the option `socketTimeout: 3000`, unless it sends blocking commands, or pass a URL in `nodes`.';
+
+/**
+ * The scripts that have timed out and still have no reply, for each server of a node. A machine that fails doesn't close
+ * its connections, so they are the only sign of that. The client of a Cluster looks for a new primary only after an
+ * error, so this class asks it to.
+ */
+export class OverdueScripts {
+  /** By address, which is empty unless the client is that of a Cluster. */
+  readonly #servers = new Map<string, SilentServer>();
+  /** The servers about which the log has warned. */
+  readonly #warned = new Set<string>();
+  #count = 0;
+  #cancelTimer: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(
+    private readonly client: RedisClient,
+    private readonly settings: OverdueSettings,
+    private readonly timers: Timers,
+  ) {}
+
+  /** The number on all servers together. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Returns the number on the server that would get this request. A ping asks about the whole node. */
+  countFor(request: NodeRequest | undefined): number {
+    if (this.#count === 0 || request?.verb === 'ping') return this.#count;
+    return this.#servers.get(this.#addressOf(request))?.scripts.size ?? 0;
+  }
+
+  add(script: InFlightBatch): void {
+    const { request } = script.awaited[0]!;
+    const address = this.#addressOf(request);
+    const server = this.#servers.get(address) ?? { scripts: new Set(), request, silentMs: 0 };
+    this.#servers.set(address, server);
+    server.scripts.add(script);
+    this.#count++;
+    if (!this.#cancelTimer) this.#continueWatching();
+  }
+
+  delete(script: InFlightBatch): void {
+    for (const [address, server] of this.#servers) {
+      if (!server.scripts.delete(script)) continue;
+      this.#count--;
+      server.silentMs = 0;
+      if (server.scripts.size > 0) return;
+      this.#servers.delete(address);
+      this.#logIfReplaced(address, server);
+    }
+    if (this.#count === 0) this.#stopTimer();
+  }
+
+  /** Call this with each reply. */
+  replyArrived(script: InFlightBatch): void {
+    if (this.#warned.size === 0 || (script.hasTimedOut && this.client.isCluster)) return;
+    const address = this.#addressOf(script.awaited[0]!.request);
+    if (!this.#warned.delete(address)) return;
+    this.#log(this.client.isCluster ? `gets answers from its primary ${address} again` : 'answers again');
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#stopTimer();
+  }
+
+  #continueWatching(): void {
+    if (this.#isClosed) return;
+    this.#cancelTimer = this.timers.start(() => this.#check(), CHECK_INTERVAL_MS);
+    if (this.client.status === 'ready') this.client.refreshSlotsCache?.();
+  }
+
+  #check(): void {
+    for (const [address, server] of this.#servers) {
+      server.silentMs += CHECK_INTERVAL_MS;
+      const isInUse = this.client.status === 'ready' && this.#addressOf(server.request) === address;
+      if (isInUse && server.silentMs >= WARN_AFTER_MS && !this.#warned.has(address)) this.#warn(address);
+    }
+    this.#continueWatching();
+  }
+
+  #warn(address: string): void {
+    const { isCluster, options = {} } = this.client;
+    const { socketTimeout, sentinels } = options as Record<string, unknown>;
+    // These clients leave the server, and the log reports the closed connection.
+    if (!isCluster && (this.settings.own || socketTimeout || sentinels)) return;
+    this.#warned.add(address);
+    this.#log(
+      isCluster
+        ? `gets no answer for the keys of its primary ${address}. They are unavailable until it answers, or a replica takes over.`
+        : NEEDS_SOCKET_TIMEOUT,
+    );
+  }
+
+  #logIfReplaced(address: string, { request }: SilentServer): void {
+    const successor = this.#addressOf(request);
+    if (successor === address || successor === '' || address === '') return;
+    this.#warned.delete(address);
+    this.#log(`now uses the primary ${successor} for keys that got no answer from ${address}`);
+  }
+
+  #log(event: string): void {
+    if (!this.#isClosed) this.settings.log(`Redis node ${this.settings.name} ${event}`);
+  }
+
+  #stopTimer(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+  }
+
+  #addressOf(request: NodeRequest | undefined): string {
+    if (!request || !this.client.isCluster) return '';
+    const { root } = this.settings;
+    const name = request.verb === 'ping' ? probeName(root) : lockName(request.key, root);
+    return addressOfSlot(this.client, slotOf(keyPrefixOf(this.client) + name)) ?? '';
+  }
+}
