@@ -37,6 +37,8 @@ export class RepeatedReleases {
   #next = 0;
   /** Attempts that were not sent, and so have nothing to release on this node. */
   readonly #unasked = new Set<string>();
+  /** Releases that their repetition could overtake, and whether one is due after their reply. */
+  readonly #unanswered = new Map<NodeRequest, boolean>();
   readonly #refusals = new WeakMap<NodeRequest, number>();
   /** The most refusals of a release that was repeated last. New ones must not use up its repetitions. */
   #mostRefusals = 0;
@@ -61,6 +63,20 @@ export class RepeatedReleases {
     this.#recent[this.#next] = request;
     this.#next = (this.#next + 1) % (mayHaveReplicas ? RECENT_REQUESTS : RECENT_WITHOUT_REPLICAS);
     return isRelease;
+  }
+
+  /**
+   * Holds back the repetition of a release until `requestEnded`. A Cluster redirects requests, so the repetition could
+   * arrive first. The original would then find no lock, and its caller would take the lock for lost.
+   */
+  keepInOrder(request: NodeRequest): void {
+    this.#unanswered.set(request, false);
+  }
+
+  requestEnded(request: NodeRequest): void {
+    const isDue = this.#unanswered.get(request);
+    this.#unanswered.delete(request);
+    if (isDue && !this.#isClosed) this.send(request);
   }
 
   requestNotSent(request: NodeRequest): void {
@@ -102,7 +118,10 @@ export class RepeatedReleases {
       if (!seen.has(lock) && freesKey(request.verb)) releases.push(request);
       seen.add(lock);
     }
-    for (const release of releases.reverse()) this.#owed.add(release);
+    for (const release of releases.reverse()) {
+      if (this.#unanswered.has(release)) this.#unanswered.set(release, true);
+      else this.#owed.add(release);
+    }
     this.repeatOwed();
   }
 

@@ -141,6 +141,20 @@ describe('Releases that a primary has got', () => {
     },
   );
 
+  it('are repeated only after their reply, if the repetition could overtake them', () => {
+    const { releases, sent, sentBy } = setUp();
+    const [answered, open] = [request('release', 'answered'), request('release', 'open')];
+    for (const release of [answered, open]) {
+      releases.requestSent(release);
+      releases.keepInOrder(release);
+    }
+    releases.requestEnded(answered);
+    expect(sentBy('primaryChanged')).toEqual(['release answered']);
+    releases.requestEnded(open);
+    releases.requestEnded(open);
+    expect(sent).toEqual(['release open']);
+  });
+
   it('are limited to those of the last 4096 locks', () => {
     const { releases, sentBy } = setUp();
     for (let index = 0; index < 10_000; index++) {
