@@ -55,6 +55,16 @@ describe('HangDetector', () => {
     expect(client.given).toEqual([]);
   });
 
+  it('reconnects after half of that time if the address leads to a server that answers by then', async () => {
+    const second = new Client();
+    Object.assign(client, { status: 'connect', duplicate: () => second });
+    client.emit('connect');
+    await runtime.advance(LONGEST_MS / 2);
+    second.emit('ready');
+    await runtime.advance(GRACE_MS);
+    expect([client.given, second.given]).toEqual([[true], [false]]);
+  });
+
   it('stops when an answer arrives', () => {
     detector.start();
     detector.stop();

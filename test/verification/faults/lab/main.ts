@@ -4,6 +4,7 @@ import { describeMachine, PACKAGE_VERSION } from '../../../../bench/report.js';
 import createRunFolder from '../../../support/jest/run-folder.mjs';
 import { LabServers } from '../lab-servers.js';
 import { measurePauses } from '../replicas/pauses.js';
+import { measureSilentServers } from '../silent/report.js';
 import { ADAPTERS, adapterOf, type Adapter } from './adapters.js';
 import { type ExperimentResult, runExperiment } from './run-experiment.js';
 import type { Fault } from './fault.js';
@@ -31,7 +32,7 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead.
+ * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead, and `--silent` those with silent servers.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
  *
  * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
@@ -52,6 +53,7 @@ const { values } = parseArgs({
     with: many,
     peers: flag,
     replicas: flag,
+    silent: flag,
     write: flag,
     resume: flag,
     render: flag,
@@ -131,6 +133,8 @@ async function main(): Promise<void> {
 
 if (values.replicas) {
   if (!(await measurePauses(values.write))) process.exitCode = 1;
+} else if (values.silent) {
+  if (!(await measureSilentServers(values))) process.exitCode = 1;
 } else {
   if (!values.render) await main();
   if (values.write || values.render) writePage();
