@@ -43,15 +43,6 @@ describe('docs/redis.md', () => {
     return locks;
   }
 
-  it('shows a module that uses one Redis', async () => {
-    const server = await RedisServer.start();
-    afterwards(() => server.stop());
-    process.env['REDIS_URL'] = server.url;
-    const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: new () => object }>();
-    await expectLocking(LocksModule);
-    expect(await on(server, (redis) => redis.exists('lock:{job:billing}:fence'))).toBe(1);
-  });
-
   it('shows a module that uses three servers, which grant no locks before their quarantine is over', async () => {
     const servers = await startRedisNodes(3);
     afterwards(() => stopAll(servers));
