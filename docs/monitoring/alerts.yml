@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. The page "Monitoring" describes the metrics, and the annotation `runbook` names what to do.
-# The names are those of @opentelemetry/exporter-prometheus. Prometheus itself adds the label `job`, the scraped service.
+# A metric that arrives by OTLP can have its unit as a suffix, `_seconds` or `_ratio`, so the rules ask for both names.
+# Prometheus itself adds the labels `job` and `instance`.
 groups:
   - name: nestjs-fenced-lock
     rules:
@@ -12,8 +13,9 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#locklost
 
       # A failed call stays in the range for 2 minutes, so calls must keep failing for about 3. A restart of a server is shorter.
+      # increase() needs two samples in its range. With one sample a minute, one can be late, and the subtraction applies.
       - alert: LockStoreUnavailable
-        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="unavailable"}[2m])) > 0
+        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="unavailable"}[2m]) or lock_attempts_total{lock_outcome="unavailable"} - lock_attempts_total{lock_outcome="unavailable"} offset 2m) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -23,7 +25,7 @@ groups:
 
       # A quarantine or a failover ends by itself, so it is only reported if it takes unusually long.
       - alert: LockStorePaused
-        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="paused"}[2m])) > 0
+        expr: sum by (job, lock_manager) (increase(lock_attempts_total{lock_outcome="paused"}[2m]) or lock_attempts_total{lock_outcome="paused"} - lock_attempts_total{lock_outcome="paused"} offset 2m) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -40,7 +42,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockholderstalled
 
       - alert: LockClockWrong
-        expr: abs(lock_clock_offset) > 1
+        expr: abs(lock_clock_offset or lock_clock_offset_seconds) > 1
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -49,7 +51,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockclockwrong
 
       - alert: LockNodeDown
-        expr: max by (job, lock_manager, lock_node) (lock_node_down) == 1
+        expr: max by (job, lock_manager, lock_node) (lock_node_down or lock_node_down_ratio) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -78,7 +80,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#locknearlyalwaysbusy
 
       - alert: LockWaitsLong
-        expr: histogram_quantile(0.95, sum by (job, lock_manager, lock_label, le) (rate(lock_wait_bucket{lock_outcome="granted"}[10m]))) > 10
+        expr: histogram_quantile(0.95, sum by (job, lock_manager, lock_label, le) (rate(lock_wait_bucket{lock_outcome="granted"}[10m]) or rate(lock_wait_seconds_bucket{lock_outcome="granted"}[10m]))) > 10
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -88,7 +90,7 @@ groups:
 
       # While another instance works as the leader, the value returns to 0 within this time.
       - alert: LockLeaderFailing
-        expr: max by (job, lock_manager, lock_label) (lock_election_failing) == 1
+        expr: max by (job, lock_manager, lock_label) (lock_election_failing or lock_election_failing_ratio) == 1
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -99,7 +101,7 @@ groups:
       # `catchUp` says that the owner of a job wants each run completed, so only such a job is critical.
       # Earlier releases don't export `lock_catch_up`, and their jobs stay critical.
       - alert: LockJobOverdue
-        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"}) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"} or lock_job_overdue_ratio{lock_catch_up!="false"}) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
@@ -107,7 +109,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
       - alert: LockJobOverdue
-        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"}) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"} or lock_job_overdue_ratio{lock_catch_up="false"}) == 1
         labels: { severity: warning }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
@@ -116,7 +118,7 @@ groups:
 
       # An overdue job has its own alert.
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"} or lock_job_incomplete_ratio{lock_catch_up!="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
@@ -124,7 +126,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"} or lock_job_incomplete_ratio{lock_catch_up="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
@@ -133,7 +135,7 @@ groups:
 
       # The run may only have more work than usual, so this pages nobody.
       - alert: LockJobHanging
-        expr: max by (job, lock_manager, lock_job) (lock_job_hanging) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_hanging or lock_job_hanging_ratio) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
           summary: 'A run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} takes far longer than its earlier runs'

@@ -6,7 +6,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
-import { MeterProvider } from '@opentelemetry/sdk-metrics';
+import { DataPointType, MeterProvider, type MetricData } from '@opentelemetry/sdk-metrics';
 import { parser } from '@prometheus-io/lezer-promql';
 import { DistributedLockModule, LeaderElection, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
@@ -18,7 +18,7 @@ const read = (name: string): string => readFileSync(join(root, 'docs/monitoring'
 const alerts = read('alerts.yml');
 const dashboard = read('grafana.json');
 
-/** Prometheus adds these labels to everything that it scrapes. */
+/** Prometheus adds these labels to everything that it scrapes. With OTLP, they name the service and its instance. */
 const LABELS_OF_PROMETHEUS = ['job', 'instance'];
 
 @Injectable()
@@ -43,17 +43,20 @@ interface Expression {
   readonly isValid: boolean;
   readonly metrics: readonly string[];
   readonly labels: readonly string[];
+  /** Each metric with its conditions on labels. */
+  readonly selectors: readonly string[];
 }
 
 function parse(text: string): Expression {
   // Grafana replaces its variables before it sends the expression.
   const expression = text.replaceAll(/\$__(rate_interval|range)\b/g, '5m');
-  const found = { isValid: true, metrics: [] as string[], labels: [] as string[] };
+  const found = { isValid: true, metrics: [] as string[], labels: [] as string[], selectors: [] as string[] };
   parser.parse(expression).iterate({
     enter: ({ type, from, to }) => {
       const part = expression.slice(from, to);
       if (type.isError) found.isValid = false;
       if (type.name === 'Identifier') found.metrics.push(part);
+      if (type.name === 'VectorSelector') found.selectors.push(part);
       if (type.name === 'LabelName') found.labels.push(part);
     },
   });
@@ -71,6 +74,26 @@ function labelsByMetric(output: string): Map<string, Set<string>> {
   return found;
 }
 
+interface Names {
+  readonly scraped: string;
+  readonly pushed: string;
+}
+
+/** On the way from OTLP to Prometheus, a unit becomes a suffix. The unit 1 does so only for what Prometheus calls a gauge. */
+function namesOf(metric: MetricData): Names {
+  const { name, unit } = metric.descriptor;
+  if (!/^(s|1|\{\w+\})$/.test(unit)) throw new Error(`Add the suffix of the unit ${unit} to this test.`);
+  const base = name.replaceAll('.', '_');
+  const withUnit = unit === 's' ? `${base}_seconds` : base;
+  if (metric.dataPointType === DataPointType.HISTOGRAM)
+    return { scraped: `${base}_bucket`, pushed: `${withUnit}_bucket` };
+  if (metric.dataPointType === DataPointType.SUM && metric.isMonotonic) {
+    return { scraped: `${base}_total`, pushed: `${withUnit}_total` };
+  }
+  return { scraped: base, pushed: unit === '1' ? `${base}_ratio` : withUnit };
+}
+
+let instruments: Names[];
 let atStart: string;
 let exported: Map<string, Set<string>>;
 
@@ -104,6 +127,10 @@ beforeAll(async () => {
     await eventually(async () => expect(await scrape()).toMatch(/^lock_node_down\{.*\} 1$/m));
     await expect(reports.create()).rejects.toThrow('unavailable');
     exported = labelsByMetric(await scrape());
+    const { resourceMetrics } = await exporter.collect();
+    instruments = resourceMetrics.scopeMetrics.flatMap((scope) => scope.metrics.map(namesOf));
+    // Attributes become the same labels on both ways.
+    for (const { scraped, pushed } of instruments) exported.set(pushed, exported.get(scraped)!);
   } finally {
     await app.close();
     await exporter.shutdown();
@@ -140,6 +167,15 @@ describe.each([
     for (const name of names) {
       expect([...exported.keys()]).toContain(name);
       expect([...exported.get(name)!, ...LABELS_OF_PROMETHEUS]).toEqual(expect.arrayContaining([...labels]));
+    }
+  });
+
+  it.each(expressions as [string, string][])('%s selects the same series with both kinds of names', (_name, text) => {
+    const { selectors } = parse(text);
+    const conditionsOf = (name: string): string[] =>
+      selectors.filter((selector) => selector.split('{')[0] === name).map((selector) => selector.slice(name.length));
+    for (const { scraped, pushed } of instruments) {
+      expect({ [pushed]: conditionsOf(pushed) }).toEqual({ [pushed]: conditionsOf(scraped) });
     }
   });
 });

@@ -7,6 +7,7 @@ import { ServerClock } from '../../../lib/stores/support/server-clock.js';
 import { steal, withMethods } from '../../support/manual-locks.js';
 import { jobClass, MONTHLY, sleep, UTC } from '../../unit/jobs/job-application.js';
 import { Deployment, type Instance } from './deployment.js';
+import { Prometheus } from './prometheus.js';
 
 const EVERY_10_S = '*/10 * * * * *';
 const EVERY_MINUTE = '* * * * *';
@@ -289,4 +290,15 @@ describe('One alert fires for', () => {
     await deployment.pass(15);
     expect(deployment.prometheus.check(['warning LockLost'])).toBe('');
   });
+});
+
+it.each([
+  ['unavailable', 'critical LockStoreUnavailable'],
+  ['paused', 'warning LockStorePaused'],
+])('Calls with the outcome %s fire their alert if its range has only one sample', (outcome, alert) => {
+  const prometheus = new Prometheus(130_000);
+  for (let calls = 0; calls < 6; calls++) {
+    prometheus.addScrape(new Map([['a', `lock_attempts_total{lock_outcome="${outcome}"} ${calls}`]]));
+  }
+  expect(prometheus.check([alert])).toBe('');
 });
