@@ -1,9 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { writeFile } from 'node:fs/promises';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { metrics } from '@opentelemetry/api';
 import { DistributedLockModule, LockManager, LockOptionsError, MemoryStore } from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
+import { Counter } from 'prom-client';
 import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
 import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
 import { eventually } from '../../support/eventually.js';
@@ -105,6 +107,25 @@ describe('The page on operations', () => {
     metrics.disable();
   });
 
+  it('shows one route with the metrics of prom-client and those of the locks', async () => {
+    const { MetricsController } = await snippets.claim('class MetricsController').load<{ MetricsController: Type }>();
+    onTestFinished(() => metrics.disable());
+    new Counter({ name: 'orders_total', help: 'Orders' }).inc();
+    const testing = await Test.createTestingModule({
+      imports: [DistributedLockModule.forRoot({ store: new MemoryStore(), telemetry: true })],
+      controllers: [MetricsController],
+    }).compile();
+    const app = testing.createNestApplication({ logger: false });
+    await app.listen(0, '127.0.0.1');
+    onTestFinished(() => app.close());
+    await app.get(LockManager).withLock('order:1', { label: 'order' }, () => undefined);
+    const response = await fetch(`${await app.getUrl()}/metrics`);
+    const answer = await response.text();
+    expect(response.headers.get('content-type')).toMatch(/^text\/plain/);
+    expect(answer).toMatch(/^orders_total 1$/m);
+    expect(answer).toMatch(/^lock_attempts_total\{.*lock_label="order",lock_outcome="granted".*\} 1$/m);
+  });
+
   it('shows a health check that fails in an outage, beside a probe that does not', async () => {
     const { HealthModule } = await snippets.claim('class HealthController').load<{ HealthModule: Type }>();
     const redis = await RedisServer.start();
@@ -136,10 +157,9 @@ describe('The page on namespaces', () => {
   it('shows a module with a namespace, whose locks exclude only those of the same namespace', async () => {
     const server = await RedisServer.start();
     afterwards(() => server.stop());
-    process.env['REDIS_URL'] = server.url;
-    const { BillingLocksModule } = await page
-      .claim('class BillingLocksModule')
-      .load<{ BillingLocksModule: Type<object> }>();
+    const example = page.claim('class AppModule');
+    await writeFile(example.path, example.code.replace('redis://localhost:6379', server.url));
+    const { AppModule } = await example.load<{ AppModule: Type<object> }>();
     const tryInNewApplication = async (module: Type | DynamicModule): Promise<boolean> => {
       const app = await Test.createTestingModule({ imports: [module] }).compile();
       afterwards(() => app.close());
@@ -147,9 +167,9 @@ describe('The page on namespaces', () => {
       afterwards(async () => lock?.release());
       return lock !== null;
     };
-    expect(await tryInNewApplication(BillingLocksModule)).toBe(true);
+    expect(await tryInNewApplication(AppModule)).toBe(true);
     expect(await on(server, (redis) => redis.keys('*{job:report}'))).toEqual(['lock:billing:{job:report}']);
-    expect(await tryInNewApplication(BillingLocksModule)).toBe(false);
+    expect(await tryInNewApplication(AppModule)).toBe(false);
     expect(await tryInNewApplication(DistributedLockModule.forRoot({ nodes: [server.url] }))).toBe(true);
   });
 });
