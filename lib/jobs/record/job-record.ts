@@ -5,8 +5,9 @@ import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
  * The record lists the runs that a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
- * and readers merge all copies. The merge gives the same result in any order, so it also combines the nodes of a quorum,
- * the history of an earlier release, and what an instance knows after the store has gone back to a snapshot.
+ * and readers merge all copies. The merge gives the same result in any order, unless a job was registered three times.
+ * It also combines the nodes of a quorum, the history of an earlier release, and what an instance knows after the store
+ * has gone back to a snapshot.
  *
  * All times are in ms since 1970. `at`, `since` and `seenAt` are on the clock of the store.
  */
