@@ -38,8 +38,8 @@ describe('docs/failover.md', () => {
     const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
     afterwards(() => Promise.all([redis.stop(), postgres.stop()]));
     Object.assign(process.env, { REDIS_URL: redis.url, DATABASE_URL: postgres.url });
-    const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: new () => object }>();
-    const app = await NestFactory.createApplicationContext(LocksModule, { logger: false });
+    const { AppModule } = await snippets.claim('class AppModule').load<{ AppModule: new () => object }>();
+    const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
     afterwards(() => app.close());
     const locks = app.get(LockManager);
 

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { DynamicModule } from '@nestjs/common';
+import { writeFile } from 'node:fs/promises';
+import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockManager } from 'nestjs-fenced-lock';
 import { connectPostgres, schemaSql } from 'nestjs-fenced-lock/postgres';
@@ -11,9 +12,9 @@ import { PgBouncer } from '../../support/pgbouncer-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';
-import { tables } from './markdown.js';
+import { codeBlocks, tables } from './markdown.js';
 import { Snippets } from './snippets.js';
-import { checkLocksModule, documentedOptions } from './store-page.js';
+import { checkAppModule, documentedOptions } from './store-page.js';
 
 const snippets = new Snippets('docs/postgres.md');
 const { text } = snippets;
@@ -51,7 +52,7 @@ describe('docs/postgres.md', () => {
     afterwards(() => server.stop());
     process.env['DATABASE_URL'] = server.url;
     const openOther = () => connectPostgres({ connection: server.url, createTables: false });
-    await checkLocksModule(snippets, openOther, afterwards);
+    await checkAppModule(snippets, openOther, afterwards);
   });
 
   it('shows a module for a transaction pool, whose five locks occupy five backends and let VACUUM work', async () => {
@@ -63,8 +64,12 @@ describe('docs/postgres.md', () => {
     await admin.connect();
     afterwards(() => admin.end());
     process.env['DATABASE_URL'] = pool.url;
-    const { locksModule } = await snippets.claim("mode: 'transaction'").load<{ locksModule: DynamicModule }>();
-    const app = await Test.createTestingModule({ imports: [locksModule] }).compile();
+    const { code: setup, path } = snippets.claim('class AppModule');
+    const [removed = '', ...added] = codeBlocks(text, 'diff')[0]!.code.replace(/^[-+]/gm, '').split('\n');
+    const changed = path.replace('app.module', 'pooled.module');
+    await writeFile(changed, setup.replace(removed, added.join('\n')));
+    const { AppModule } = (await import(changed)) as { AppModule: Type };
+    const app = await Test.createTestingModule({ imports: [AppModule] }).compile();
     afterwards(() => app.close());
     const locks = app.get(LockManager);
 

@@ -16,14 +16,14 @@ export function documentedOptions(page: string): ReadonlyMap<string, string> {
   );
 }
 
-/** Starts the `LocksModule` of a page, and checks that its locks exclude those of `other`, on the same server. */
-export async function checkLocksModule(
+/** Starts the `AppModule` of a page, and checks that its locks exclude those of `other`, on the same server. */
+export async function checkAppModule(
   snippets: Snippets,
   openOther: () => Promise<LockStore>,
   afterwards: ReturnType<typeof cleanup>,
 ): Promise<void> {
-  const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: new () => object }>();
-  const app = await NestFactory.createApplicationContext(LocksModule, { logger: false });
+  const { AppModule } = await snippets.claim('class AppModule').load<{ AppModule: new () => object }>();
+  const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
   afterwards(() => app.close());
   const other = await openOther();
   afterwards(async () => other.close?.());

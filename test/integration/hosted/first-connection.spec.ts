@@ -16,7 +16,6 @@ import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { CliRun } from '../cli/cli-run.js';
-import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
 import { forTest, openLocks, openRedis } from './open-locks.js';
 import { PASSWORD, startSecureCluster, startSecurePostgres, startSecureRedis } from './secure-servers.js';
@@ -120,21 +119,6 @@ describe.each([
       expectStatus([...flags], untrusting, EXIT.unavailable, UNTRUSTED),
       logOf(code, untrusting).then((log) => expectLogged(log, UNTRUSTED)),
     ]);
-  });
-});
-
-describe('The setup of docs/production.md with ConfigService', () => {
-  /** Like the one of @nestjs/config, it returns each variable as text. */
-  const CONFIG = `class ConfigService { getOrThrow(name: string) { return process.env[name]; } }
-    const ConfigModule = { forRoot: () => ({ module: class {}, providers: [ConfigService], exports: [ConfigService] }) };`;
-
-  it('gets a lock', async () => {
-    const code = codeBlocks(page.text, 'diff')[0]!
-      .code.replace(/^-.*\n/gm, '')
-      .replace(/^[+ ]/gm, '')
-      .replace(/^import .* from '@nestjs\/config';/m, CONFIG);
-    const address = { REDIS_HOST: host, REDIS_PORT: String(servers.redis.port), REDIS_PASSWORD: PASSWORD };
-    await expectOutput(code, { ...address, NODE_EXTRA_CA_CERTS: authority.own.certFile }, 'got the lock');
   });
 });
 

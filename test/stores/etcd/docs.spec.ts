@@ -6,7 +6,7 @@ import { startEtcd, stopEtcd } from '../../support/etcd-server.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { Snippets } from '../../integration/docs/snippets.js';
-import { checkLocksModule, documentedOptions } from '../../integration/docs/store-page.js';
+import { checkAppModule, documentedOptions } from '../../integration/docs/store-page.js';
 
 const snippets = new Snippets('docs/etcd.md');
 
@@ -26,6 +26,6 @@ describe('docs/etcd.md', () => {
     const servers = await startEtcd(1);
     afterwards(() => stopEtcd(servers));
     process.env['ETCD_URLS'] = servers[0]!.url;
-    await checkLocksModule(snippets, () => connectEtcd(servers[0]!.url), afterwards);
+    await checkAppModule(snippets, () => connectEtcd(servers[0]!.url), afterwards);
   });
 });

@@ -26,8 +26,8 @@ describe('docs/kubernetes.md', () => {
   });
 
   it('shows a module that keeps locks in the cluster of its pod', async () => {
-    const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: new () => object }>();
-    const app = NestFactory.createApplicationContext(LocksModule, { logger: false, abortOnError: false });
+    const { AppModule } = await snippets.claim('class AppModule').load<{ AppModule: new () => object }>();
+    const app = NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
     await expect(app).rejects.toThrow(/does not run in a pod/);
   });
 

@@ -6,7 +6,7 @@ import { startZooKeeper, stopZooKeeper } from '../../support/zookeeper-server.js
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { Snippets } from '../../integration/docs/snippets.js';
-import { checkLocksModule, documentedOptions } from '../../integration/docs/store-page.js';
+import { checkAppModule, documentedOptions } from '../../integration/docs/store-page.js';
 
 const snippets = new Snippets('docs/zookeeper.md');
 
@@ -29,7 +29,7 @@ describe('docs/zookeeper.md', () => {
     afterwards(() => stopZooKeeper(servers));
     const [{ address }] = servers as [(typeof servers)[0]];
     process.env['ZOOKEEPER_SERVERS'] = address;
-    await checkLocksModule(snippets, () => connectZooKeeper(address), afterwards);
+    await checkAppModule(snippets, () => connectZooKeeper(address), afterwards);
   });
 
   it('compiles its example', () => {
