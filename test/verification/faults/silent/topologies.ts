@@ -155,10 +155,10 @@ async function postgresPair(): Promise<Topology> {
   };
 }
 
-async function pgBouncer(): Promise<Topology> {
+async function pgBouncer(settings: Record<string, number> = {}): Promise<Topology> {
   const pair = await PostgresPair.start('synchronous');
-  const sessions = await PgBouncer.start({ target: pair.primary, poolMode: 'session' });
-  const transactions = await PgBouncer.start({ target: pair.primary, poolMode: 'transaction' });
+  const sessions = await PgBouncer.start({ target: pair.primary, poolMode: 'session', settings });
+  const transactions = await PgBouncer.start({ target: pair.primary, poolMode: 'transaction', settings });
   const poolers = [sessions, transactions];
   return {
     ways: {
@@ -187,5 +187,6 @@ export const TOPOLOGIES: Readonly<Record<string, () => Promise<Topology>>> = {
   Sentinel: sentinel,
   'three Redis nodes': threeNodes,
   'one Redis with a `fallback`': withFallback,
-  PgBouncer: pgBouncer,
+  'PgBouncer with its defaults': pgBouncer,
+  'PgBouncer with short timeouts': () => pgBouncer({ server_connect_timeout: 2, server_login_retry: 1 }),
 };
