@@ -45,7 +45,7 @@ describe('The README', () => {
   const text = read('README.md');
 
   it('links only to files that are in the package, apart from its picture', () => {
-    const links = relativeLinks(text).filter((link) => link !== 'docs/sample.png');
+    const links = relativeLinks(text).filter((link) => link !== 'docs/dashboard/failed-job.png');
     expect(links).not.toEqual([]);
     expect(links.filter((link) => !/^docs\/(design\/|reports\/)?[\w-]+\.md(#|$)/.test(link))).toEqual([]);
   });
