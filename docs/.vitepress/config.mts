@@ -2,7 +2,14 @@ import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { defineConfig } from 'vitepress';
 import { readContents, type Contents } from './contents.js';
-import { drawDiagrams, redirectLinks, removeOutsideLinks, toGitHubAnchor } from './markdown.js';
+import {
+  drawDiagrams,
+  labelCells,
+  markCommandOutput,
+  redirectLinks,
+  removeOutsideLinks,
+  toGitHubAnchor,
+} from './markdown.js';
 import { SEARCH_OPTIONS } from './search.js';
 import { createSidebars } from './sidebars.js';
 
@@ -22,6 +29,8 @@ export default defineConfig({
     anchor: { slugify: toGitHubAnchor },
     config(md) {
       drawDiagrams(md);
+      labelCells(md);
+      markCommandOutput(md);
       redirectLinks(md);
       removeOutsideLinks(md);
     },

@@ -18,6 +18,29 @@ export function drawDiagrams({ renderer }: MarkdownRenderer): void {
   };
 }
 
+/** The output of a command has columns, so the style sheet must not wrap it like a log line. */
+export function markCommandOutput({ renderer }: MarkdownRenderer): void {
+  const renderCode = renderer.rules.fence!;
+  renderer.rules.fence = (tokens, index, ...others) => {
+    const html = renderCode(tokens, index, ...others);
+    return tokens[index]!.content.startsWith('$ ') ? `<div class="command-output">${html}</div>` : html;
+  };
+}
+
+/** Gives each cell the title of its column, which a phone shows in place of the head of the table. */
+export function labelCells({ core }: MarkdownRenderer): void {
+  core.ruler.push('label-cells', ({ tokens }) => {
+    let titles: string[] = [];
+    let column = 0;
+    for (const [index, token] of tokens.entries()) {
+      if (token.type === 'table_open') titles = [];
+      if (token.type === 'tr_open') column = 0;
+      if (token.type === 'th_open') titles.push(tokens[index + 1]!.children!.map(({ content }) => content).join(''));
+      if (token.type === 'td_open') token.attrSet('data-column', titles[column++]!);
+    }
+  });
+}
+
 /** The pages that have another path on the site than in the repository, relative to `docs`. */
 const MOVED_PAGES: Record<string, string> = { 'README.md': '/contents.md', '../CHANGELOG.md': '/changelog.md' };
 

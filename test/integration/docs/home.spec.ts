@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, describe } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { codeBlocks } from './markdown.js';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
@@ -9,4 +10,9 @@ describe('The home page of the site', () => {
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
+
+  it('has the install command of the README', () => {
+    const [install] = codeBlocks(new Snippets('README.md').text, 'sh');
+    expect(snippets.text).toContain(install!.code);
+  });
 });

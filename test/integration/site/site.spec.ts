@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
 import { readContents } from '../../../docs/.vitepress/contents.js';
 import { SEARCH_OPTIONS } from '../../../docs/.vitepress/search.js';
+import { codeBlocks } from '../docs/markdown.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
 interface SearchIndex {
@@ -35,6 +36,34 @@ describe('The documentation site', () => {
   it('has the changelog, to which the steps of an upgrade lead', () => {
     expect(readFileSync(join(site, 'upgrading.html'), 'utf8')).toContain('<a href="/changelog">changelog</a>');
     expect(readFileSync(join(site, 'changelog.html'), 'utf8')).toContain('Check when you upgrade');
+  });
+
+  it.each([
+    ['scheduled-jobs', 'class="warning custom-block'],
+    ['cli', 'class="command-output"'],
+    ['options', 'data-column="default"'],
+  ])('marks the parts of %s that have their own style, with %s', (page, attribute) => {
+    expect(readFileSync(join(site, `${page}.html`), 'utf8')).toContain(attribute);
+  });
+
+  it.each([
+    ['monorepo', /^\/(configuration|deployment)#.*monorepo/],
+    ['docker compose', '/deployment#docker-compose'],
+    ['ECONNREFUSED', '/troubleshooting#econnrefused'],
+    ['run now', '/scheduled-jobs#run-a-job-now'],
+    ['prom-client', '/operations#prom-client'],
+    ['retry', '/scheduled-jobs#retry-a-failed-run'],
+    ['local development', '/configuration#local-development'],
+    ["can't resolve dependencies", '/troubleshooting#nest-cant-resolve-dependencies'],
+  ])('leads the search for "%s" with %s', (query, section) => {
+    expect(index.search(query)[0]!.id).toMatch(section);
+  });
+
+  it('leads the search for each message of the troubleshooting page with that page', () => {
+    const blocks = codeBlocks(readFileSync(join(root, 'docs/troubleshooting.md'), 'utf8'), 'text');
+    const messages = blocks.flatMap(({ code }) => code.trim().split('\n'));
+    expect(messages).not.toEqual([]);
+    expect(messages.filter((message) => !index.search(message)[0]!.id.startsWith('/troubleshooting'))).toEqual([]);
   });
 
   it.each(['429', 'webhook', 'password', 'watch', 'timeout', 'outbox'])(
