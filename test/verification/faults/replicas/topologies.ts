@@ -33,13 +33,10 @@ export type Address =
   | { readonly postgres: string }
   | { readonly pooler: string };
 
-/** Resolves when each setup that needs no replica has granted a lock since that time, or has had ample time for it. */
-export type WhenGranting = (since: number) => Promise<void>;
-
 /** Servers that can replace each other. Each fault ends when all setups can grant locks again. */
 export interface Topology {
   readonly address: Address;
-  readonly faults: Partial<Record<FaultName, (whenGranting: WhenGranting) => Promise<Outage | void>>>;
+  readonly faults: Partial<Record<FaultName, () => Promise<Outage | void>>>;
   stop(): Promise<void>;
 }
 
@@ -67,14 +64,12 @@ async function oneAddress(): Promise<Topology> {
         await sleep(FAULT_MS);
         await demote(group.primary, group.replica);
       },
-      'a replica that hangs for 10 s': async (whenGranting) => {
+      'a replica that hangs for 10 s': async () => {
         group.replica.freeze();
         // The signal takes a moment.
         await sleep(100);
         const from = performance.now();
         await sleep(HANG_MS - 100);
-        // On a busy machine, the move to the fallback can take longer.
-        await whenGranting(from);
         const to = performance.now();
         group.replica.thaw();
         return { from, to };
