@@ -4,6 +4,9 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore, type StoreMethod } from 'nestjs-fenced-lock/testing';
+import { cacheCronSearches } from '../../support/cron-cache.js';
+
+cacheCronSearches();
 
 /** Each test begins 10 s before this time. */
 export const DUE = new Date('2030-01-01T03:00Z');

@@ -6,6 +6,9 @@ import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
 import { tickAt } from '../../../lib/nest/internals/cron-job.js';
 import { withMethods } from '../../support/manual-locks.js';
+import { cacheCronSearches } from '../../support/cron-cache.js';
+
+cacheCronSearches();
 
 const START = Date.UTC(2030, 0, 1);
 

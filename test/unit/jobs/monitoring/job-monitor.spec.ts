@@ -5,6 +5,9 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type JobStatus } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { eventually } from '../../../support/eventually.js';
+import { cacheCronSearches } from '../../../support/cron-cache.js';
+
+cacheCronSearches();
 
 const START = Date.UTC(2030, 0, 1);
 const MINUTE_MS = 60_000;

@@ -6,6 +6,9 @@ import { Test } from '@nestjs/testing';
 import { CronJob } from 'cron';
 import { DistributedLockModule, MemoryStore, WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
+import { cacheCronSearches } from '../../../support/cron-cache.js';
+
+cacheCronSearches();
 
 const START = Date.UTC(2030, 0, 1);
 const MINUTE_MS = 60_000;
