@@ -1,23 +1,35 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import 'reflect-metadata';
-import type { ModuleMetadata, Type } from '@nestjs/common';
+import type { DynamicModule, ModuleMetadata, Type } from '@nestjs/common';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { CronTime } from 'cron';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLockModule, LockManager, WithLock, type DistributedLockModuleOptions } from 'nestjs-fenced-lock';
 import { postgres } from 'nestjs-fenced-lock/postgres';
 import pg from 'pg';
+import { systemRuntime } from '../../../lib/common/runtime.js';
+import { MANAGER_FACTORY, openManager, type ManagerFactory } from '../../../lib/nest/distributed-lock.providers.js';
+import { cacheCronSearches } from '../../support/cron-cache.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { onlyIfThorough } from '../../support/thorough.mjs';
 import { CountingNetwork } from './counting-network.js';
+import { Rounds } from './rounds.js';
 
 const MOST_ROUND_TRIPS = 60;
 const CALLS = 200;
 const JOBS = 60;
-/** The tests count round trips, so a busy machine must not end one early. */
-const PATIENCE = '20s';
+/** Leases and servers follow the real clock, so nothing may expire during a test. */
+const NO_EXPIRY = '10m';
+
+cacheCronSearches();
+
+const rounds = new Rounds();
+beforeAll(() => void rounds.run());
+afterAll(() => rounds.stop());
 
 let database: PostgresServer;
 let redis: RedisServer[];
@@ -35,11 +47,16 @@ type Options = DistributedLockModuleOptions;
 async function onRedis(network: CountingNetwork, servers: RedisServer[]): Promise<Options> {
   const nodes = await Promise.all(servers.map(({ url }) => network.route(url)));
   // The servers are new.
-  return { nodes, nodeTimeout: PATIENCE, quarantine: 0 };
+  return { nodes, nodeTimeout: '20s', quarantine: 0 };
 }
 
 async function onPostgres(network: CountingNetwork, options = {}) {
-  return postgres({ connection: await network.route(database.url), timeout: PATIENCE, ...options });
+  return postgres({
+    connection: await network.route(database.url),
+    timeout: '20s',
+    sessionTimeout: NO_EXPIRY,
+    ...options,
+  });
 }
 
 const STORES = {
@@ -49,11 +66,12 @@ const STORES = {
   fallback: async (network) => ({
     ...(await onRedis(network, redis.slice(0, 1))),
     fallback: await onPostgres(network),
+    failover: { lease: NO_EXPIRY },
   }),
   failover: async (network) => ({
     nodes: [redis[3]!.url],
     fallback: await onPostgres(network),
-    failover: { failoverAfter: '100ms' },
+    failover: { lease: NO_EXPIRY, failoverAfter: '100ms' },
   }),
   transaction: async (network) => ({ store: await onPostgres(network, { mode: 'transaction', connections: JOBS }) }),
 } satisfies Record<string, (network: CountingNetwork) => Promise<Options>>;
@@ -68,11 +86,19 @@ interface Instance {
   readonly stop: () => Promise<void>;
 }
 
+function createLocksModule(options: Options): DynamicModule {
+  const module = DistributedLockModule.forRoot({ ...options, defaults: { ttl: NO_EXPIRY } });
+  const factory: ManagerFactory = {
+    create: (settings, modules) => openManager(settings, undefined, modules, { ...systemRuntime, timers: rounds }),
+  };
+  return { ...module, providers: [...module.providers!, { provide: MANAGER_FACTORY, useValue: factory }] };
+}
+
 async function start(store: StoreName, { imports = [], providers = [] }: ModuleMetadata = {}): Promise<Instance> {
-  const network = new CountingNetwork();
+  const network = new CountingNetwork(rounds);
   const warnings: string[] = [];
   const warn = (line: unknown) => void warnings.push(String(line));
-  const locksModule = DistributedLockModule.forRoot({ ...(await STORES[store](network)), namespace: store });
+  const locksModule = createLocksModule({ ...(await STORES[store](network)), namespace: store });
   const app = await Test.createTestingModule({ imports: [locksModule, ...imports], providers })
     .setLogger({ log: () => undefined, warn, error: warn })
     .compile();
@@ -115,12 +141,12 @@ function newKeys(count = CALLS): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}:${index}`);
 }
 
-const work = () => sleep(20);
+const work = () => rounds.sleep(20);
 
 const CALLS_OF_FEATURES: Record<string, (locks: LockManager, key: string) => Promise<unknown>> = {
   plain: (locks, key) => locks.withLock(key, work),
   once: (locks, key) => locks.withLock(key, { once: 'paid' }, work),
-  minHold: (locks, key) => locks.withLock(key, { minHold: '20s' }, work),
+  minHold: (locks, key) => locks.withLock(key, { minHold: NO_EXPIRY }, work),
   'three keys': (locks, key) => locks.withLock([`${key}:a`, `${key}:b`, `${key}:c`], work),
   slots: (locks, key) => locks.withLock(key, { slots: 3 }, work),
   renew: (locks, key) => locks.withLock(key, (lock) => lock.renew()),
@@ -130,6 +156,13 @@ const CALLS_OF_FEATURES: Record<string, (locks: LockManager, key: string) => Pro
 };
 
 const SESSION_STORES = ['redis', 'three-nodes', 'postgres', 'fallback', 'failover'] as const;
+const JOB_STORES: StoreName[] = [
+  'redis',
+  'postgres',
+  'failover',
+  'transaction',
+  ...onlyIfThorough<StoreName>(['three-nodes', 'fallback']),
+];
 
 describe.each(SESSION_STORES)(`A burst of ${CALLS} calls on %s, 10 ms away`, (store) => {
   let first: Instance;
@@ -166,7 +199,8 @@ describe.each(SESSION_STORES)(`A burst of ${CALLS} calls on %s, 10 ms away`, (st
     const instance = await startForTest(store);
     const keys = newKeys();
     let running = 0;
-    const run = (key: string) => instance.locks.withLock(key, { minHold: '20s' }, () => (running++, sleep(500)));
+    const run = (key: string) =>
+      instance.locks.withLock(key, { minHold: NO_EXPIRY }, () => (running++, rounds.sleep(500)));
     const calls = Promise.all(keys.map(run));
     await eventually(() => expect(running).toBe(CALLS));
     await expectFewRoundTrips([instance], () => Promise.all([calls, instance.locks.shutdown()]));
@@ -201,7 +235,7 @@ function jobClass(name: string, runs: string[]): Type {
 }
 
 describe('Many jobs that are due at the same second, 10 ms away', () => {
-  it.each([...SESSION_STORES, 'transaction'] as const)('run once and show as done on %s', async (store) => {
+  it.each(JOB_STORES)('run once and show as done on %s', async (store) => {
     const runs: string[] = [];
     const count = store === 'transaction' ? JOBS / 3 : JOBS;
     const names = Array.from({ length: count }, (_, index) => `Job${index}`);
@@ -210,7 +244,6 @@ describe('Many jobs that are due at the same second, 10 ms away', () => {
     // The time is chosen only now, because the startup can take any time.
     const at = new Date(Math.ceil(Date.now() / 1000) * 1000 + 4000);
     for (const job of instances.flatMap(({ app }) => [...app.get(SchedulerRegistry).getCronJobs().values()])) {
-      const CronTime = job.cronTime.constructor as new (source: string, zone: string) => typeof job.cronTime;
       job.setTime(new CronTime(daily(at), 'UTC'));
     }
     let released = 0;
@@ -222,7 +255,6 @@ describe('Many jobs that are due at the same second, 10 ms away', () => {
     await eventually(() => expect(Math.min(runs.length, released)).toBeGreaterThanOrEqual(count), {
       timeoutMs: 60_000,
     });
-    // On a busy machine, the regular checks of the jobs fall into the same time. So the queries are counted too.
     const most = store === 'transaction' ? Infinity : 2 * MOST_ROUND_TRIPS;
     for (const { network } of instances) expect(network.roundTrips).toBeLessThanOrEqual(most);
     await instances[0]!.network.untilQuiet();
@@ -230,12 +262,8 @@ describe('Many jobs that are due at the same second, 10 ms away', () => {
     expect(sent.filter((name) => sent.filter((other) => other === name).length >= JOBS)).toEqual([]);
     const { locks } = instances[0]!;
     await eventually(async () => expect((await locks.jobs()).filter((job) => job.lastSuccess)).toHaveLength(count));
-    // In transaction mode, each lock opens a connection. If that takes a busy machine too long, the log reports a delay.
-    const isTrueDelay = (line: string) => store === 'transaction' && /^Delayed|skipped in .*: none/.test(line);
-    expect(instances.flatMap(({ warnings }) => warnings).filter((line) => !isTrueDelay(line))).toEqual([]);
+    expect(instances.flatMap(({ warnings }) => warnings)).toEqual([]);
     expect(runs.toSorted()).toEqual(names.toSorted());
-    // On Redis, a read of the history has a fixed second, which this process can spend on its instances and their network.
-    if (store === 'redis' || store === 'three-nodes') return;
     await expectFewRoundTrips([instances[0]!], () => Promise.all(Array.from({ length: 5 }, () => locks.jobs())), most);
   });
 });

@@ -1,9 +1,8 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { ROUND_MS, type Rounds } from './rounds.js';
 
-const ROUND_TRIP_MS = 10;
-const QUIET_MS = 10 * ROUND_TRIP_MS;
+const QUIET_MS = 10 * ROUND_MS;
 
 /**
  * The network between one instance and its servers. It delivers the replies in rounds, because replies that trickle in
@@ -12,9 +11,10 @@ const QUIET_MS = 10 * ROUND_TRIP_MS;
 export class CountingNetwork {
   /** The longest chain of requests that were each sent after the answer to the one before, on any connection. */
   roundTrips = 0;
-  readonly #replies: (() => void)[] = [];
   readonly #proxies: Server[] = [];
   readonly #sockets = new Set<Socket>();
+
+  constructor(private readonly rounds: Rounds) {}
 
   /** Returns the URL with which the instance reaches this server. */
   async route(url: string): Promise<string> {
@@ -29,7 +29,9 @@ export class CountingNetwork {
 
   /** Waits for the requests that follow a call in the background. The heartbeats of many connections never end. */
   async untilQuiet(): Promise<void> {
-    for (let before = -Infinity; this.roundTrips - before > 1; await sleep(QUIET_MS)) before = this.roundTrips;
+    for (let before = -Infinity; this.roundTrips - before > 1; await this.rounds.sleep(QUIET_MS)) {
+      before = this.roundTrips;
+    }
   }
 
   close(): void {
@@ -38,9 +40,7 @@ export class CountingNetwork {
   }
 
   #inNextRound(deliver: () => void): void {
-    if (this.#replies.push(deliver) > 1) return;
-    // The server can answer further requests while this process is busy, so those replies are read first.
-    setTimeout(() => setImmediate(() => this.#replies.splice(0).forEach((each) => each())), ROUND_TRIP_MS);
+    this.rounds.start(deliver, ROUND_MS);
   }
 
   #forward(client: Socket, port: number): void {
@@ -48,9 +48,12 @@ export class CountingNetwork {
     let trip = 0;
     client.on('data', (bytes) => {
       trip = this.roundTrips + 1;
+      this.rounds.requestSent(server);
       server.write(bytes);
     });
+    server.on('close', () => this.rounds.requestEnded(server));
     server.on('data', (bytes) => {
+      this.rounds.requestEnded(server);
       const answered = trip;
       this.#inNextRound(() => {
         this.roundTrips = Math.max(this.roundTrips, answered);
