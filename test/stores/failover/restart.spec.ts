@@ -375,6 +375,16 @@ it('With a fallback, other databases and prefixes of one Redis are no restart', 
   }
 });
 
+it('With a fallback, an instance with another database or prefix notices a restart', async () => {
+  const redis = await startRedis();
+  const { url } = redis;
+  await (await Instance.start(lab, redis, 'holder')).hold('held');
+  await redis.restart();
+  for (const [index, address] of [{ url: `${url}/1` }, { url, keyPrefix: 'app:' }].entries()) {
+    await expect(attempt(await Instance.start(lab, address, `app ${index}`))).rejects.toThrow(FORGOTTEN);
+  }
+});
+
 it('With a fallback, locks return to Redis during a minHold, and Redis gets that key', async () => {
   const redis = await startRedis();
   const [keeper, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
