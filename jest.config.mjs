@@ -61,7 +61,7 @@ const MAIN_STORES = [
   'stores/store-contract',
   'stores/fencing/*',
   'stores/locks/key-collector',
-  'stores/postgres/{contract,loss}',
+  'stores/postgres/{batches,contract,loss}',
   'stores/redis/{node/lock-scripts,pubsub/queue}',
 ];
 const MAIN_DOCS = 'integration/docs/{readme,guarded-writes,links}';
@@ -74,6 +74,11 @@ const LEAST_USER = [
   'stores/redis/{inspect,pubsub/release-notifications,pubsub/hand-off-protocol}*',
   'verification/faults/{data-loss,leftovers,outage,release-race,split-votes}*',
 ];
+/** They check what happens within a span of real time, so they must not share the cores with simulations and compilers. */
+const REAL_TIME = [
+  'verification/faults/{lab,leader-election,node-faults,process-exit,replicas/replicas}',
+  'verification/history/history',
+];
 /** These files run only with `THOROUGH=1`. */
 const THOROUGH_FILES = [
   // They install the latest versions, so their result can change without a commit.
@@ -85,6 +90,8 @@ const THOROUGH_FILES = [
 const leftOut = IS_THOROUGH ? [] : THOROUGH_FILES;
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
+/** Jest runs projects with different options of the runner one after the other, and adds up their results. */
+const ownPass = /** @type {import('jest').Config} */ ({ runner: ['jest-runner', { pass: 'real-time' }] });
 
 /** @type {import('jest').Config} */
 export default {
@@ -113,7 +120,8 @@ export default {
         ...long,
         ...withPostgres,
       }),
-      project('verification', ['verification/**/*'], { ...long, ...withPostgres }),
+      project('verification', ['verification/**/*', ...REAL_TIME.map(except)], { ...long, ...withPostgres }),
+      project('real-time', REAL_TIME, { ...long, ...withPostgres, ...ownPass }),
       project('packed-package', [PACKED, ...leftOut.map(except)], {
         ...long,
         globalSetup: './test/integration/packed-package/pack.mjs',

@@ -8,6 +8,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import type { BusyPodTerms } from '../fixtures/busy-pod.js';
 import { openStore, type StoreAddress } from '../fixtures/open-store.js';
+import { onlyIfThorough } from '../../support/thorough.mjs';
 
 /** Long enough for any machine. Without progress, a test fails by its assertions or when this is over. */
 const WAIT = '40s';
@@ -169,7 +170,9 @@ describe('A call that waits for several keys', () => {
   });
 });
 
-describe.each(['one Redis', 'three Redis nodes', 'Postgres'])('A call that waits for several keys on %s', (place) => {
+const PLACES = ['one Redis', 'Postgres', ...onlyIfThorough(['three Redis nodes'])];
+
+describe.each(PLACES)('A call that waits for several keys on %s', (place) => {
   let servers: (RedisServer | PostgresServer)[] = [];
   let store: StoreAddress;
   const managers: LockManager[] = [];

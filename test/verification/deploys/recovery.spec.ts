@@ -18,6 +18,7 @@ import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { jobClass } from '../../unit/jobs/job-application.js';
+import { allIfThorough } from '../../support/thorough.mjs';
 
 /** The servers have their own clocks, so a day is shortened. */
 const DAY_MS = 3000;
@@ -41,11 +42,13 @@ function billing(pool: pg.Pool, beforeWrite: Step) {
   return jobClass('Billing.bill', decorators, bill, [ScheduledTime(), CurrentLock()]);
 }
 
-it.concurrent.each([
+const STORES = allIfThorough<[name: string, nodeCount: number]>([
   ['one Redis', 1],
   ['three Redis nodes', 3],
   ['PostgreSQL', 0],
-])(
+]);
+
+it.concurrent.each(STORES)(
   'a crash, a database error, a deployment and two days of downtime leave one invoice for each customer and day, on %s',
   async (_, nodeCount) => {
     const [redis, postgres] = await Promise.all([startRedisNodes(nodeCount), PostgresServer.start()]);
