@@ -29,7 +29,7 @@ export async function buildImage(dockerfile: string, dockerignore: string, proje
   const stages = new Map<string, string>();
   let image!: Image;
   for (const line of dockerfile.split('\n').filter(Boolean)) {
-    const [instruction, ...words] = line.split(' ');
+    const [instruction = '', ...words] = line.split(' ');
     const text = words.join(' ');
     switch (instruction) {
       case 'FROM':
