@@ -55,6 +55,7 @@ describe('The documentation site', () => {
     ['retry', '/scheduled-jobs#retry-a-failed-run'],
     ['local development', '/configuration#local-development'],
     ["can't resolve dependencies", '/troubleshooting#nest-cant-resolve-dependencies'],
+    ['its instance has no lock manager', '/testing#'],
   ])('leads the search for "%s" with %s', (query, section) => {
     expect(index.search(query)[0]!.id).toMatch(section);
   });
