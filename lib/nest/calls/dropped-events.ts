@@ -4,7 +4,7 @@ import { LockBusyError, type LockError } from '../../common/errors.js';
 const logger = new Logger('WithLock');
 
 const IF_BUSY =
-  "If each event must be handled, set `wait`. If one of the calls for a key is enough, set `onBusy: 'skip'`, which ends this warning.";
+  "If each event must be handled, set `wait`, or raise it. If one of the calls for a key is enough, set `onBusy: 'skip'`, which ends this warning.";
 
 /** Logs events that nobody sends again. Each handler warns once for each kind of refusal, because thousands can follow. */
 export class DroppedEvents {

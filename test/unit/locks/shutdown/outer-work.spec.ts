@@ -13,7 +13,7 @@ const INTERRUPTED_AT = 9200;
 const INTERRUPTED = { error: { code: 'LOCK_LOST', reason: 'shutdown' } };
 
 function setUp(host: Partial<ShutdownHost> = {}) {
-  const { runtime, memory, locks } = manualLocks();
+  const { runtime, memory, locks, warnings } = manualLocks();
   locks.context.shutdown.attach(hostWith(host));
   const work = () => pause(runtime, INTERRUPTED_AT);
   const checksLock = (lock: Lock) => work().then(() => lock.assertHeld());
@@ -38,7 +38,7 @@ function setUp(host: Partial<ShutdownHost> = {}) {
     'is two locks deeper': () =>
       locks.withLock('tenant', { onLost: 'ignore' }, () => locks.withLock('account', checksLock).catch(() => 'caught')),
   };
-  return { runtime, memory, locks, work, checksLock, runAround, stoppedCalls };
+  return { runtime, memory, locks, warnings, work, checksLock, runAround, stoppedCalls };
 }
 
 describe.each([
@@ -76,6 +76,15 @@ describe('A request that a shutdown spares, and whose waiting call fails', () =>
   it('keeps its lock, and can respond normally', async () => {
     const { runAround, stoppedCalls } = setUp(awaiting('request'));
     expect(await runAround(stoppedCalls['waits for its key'], {})).toMatchObject({ outcome: { value: 'caught' } });
+  });
+
+  it.each([
+    [{ once: 'March' }, [expect.stringMatching(/lock "billing".*runs again if the request is repeated/)]],
+    [{}, []],
+  ])('warns only if it loses a completion marker: %j', async (options, expected) => {
+    const { warnings, runAround, stoppedCalls } = setUp(awaiting('request'));
+    await runAround(stoppedCalls['waits for its key'], options);
+    expect(warnings).toEqual(expected);
   });
 
   it('is not marked as done', async () => {
