@@ -101,7 +101,7 @@ groups:
       # `catchUp` says that the owner of a job wants each run completed, so only such a job is critical.
       # Earlier releases don't export `lock_catch_up`, and their jobs stay critical.
       - alert: LockJobOverdue
-        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"} or lock_job_overdue_ratio{lock_catch_up!="false"}) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_overdue_ratio{lock_catch_up!="false"}) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
@@ -109,7 +109,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
       - alert: LockJobOverdue
-        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"} or lock_job_overdue_ratio{lock_catch_up="false"}) == 1
+        expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_overdue_ratio{lock_catch_up="false"}) == 1
         labels: { severity: warning }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
@@ -118,7 +118,7 @@ groups:
 
       # An overdue job has its own alert.
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"} or lock_job_incomplete_ratio{lock_catch_up!="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
+        expr: (max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_incomplete_ratio{lock_catch_up!="false"}) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: critical }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
@@ -126,7 +126,7 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
       - alert: LockJobIncomplete
-        expr: max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"} or lock_job_incomplete_ratio{lock_catch_up="false"}) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
+        expr: (max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_incomplete_ratio{lock_catch_up="false"}) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
@@ -135,7 +135,7 @@ groups:
 
       # The run may only have more work than usual, so this pages nobody.
       - alert: LockJobHanging
-        expr: max by (job, lock_manager, lock_job) (lock_job_hanging or lock_job_hanging_ratio) == 1 unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
+        expr: (max by (job, lock_manager, lock_job) (lock_job_hanging) == 1 or max by (job, lock_manager, lock_job) (lock_job_hanging_ratio) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
           summary: 'A run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} takes far longer than its earlier runs'
