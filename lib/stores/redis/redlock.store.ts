@@ -109,7 +109,8 @@ export class RedlockStore implements PrimaryStore {
 
   /** The addresses of the nodes, for the log. */
   get description(): string {
-    return `Redis ${this.#group.nodes.map(({ name }) => name).join(', ')}`;
+    const places = this.#group.nodes.map(({ name, database }) => (database ? `${name}/${database}` : name));
+    return `Redis ${places.join(', ')}`;
   }
 
   /** Without the option, replicas are a choice and no mistake. An option that is too low causes a warning instead. */

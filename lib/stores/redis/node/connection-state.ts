@@ -84,6 +84,12 @@ export class ConnectionState {
     return this.client.status === 'ready';
   }
 
+  /** If the server refuses the configured database, the client continues in database 0. */
+  get database(): number {
+    const { db = 0 } = (this.client.options ?? {}) as { db?: number | string };
+    return this.#databaseRefusal === undefined ? Number(db) : 0;
+  }
+
   get disconnectReason(): string {
     if (this.client.status === 'end') return CLIENT_CLOSED;
     if (this.client.status === 'monitoring') return IN_MONITOR_MODE;

@@ -176,6 +176,8 @@ export interface NodeLogs {
 /** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */
 export interface LockNode extends PrimaryNode {
   readonly name: string;
+  /** The number of the database that has the locks. */
+  readonly database?: number;
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */
