@@ -104,7 +104,7 @@ groups:
         expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_overdue_ratio{lock_catch_up!="false"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
+          summary: 'The scheduled job {{ $labels.lock_job }} has not run on time (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
@@ -112,7 +112,7 @@ groups:
         expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_overdue_ratio{lock_catch_up="false"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: 'The scheduled job {{ $labels.lock_job }} of {{ $labels.job }} has not run on time'
+          summary: 'The scheduled job {{ $labels.lock_job }} has not run on time (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
@@ -121,7 +121,7 @@ groups:
         expr: (max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up!="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_incomplete_ratio{lock_catch_up!="false"}) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: critical }
         annotations:
-          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
+          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} is not completed (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
@@ -129,7 +129,7 @@ groups:
         expr: (max by (job, lock_manager, lock_job) (lock_job_incomplete{lock_catch_up="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_incomplete_ratio{lock_catch_up="false"}) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
-          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} is not completed'
+          summary: 'The latest run of the scheduled job {{ $labels.lock_job }} is not completed (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
@@ -138,6 +138,6 @@ groups:
         expr: (max by (job, lock_manager, lock_job) (lock_job_hanging) == 1 or max by (job, lock_manager, lock_job) (lock_job_hanging_ratio) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
-          summary: 'A run of the scheduled job {{ $labels.lock_job }} of {{ $labels.job }} takes far longer than its earlier runs'
+          summary: 'A run of the scheduled job {{ $labels.lock_job }} takes far longer than its earlier runs (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows both durations, and the process.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobhanging
