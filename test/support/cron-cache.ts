@@ -9,14 +9,14 @@ interface Search {
 
 /**
  * Lets all jobs of a test file share the results of `cron`. Its search steps through each second, minute, hour and day,
- * which takes half of the time of a test that starts many instances.
+ * which takes a quarter of the time of a test that starts many instances.
  */
 export function cacheCronSearches(): void {
   const findNext = Reflect.get(CronTime.prototype, 'getNextDateFrom');
   const searchesBySchedule = new Map<string, Search[]>();
   CronTime.prototype.getNextDateFrom = function (start, givenZone) {
     const zone = givenZone ?? ('zoneName' in start ? start.zoneName : undefined);
-    if (!zone) return findNext.call(this, start, givenZone);
+    if (typeof zone !== 'string') return findNext.call(this, start, givenZone);
     const schedule = `${String(this.source)} in ${zone}`;
     const searches = searchesBySchedule.get(schedule) ?? [];
     const time = Number(start);
