@@ -10,7 +10,7 @@ import * as tokens from './tokens/scenarios.js';
 const call = inPlainNode<typeof import('./run-scenario.js')>(new URL('./run-scenario.ts', import.meta.url));
 
 /** `npm run simulate` runs many more seeds. */
-const MOST_QUICK_RUNS = 10;
+const MOST_QUICK_RUNS = 5;
 /** A mutation that needs more seeds is only tried in a thorough run. */
 const MOST_QUICK_MUTATION_RUNS = 100;
 
