@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { DynamicModule, Type } from '@nestjs/common';
+import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
 import { LockManager } from 'nestjs-fenced-lock';
@@ -30,7 +30,7 @@ describe('docs/redis.md', () => {
     expect(commands.map((name) => name.replace('\\|', '|')).sort()).toEqual([...given].sort());
   });
 
-  async function expectLocking(module: Type | DynamicModule): Promise<LockManager> {
+  async function expectLocking(module: Type): Promise<LockManager> {
     const app = await NestFactory.createApplicationContext(
       { module: class AppModule {}, imports: [module] },
       { logger: false },
@@ -47,19 +47,19 @@ describe('docs/redis.md', () => {
     const servers = await startRedisNodes(3);
     afterwards(() => stopAll(servers));
     process.env['REDIS_URLS'] = servers.map(({ url }) => url).join(',');
-    const { locksModule } = await snippets.claim('REDIS_URLS').load<{ locksModule: DynamicModule }>();
-    await expect(expectLocking(locksModule)).rejects.toThrow(/quarantine/);
+    const { AppModule } = await snippets.claim('REDIS_URLS').load<{ AppModule: Type }>();
+    await expect(expectLocking(AppModule)).rejects.toThrow(/quarantine/);
     await endQuarantine(servers);
     await servers[0]!.kill();
-    await expectLocking(locksModule);
+    await expectLocking(AppModule);
   });
 
   it('shows a module whose locks are on the replica before they count', async () => {
     const group = await RedisReplicas.start();
     afterwards(() => group.stop());
     process.env['REDIS_URL'] = group.url;
-    const { locksModule } = await snippets.claim('replicas: 1').load<{ locksModule: DynamicModule }>();
-    const locks = await expectLocking(locksModule);
+    const { AppModule } = await snippets.claim('replicas: 1').load<{ AppModule: Type }>();
+    const locks = await expectLocking(AppModule);
     await group.replica.kill();
     await expect(locks.acquire('job:billing')).rejects.toThrow(/no replica has acknowledged/);
   });
@@ -72,8 +72,8 @@ describe('docs/redis.md', () => {
       SENTINEL_PORT: String(sentinel.port),
       REDIS_PASSWORD: 'secret',
     });
-    const { locksModule } = await snippets.claim('sentinels').load<{ locksModule: DynamicModule }>();
-    const locks = await expectLocking(locksModule);
+    const { AppModule } = await snippets.claim('sentinels').load<{ AppModule: Type }>();
+    const locks = await expectLocking(AppModule);
     await using lock = await locks.acquire('job:long', { ttl: '60s' });
     await sentinel.failOver();
     const { port } = await sentinel.primary();
@@ -87,19 +87,19 @@ describe('docs/redis.md', () => {
     const cluster = await RedisCluster.start();
     afterwards(() => cluster.stop());
     process.env['REDIS_CLUSTER_URLS'] = cluster.servers.map(({ port }) => `redis://127.0.0.1:${port}`).join(',');
-    const { locksModule, cluster: client } = await snippets
+    const { AppModule, cluster: client } = await snippets
       .claim('new Cluster')
-      .load<{ locksModule: DynamicModule; cluster: Cluster }>();
+      .load<{ AppModule: Type; cluster: Cluster }>();
     afterwards(async () => client.disconnect());
-    await expectLocking(locksModule);
+    await expectLocking(AppModule);
   }, 60_000);
 
   it('shows a module that uses the connection options of a client of node-redis', async () => {
     const server = await RedisServer.start();
     afterwards(() => server.stop());
     process.env['REDIS_URL'] = server.url;
-    const { locksModule } = await snippets.claim('createClient').load<{ locksModule: DynamicModule }>();
-    await expectLocking(locksModule);
+    const { AppModule } = await snippets.claim('createClient').load<{ AppModule: Type }>();
+    await expectLocking(AppModule);
     expect(await on(server, (redis) => redis.exists('lock:{job:billing}:fence'))).toBe(1);
   });
 });

@@ -39,8 +39,8 @@ it('The page on shutdowns shows a module whose locks expire within five seconds 
   const snippets = new Snippets('docs/shutdown.md');
   const [redis] = await Promise.all([RedisServer.start(), snippets.write()]);
   Object.assign(process.env, { REDIS_URL: redis.url, NODE_ENV: 'development' });
-  const { LocksModule } = await snippets.claim('class LocksModule').load<{ LocksModule: Type }>();
-  const app = await (await Test.createTestingModule({ imports: [LocksModule] }).compile()).init();
+  const { AppModule } = await snippets.claim('class AppModule').load<{ AppModule: Type }>();
+  const app = await (await Test.createTestingModule({ imports: [AppModule] }).compile()).init();
   onTestFinished(async () => {
     await app.close();
     await Promise.all([redis.stop(), snippets.remove()]);

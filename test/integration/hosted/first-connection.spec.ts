@@ -70,13 +70,13 @@ async function expectOutput(code: string, env: Record<string, string>, output: s
 /** Starts the module in this process, which does not trust the authority. Returns its log, also if the start fails. */
 async function logOf(code: string, env: Record<string, string>): Promise<string[]> {
   Object.assign(process.env, env);
-  const setup = (await import(await writeModule(code))) as { LocksModule: Type; cluster?: Cluster };
+  const setup = (await import(await writeModule(code))) as { AppModule: Type; cluster?: Cluster };
   onTestFinished(() => setup.cluster?.disconnect());
   const log: string[] = [];
   const print = (message: unknown): void => void log.push(String(message));
   const logger = { log: print, warn: print, error: print };
   try {
-    const app = await forTest(NestFactory.createApplicationContext(setup.LocksModule, { logger, abortOnError: false }));
+    const app = await forTest(NestFactory.createApplicationContext(setup.AppModule, { logger, abortOnError: false }));
     await app.get(LockManager).withLock('report', async () => print('got the lock'));
   } catch (error) {
     print(`thrown: ${(error as Error).name}`);

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { DynamicModule } from '@nestjs/common';
+import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cluster, Redis } from 'ioredis';
 import { createClient } from 'redis';
@@ -97,15 +97,13 @@ describe('A password that expires', () => {
     await page.write();
     onTestFinished(() => page.remove());
     Object.assign(process.env, { REDIS_URL: redis.url, REDIS_USER: username });
-    const { client, locksModule, useToken } = await page
+    const { client, AppModule, useToken } = await page
       .claim('useToken')
-      .load<{ client: Redis; locksModule: DynamicModule; useToken: (token: string) => Promise<void> }>();
+      .load<{ client: Redis; AppModule: Type; useToken: (token: string) => Promise<void> }>();
     onTestFinished(() => client.disconnect());
     await setPassword(redis, 'first');
     await useToken('first');
-    const locks = (await forTest(NestFactory.createApplicationContext(locksModule, { logger: false }))).get(
-      LockManager,
-    );
+    const locks = (await forTest(NestFactory.createApplicationContext(AppModule, { logger: false }))).get(LockManager);
     const lock = await (await openRedis([redis.url])).locks.acquire('report');
     const waiting = locks.withLock('report', { wait: '1m' }, async () => 'done');
     await expectSubscriber(redis);
