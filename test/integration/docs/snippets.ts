@@ -53,7 +53,10 @@ export class Snippets {
   }
 
   #path(block: CodeBlock): string {
-    return join(this.#folder, `${nestFileName(block.code) ?? `block-${this.blocks.indexOf(block) + 1}`}.ts`);
+    const name = nestFileName(block.code);
+    // A page can show several variants of one class. Other blocks import the last one.
+    const hasName = name !== undefined && this.blocks.findLast(({ code }) => nestFileName(code) === name) === block;
+    return join(this.#folder, hasName ? `${name}.ts` : `block-${this.blocks.indexOf(block) + 1}.ts`);
   }
 }
 
