@@ -111,12 +111,8 @@ export class Subscriptions {
     const { client } = this;
     if (this.#isClosed || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, lazyConnect: false };
-    // No request would show that a replica is silent.
-    const clusterOptions = { ...options, subscriberNodeRole: 'master' };
     const subscriber = (
-      client.isCluster
-        ? client.duplicate([], clusterOptions)
-        : client.duplicate({ ...timeoutsForCopy(client), ...options })
+      client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
     ) as Subscriber;
     followLogin(subscriber, client);
     ignoreFurtherSocketErrors(subscriber);
