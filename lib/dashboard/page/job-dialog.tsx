@@ -17,8 +17,7 @@ const TEXTS = {
   },
   pause: {
     action: 'Pause',
-    effect:
-      'starts on no instance until you resume it, and these times are not caught up. Instances with an earlier release of the package ignore that',
+    effect: 'starts on no instance until you resume it, and these times are not caught up',
     outcome: 'is paused',
   },
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },

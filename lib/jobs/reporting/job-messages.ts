@@ -244,16 +244,30 @@ function describeLastRun(job: ReportedJob, flags: string): string {
     ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
     : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
   if (!run) return `It has never started. ${advice}`;
-  const start = `The last run started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
+  const lastRun = `The last run ${describeStartAndEnd(job, run)}`;
+  if (run.result === 'running') return `${describeEarlierFailure(job)}${lastRun} ${HANGING_ADVICE}`;
+  return `${lastRun} ${advice}`;
+}
+
+/** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */
+function describeEarlierFailure(job: ReportedJob): string {
+  const run = job.runs.find(({ result }) => result === 'failed' || result === 'lost');
+  if (!run || Number(run.startedAt) < Number(job.lastSuccess ?? 0)) return '';
+  return `An earlier run ${describeStartAndEnd(job, run)} `;
+}
+
+/** Continues a sentence whose subject is the run. */
+function describeStartAndEnd(job: ReportedJob, run: JobRun): string {
+  const start = `started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
   switch (run.result) {
     case 'running':
-      return `${start}, and has not ended. ${HANGING_ADVICE}`;
+      return `${start}, and has not ended.`;
     case 'failed':
-      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. ${describeError(job, undefined)} ${advice}`;
+      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. ${describeError(job, undefined)}`;
     case 'lost':
-      return `${start}, and was interrupted. ${advice}`;
+      return `${start}, and was interrupted.`;
     case 'done':
-      return `${start}. Since then, no instance has started it. ${advice}`;
+      return `${start}. Since then, no instance has started it.`;
   }
 }
 

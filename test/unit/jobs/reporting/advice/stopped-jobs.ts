@@ -128,6 +128,43 @@ export function stoppedJobs(): void {
     },
   );
 
+  it('repairing a job that becomes overdue while one more of its failing runs is under way', async () => {
+    Object.assign(work, { isBroken: true, durationMs: 55_000 });
+    const instance = await start(cronJob(EACH_MINUTE));
+    await passUntil(250_000);
+    for (const report of [readLog('is overdue'), await readJobs('is overdue')])
+      expect(report).toMatch(/An earlier run .*, and failed \(RangeError\)\. .*The last run .*, and has not ended/);
+    Object.assign(work, { isBroken: false, durationMs: 100 });
+    await passUntil(296_000);
+    await expectEnd(instance);
+  });
+
+  it('a restart, if a run hangs after a failure that a later run has made up for', async () => {
+    work.isBroken = true;
+    const first = await start(cronJob(EACH_MINUTE));
+    await passUntil(5000);
+    work.isBroken = false;
+    await passUntil(65_000);
+    work.durationMs = 1e9;
+    await passUntil(310_000);
+    expect(await readJobs('is overdue')).not.toContain('failed');
+    work.durationMs = 100;
+    await stopAll(first);
+    await expectEnd(await start(cronJob(EACH_MINUTE)));
+  });
+
+  it('repairing an overdue job, whose alert `--resolve` ends only until the next scheduled time', async () => {
+    work.isBroken = true;
+    const instance = await start(cronJob(EACH_MINUTE));
+    await passUntil(250_000);
+    await follow(await readJobs('is overdue'), '--resolve');
+    expect(await world.operator.jobs()).toMatchObject([{ overdue: false }]);
+    await passUntil(301_000);
+    expect(await world.operator.jobs()).toMatchObject([{ overdue: true }]);
+    work.isBroken = false;
+    await expectEnd(instance);
+  });
+
   it('a restart, if a run takes far longer than the earlier ones', async () => {
     const options = { catchUp: '15m', ttl: 60 } as const;
     const first = await start(cronJob(RARE, options));
@@ -184,6 +221,13 @@ export function stoppedJobs(): void {
     await stopAll(earlier);
     await expectEnd(await start(cronJob(EACH_MINUTE)));
     expect(work.done).toEqual(['0']);
+  });
+
+  it('a pause that all instances follow, which says nothing of earlier releases', async () => {
+    const instance = await start(cronJob(EACH_MINUTE));
+    await passUntil(5000);
+    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).not.toContain('release');
+    await expectEnd(instance);
   });
 }
 
