@@ -1,8 +1,15 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import type { Type } from '@nestjs/common';
+import { Controller, Get, type Type } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { LockManager, LockSignal, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
+import {
+  DistributedLockModule,
+  LockManager,
+  LockSignal,
+  MemoryStore,
+  WithLock,
+  type LockDefaults,
+} from 'nestjs-fenced-lock';
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -48,6 +55,35 @@ it('The page on shutdowns shows a module whose locks expire within five seconds 
   const locks = app.get(LockManager);
   const { remainingMs } = await locks.withLock('sync', { wait: '30s' }, () => locks.inspect('sync'));
   expect(remainingMs).toBeLessThanOrEqual(5000);
+});
+
+it('With `return503OnClosing`, a shutdown refuses new requests while it waits for a locked one', async () => {
+  let finish!: () => void;
+  let onStart!: () => void;
+  const started = new Promise<void>((resolve) => (onStart = resolve));
+  @Controller()
+  class Webhooks {
+    @Get()
+    @WithLock('payment')
+    async receive() {
+      onStart();
+      await new Promise<void>((resolve) => (finish = resolve));
+    }
+  }
+  const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() })];
+  const module = await Test.createTestingModule({ imports, controllers: [Webhooks] }).compile();
+  const app = module.createNestApplication({ return503OnClosing: true });
+  await app.listen(0, '127.0.0.1');
+  const url = await app.getUrl();
+
+  const open = fetch(url);
+  await started;
+  const closed = app.close();
+  const late = await fetch(url);
+  finish();
+  await closed;
+
+  expect([(await open).status, late.status, late.headers.get('connection')]).toEqual([200, 503, 'close']);
 });
 
 describe('After a restart during a long run, as in watch mode, the scheduled job pauses', () => {
