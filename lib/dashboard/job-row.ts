@@ -1,4 +1,4 @@
-import type { Attention } from '../jobs/reporting/job-attention.js';
+import { hasNextRun, type Attention } from '../jobs/reporting/job-attention.js';
 import {
   describeHangingRun,
   describeOtherGivenUpRuns,
@@ -31,7 +31,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
         ...(job.givenUp && { hasGivenUp: true }),
         ...(incomplete.harmless && { harmless: true }),
         ...(incomplete.resolveOnly && { resolveOnly: true }),
-        ...((isUnattended(job) || !nextAt) && { isUnattended: true }),
+        ...((isUnattended(job) || !hasNextRun(job)) && { isUnattended: true }),
       },
     }),
     ...(advisedAction && { advisedAction }),
@@ -51,7 +51,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
 
 /** Returns the first command that the report about the job advises. Undefined if waiting or a look at the process helps. */
 function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
-  const { overdue, incomplete, paused, nextAt, runs, hasJob, isFrequent } = job;
+  const { overdue, incomplete, paused, runs, hasJob, isFrequent } = job;
   // No action on the job ends a run, and a retry would wait for it.
   if (paused || runs[0]?.result === 'running') return undefined;
   if (!incomplete) return overdue && !hasJob ? 'forget' : undefined;
@@ -59,5 +59,5 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
   if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
-  return incomplete.resolveOnly || !nextAt ? 'resolve' : 'retry';
+  return incomplete.resolveOnly || !hasNextRun(job) ? 'resolve' : 'retry';
 }

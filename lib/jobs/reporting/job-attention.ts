@@ -2,7 +2,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
 import { CHECK_ROUND_MS } from '../planning/job-planner.js';
-import { isPaused, type JobRecord } from '../record/job-record.js';
+import { isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
@@ -74,6 +74,15 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
     runningMs: Math.max(0, now - (findRunningSince(record) ?? now)),
     droppedFrom: findDroppedFrom(record, now),
   };
+}
+
+/** The pause has ended, but no instance has noticed that yet. Only an instance can calculate the next time. */
+export function isResuming({ record, paused, off }: JobStatus & Partial<Attention>): boolean {
+  return record !== undefined && !paused && !off && isSuspended(record, record.schedules[0]!);
+}
+
+export function hasNextRun(job: JobStatus & Partial<Attention>): boolean {
+  return job.nextAt !== undefined || isResuming(job);
 }
 
 /** The next time of a schedule does not move on during a pause. */

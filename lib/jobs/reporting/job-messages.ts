@@ -7,7 +7,7 @@ import { HANGING_ADVICE } from '../hanging-advice.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
 import { isWaiting } from '../record/time-entry.js';
-import type { Attention } from './job-attention.js';
+import { hasNextRun, type Attention } from './job-attention.js';
 import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
 
@@ -140,7 +140,7 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (retry)
     return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
   if (job.isFrequent && !job.overdue && !requested && !job.givenUp) return ' The job runs again within minutes.';
-  const isOff = job.nextAt === undefined && !job.paused;
+  const isOff = !hasNextRun(job) && !job.paused;
   if (range && !resolveOnly && !isOff)
     return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';

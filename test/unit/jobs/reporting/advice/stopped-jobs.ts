@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { LockManager, type LockStore } from 'nestjs-fenced-lock';
+import { toJobRow } from '../../../../../lib/dashboard/job-row.js';
 import { withMethods } from '../../../../support/manual-locks.js';
 import { MONTHLY, pass } from '../../job-application.js';
 import {
@@ -220,6 +221,23 @@ export function stoppedJobs(): void {
     readLog('ignore the pause');
     await stopAll(earlier);
     await expectEnd(await start(cronJob(EACH_MINUTE)));
+    expect(work.done).toEqual(['0']);
+  });
+
+  it('a retry just after --resume, when no instance has noticed the end of the pause yet', async () => {
+    work.isBroken = true;
+    const instance = await start(cronJob(MONTHLY));
+    await passUntil(5000);
+    await run('jobs', NAME, '--pause');
+    await pass(70_000);
+    work.isBroken = false;
+    await run('jobs', NAME, '--resume');
+    await readJobs('resuming');
+    const row = toJobRow((await world.operator.recentJobs())[0]!, '');
+    expect([row.advisedAction, row.incomplete!.isUnattended]).toEqual(['retry', undefined]);
+    await follow(await readJobs('Check what was done'), '--retry');
+    await pass(60_000);
+    await expectEnd(instance);
     expect(work.done).toEqual(['0']);
   });
 
