@@ -241,10 +241,10 @@ export function stoppedJobs(): void {
     expect(work.done).toEqual(['0']);
   });
 
-  it('a pause that all instances follow, which says nothing of earlier releases', async () => {
+  it('a pause, whose answer says which releases would ignore it', async () => {
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(5000);
-    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).not.toContain('release');
+    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('than 0.2.0');
     await expectEnd(instance);
   });
 }
