@@ -49,6 +49,7 @@ class LockFirstHooksModule extends ShutdownHooks {
     this.shutdown.setStartingUp(true);
     this.shutdown.watchRequests();
     this.shutdown.watchQueueJobs();
+    this.shutdown.watchExit();
   }
 }
 

@@ -38,6 +38,7 @@ AsyncLocalStorage.prototype.run = function (...args) {
  */
 export default class Environment extends TestEnvironment {
   #variables = { ...process.env };
+  #exitListeners = process.listeners('exit');
   #timeoutMs;
 
   constructor(config, context) {
@@ -63,6 +64,8 @@ export default class Environment extends TestEnvironment {
   async teardown() {
     for (const name of Object.keys(process.env)) if (!(name in this.#variables)) delete process.env[name];
     Object.assign(process.env, this.#variables);
+    // An application that a test has not closed would keep its sandbox alive.
+    for (const each of process.listeners('exit')) if (!this.#exitListeners.includes(each)) process.off('exit', each);
     for (const storage of storages) storage.disable();
     storages.clear();
     await super.teardown();
