@@ -29,7 +29,8 @@ export interface LeaderElectionOptions {
 export interface OnLeadershipAcquired {
   /**
    * Starts the work of the leader. The returned promise can take as long as the leadership. If it rejects, the instance
-   * steps down, so that another one can become the leader. If it resolves, the instance stays the leader.
+   * steps down, so that another one can become the leader. If it resolves, the instance stays the leader. The
+   * leadership can end during any `await`, so check the signal before you start a timer or a consumer.
    * @param lock The lock of the leader. Its `signal` aborts when the leadership ends, and `release()` steps down.
    */
   onLeadershipAcquired(lock: Lock): unknown;

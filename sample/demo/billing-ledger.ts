@@ -12,6 +12,7 @@ interface Charge {
 
 /** Returns the scheduled time of a billing run in ms since 1970, or undefined for other requests to the bank. */
 export function scheduledTimeOf({ idempotencyKey }: Charge): number | undefined {
+  if (idempotencyKey?.startsWith('ticket:')) return undefined;
   const time = idempotencyKey?.split(' ')[1];
   return time === undefined ? undefined : Date.parse(time);
 }

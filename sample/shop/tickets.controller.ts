@@ -44,7 +44,8 @@ export class TicketsController {
     if (!rows[0]) throw new NotFoundException(`Ticket ${id} does not exist.`);
     if (rows[0].buyer !== null) throw new ConflictException(`Ticket ${id} is not for sale.`);
 
-    await this.bank.charge(buyer, PRICE);
+    // If this process crashes before the update, the buyer can repeat the request without paying again.
+    await this.bank.charge(buyer, PRICE, { idempotencyKey: `ticket:${id}:${buyer}` });
 
     const update = 'UPDATE tickets SET buyer = $2 WHERE id = $1 AND buyer IS NULL';
     const { rowCount } = await this.pool.query(update, [id, buyer]);

@@ -20,13 +20,16 @@ export class TransfersService {
     await this.locks.withLock([`account:${from}`, `account:${to}`], { wait: '20s' }, async (lock) => {
       // The database refuses this transfer if its lock has expired and another one has begun.
       const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
-        tx.query<{ id: string; balance: number }>('SELECT id, balance FROM accounts WHERE id IN ($1, $2)', [from, to]),
+        tx.query<{ id: string; covered: boolean }>(
+          'SELECT id, balance >= $3::numeric AS covered FROM accounts WHERE id IN ($1, $2)',
+          [from, to, amount],
+        ),
       );
       const sender = rows.find(({ id }) => id === from);
       const recipient = rows.find(({ id }) => id === to);
       if (!sender) throw new NotFoundException(`Account ${from} does not exist.`);
       if (!recipient) throw new NotFoundException(`Account ${to} does not exist.`);
-      if (sender.balance < amount) throw new ConflictException(`Account ${from} has less than ${amount} €.`);
+      if (!sender.covered) throw new ConflictException(`Account ${from} has less than ${amount} €.`);
 
       await this.bank.checkForFraud(from, to, amount);
 

@@ -26,9 +26,13 @@ const ELECTION = Symbol.for('nestjs-fenced-lock: leader election');
  * ```ts
  * @Injectable()
  * @LeaderElection('feed', { ttl: '15s' })
- * export class Feed implements OnLeadershipAcquired, OnLeadershipLost {
- *   onLeadershipAcquired(lock: Lock) { … }
- *   onLeadershipLost(lock: Lock) { … }
+ * export class Feed implements OnLeadershipAcquired {
+ *   async onLeadershipAcquired({ signal }: Lock) {
+ *     while (!signal.aborted) {
+ *       await this.poll();
+ *       await setTimeout(1000, undefined, { signal }); // from node:timers/promises
+ *     }
+ *   }
  * }
  * ```
  *

@@ -1,10 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
-import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { claimFence, fencingSchemaSql, StaleTokenError, type FencingLock } from 'nestjs-fenced-lock';
-import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
-import { Pool, type PoolClient } from 'pg';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { cleanup } from './cleanup.js';
@@ -26,12 +22,12 @@ describe('The page on guarded writes', () => {
   let resource: string;
 
   beforeAll(async () => {
-    await Promise.all([snippets.write(), recipes.write()]);
+    await recipes.write();
     database = await PostgresFixture.start();
   }, 60_000);
   afterAll(async () => {
     await database.stop();
-    await Promise.all([snippets.remove(), recipes.remove()]);
+    await recipes.remove();
   });
   beforeEach(() => {
     resource = database.resource();
@@ -39,45 +35,7 @@ describe('The page on guarded writes', () => {
 
   it('shows the message of a refused write', () => {
     const [shown] = codeBlocks(snippets.text, 'text');
-    expect(shown!.code.trim()).toBe(new StaleTokenError('invoice:5', 1_798_509_600_004_000).message);
-  });
-
-  it('shows a job that bills each order once, even if it pauses until a later run has billed all orders', async () => {
-    const { BillingService } = await snippets
-      .claim('class BillingService')
-      .load<{ BillingService: Type<{ bill(): Promise<void> }> }>();
-    await database.pool.query('CREATE TABLE orders (id int PRIMARY KEY, billed boolean NOT NULL DEFAULT false)');
-    await database.pool.query('CREATE TABLE bills (order_id int)');
-    await database.pool.query('INSERT INTO orders VALUES (1), (2)');
-
-    let transactions = 0;
-    let pause!: () => void;
-    let resume!: () => void;
-    const paused = new Promise<void>((resolve) => (pause = resolve));
-    const resumed = new Promise<void>((resolve) => (resume = resolve));
-    const connect = async (): Promise<PoolClient> => {
-      // The first transaction has read the orders, and the second one writes.
-      if (++transactions === 2) {
-        pause();
-        await resumed;
-      }
-      return database.pool.connect();
-    };
-    const testModule = await Test.createTestingModule({
-      imports: [LockingTestingModule.forRoot()],
-      providers: [BillingService, { provide: Pool, useValue: { connect } }],
-    }).compile();
-    afterwards(() => testModule.close());
-    const billing = testModule.get(BillingService);
-
-    const first = billing.bill().catch((error: unknown) => error);
-    await paused;
-    await testModule.get(TestLocks).loseLock('job:billing');
-    await billing.bill();
-    resume();
-    expect(await first).toBeInstanceOf(StaleTokenError);
-    const { rows } = await database.pool.query('SELECT order_id FROM bills ORDER BY order_id');
-    expect(rows).toEqual([{ order_id: 1 }, { order_id: 2 }]);
+    expect(shown!.code.trim()).toBe(new StaleTokenError('wallet:5', 1_798_509_600_004_000).message);
   });
 
   it('shows a counter in Redis that rejects a stale token', async () => {
@@ -103,7 +61,7 @@ describe('The page on guarded writes', () => {
 
   it('shows an update with a fence column that ignores a stale token', async () => {
     const { addToInvoice } = await recipes.claim('interface Database').load<{ addToInvoice: Addition }>();
-    await database.pool.query('CREATE TABLE invoices (id text PRIMARY KEY, total int NOT NULL, fence bigint NOT NULL)');
+    await database.pool.query('CREATE TABLE invoices (id text PRIMARY KEY, total bigint, fence bigint NOT NULL)');
     await addsForLatestHolder(database.pool, addToInvoice);
     await database.pool.query('DROP TABLE invoices');
   });

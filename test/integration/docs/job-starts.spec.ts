@@ -71,16 +71,16 @@ it('The page on scheduled jobs shows an added interval that runs on one instance
 });
 
 it('The page on scheduled jobs shows a random delay with which only one instance runs the job', async () => {
-  const { DigestService } = await snippets.claim('class DigestService').load<{ DigestService: Type }>();
+  const { CleanupService } = await snippets.loadChanged<{ CleanupService: Type }>('class CleanupService', 'random');
   using log = jest.spyOn(console, 'log').mockReturnValue();
   jest.useFakeTimers({
-    now: new Date('2027-03-01T00:59:50Z'),
+    now: new Date('2027-03-01T01:59:50Z'),
     doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
   });
   onTestFinished(async () => void jest.useRealTimers());
   const store = new MemoryStore();
   for (let instance = 0; instance < 3; instance++) {
-    const app = await (await compile(store, { providers: [DigestService] })).init();
+    const app = await (await compile(store, { providers: [CleanupService] })).init();
     onTestFinished(() => app.close());
   }
 
@@ -90,5 +90,30 @@ it('The page on scheduled jobs shows a random delay with which only one instance
   await jest.advanceTimersByTimeAsync(50_000);
   expect(log).not.toHaveBeenCalled();
   await jest.advanceTimersByTimeAsync(120_000);
-  expect(log.mock.calls).toEqual([['Sending the digest']]);
+  expect(log.mock.calls).toEqual([['Deleting expired sessions']]);
+});
+
+it('The page on scheduled jobs shows a schedule from configuration, whose very first run is reported as missed', async () => {
+  process.env.CLEANUP_SCHEDULE = '0 5 * * *';
+  const { CleanupService } = await snippets.loadChanged<{ CleanupService: Type }>(
+    'class CleanupService',
+    'process.env',
+  );
+  jest.useFakeTimers({
+    now: new Date('2027-03-01T04:59:00Z'),
+    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
+  });
+  onTestFinished(async () => void jest.useRealTimers());
+  const store = new MemoryStore();
+  const start = async () =>
+    (await (await compile(store, { providers: [CleanupService] })).init()).enableShutdownHooks();
+  const first = await start();
+  await jest.advanceTimersByTimeAsync(10_000);
+  await Promise.all([first.close(), jest.advanceTimersByTimeAsync(600_000)]);
+
+  const second = await start();
+  onTestFinished(() => second.close());
+  await jest.advanceTimersByTimeAsync(60_000);
+  const [job] = await second.get(LockManager).jobs();
+  expect(job!.incomplete).toMatchObject({ result: 'missed', scheduledAt: new Date('2027-03-01T05:00Z') });
 });

@@ -2,6 +2,8 @@ import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, type Election } from 'nestjs-fenced-lock';
+import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
 import { of } from 'rxjs';
 import { propertiesOf } from './compiler.js';
@@ -10,6 +12,7 @@ import { Snippets } from './snippets.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PostgresServer } from '../../support/postgres-server.js';
+import { deferred } from '../nest/deferred.js';
 
 const snippets = new Snippets('docs/leader-election.md');
 // The last example defines its test when it is loaded.
@@ -29,18 +32,42 @@ await snippets.claim('LockingTestingModule').load();
 describe('The page on leader elections', () => {
   afterAll(() => snippets.remove());
 
-  it('shows a leader that disconnects before the next one connects', async () => {
+  it('shows a leader that finishes its poll before the next one begins', async () => {
     const { FeedService } = await snippets.claim('class FeedService').load<{ FeedService: Type }>();
-    const log = jest.spyOn(console, 'log').mockReturnValue();
+    const steps: string[] = [];
+    const mayEnd = deferred();
+    using _ = jest.spyOn(FeedService.prototype, 'poll').mockImplementation(async () => {
+      steps.push('began');
+      await mayEnd.promise;
+      steps.push('ended');
+    });
     const store = new MemoryStore();
     const first = await start(FeedService, store);
-    await eventually(() => expect(log).toHaveBeenCalled());
+    await eventually(() => expect(steps).toEqual(['began']));
     const second = await start(FeedService, store);
-    await first.app.close();
-    const lines = ['Connecting to the feed', 'Disconnecting from the feed', 'Connecting to the feed'];
-    await eventually(() => expect(log.mock.calls.flat()).toEqual(lines));
+    const closed = first.app.close();
+    await setImmediate();
+    mayEnd.resolve();
+    await closed;
+    await eventually(() => expect(steps.slice(0, 3)).toEqual(['began', 'ended', 'began']));
     await second.app.close();
-    log.mockRestore();
+  });
+
+  it('shows a leader that never polls if it has lost its key while it loaded its settings', async () => {
+    const { FeedService } = await snippets.claim('class FeedService').load<{ FeedService: Type }>();
+    const settings = deferred<object>();
+    using loading = jest.spyOn(FeedService.prototype, 'loadSettings').mockReturnValue(settings.promise);
+    using log = jest.spyOn(console, 'log').mockReturnValue();
+    const imports = [LockingTestingModule.forRoot()];
+    const app = await (await Test.createTestingModule({ imports, providers: [FeedService] }).compile()).init();
+    await eventually(() => expect(loading).toHaveBeenCalled());
+    await app.get(TestLocks).loseLock('price-feed');
+    await using _ = await app.get(TestLocks).holdElsewhere('price-feed');
+
+    settings.resolve({ pauseMs: 1 });
+    await setImmediate();
+    expect(log).not.toHaveBeenCalled();
+    await app.close();
   });
 
   it('shows the tables and the module with which a leader relays an outbox', async () => {

@@ -81,7 +81,7 @@ describe('The page on migrating from another package', () => {
 
   it('replaces redlock in a transfer that locks two accounts', async () => {
     const { transfer } = await snippets.claim('function transfer').load<{
-      transfer: (locks: LockManager, debit: () => Promise<void>, credit: () => Promise<void>) => Promise<void>;
+      transfer: (locks: LockManager, check: () => Promise<void>, move: () => Promise<void>) => Promise<void>;
     }>();
     const { locks, others } = await start();
     const seen: boolean[] = [];

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -15,7 +15,7 @@ afterAll(() => snippets.remove());
 
 describe('the queue processor', () => {
   const afterwards = cleanup();
-  const processor = snippets.claim('extends WorkerHost');
+  const processor = snippets.claim('class InvoicesProcessor');
 
   it('is postponed while another instance works for the same customer, and gets the fencing token', async () => {
     const { InvoicesProcessor } = await processor.load<{ InvoicesProcessor: Type }>();
@@ -36,5 +36,27 @@ describe('the queue processor', () => {
     const result = (await job.waitUntilFinished(events)) as { customer: number; fence: number };
     expect(result.customer).toBe(7);
     expect(result.fence).toBeGreaterThan(elsewhere.fencingToken);
+  });
+
+  it('of a repeating job drops the repeats that are due during a slow run on another instance', async () => {
+    const { SyncProcessor } = await snippets.claim('class SyncProcessor').load<{ SyncProcessor: Type }>();
+    using log = jest.spyOn(console, 'log').mockReturnValue();
+    const { imports } = await startQueue('sync', afterwards);
+    const module = await Test.createTestingModule({
+      imports: [...imports, LockingTestingModule.forRoot()],
+      providers: [SyncProcessor],
+    }).compile();
+    afterwards(() => module.close());
+    module.useLogger(false);
+    await module.init();
+    const slowRun = await module.get(TestLocks).holdElsewhere('sync');
+
+    const queue = module.get<Queue>(getQueueToken('sync'));
+    await queue.upsertJobScheduler('sync', { every: 50 });
+    await eventually(async () => expect(await queue.getCompletedCount()).toBeGreaterThanOrEqual(10));
+    expect(await queue.getDelayedCount()).toBeLessThanOrEqual(1);
+    expect(log).not.toHaveBeenCalled();
+    await slowRun.release();
+    await eventually(() => expect(log).toHaveBeenCalled());
   });
 });

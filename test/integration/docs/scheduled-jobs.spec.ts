@@ -22,7 +22,7 @@ async function startReports() {
   return { app, log, reports: app.get(ReportsService) };
 }
 
-it('The page on tenants shows a schedule from the configuration that is caught up', async () => {
+it('The page on tenants shows a `oncePerTick` job that is caught up', async () => {
   const { app, log } = await startReports();
   await app.get(TestLocks).catchUp('ReportsService.send', '2d', { caller: 'reports' });
   expect(log.mock.calls.flat()).toEqual(

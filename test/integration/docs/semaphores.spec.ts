@@ -16,8 +16,8 @@ interface ThumbnailsService {
 }
 
 interface CatalogService {
-  exportPrices(send: (name: string, price: number) => Promise<void>): Promise<void>;
-  importPrices(prices: { book: number; pen: number }): Promise<void>;
+  exportPrices(readPages: () => Promise<void>): Promise<void>;
+  importPrices(writePages: () => Promise<void>): Promise<void>;
 }
 
 describe('The page on semaphores and shared locks', () => {
@@ -85,18 +85,17 @@ describe('The page on semaphores and shared locks', () => {
     }).compile();
     await module.init();
     const service: CatalogService = module.get(CatalogService);
-    const sent: string[] = [];
+    const steps: string[] = [];
     let onAllReading: () => void = () => undefined;
     const allReading = new Promise<void>((resolve) => (onAllReading = resolve));
-    const send = async (name: string, price: number): Promise<void> => {
-      if (sent.push(`${name} ${price}`) === 3) onAllReading();
+    const read = async (): Promise<void> => {
+      if (steps.push('reading') === 3) onAllReading();
       await allReading;
+      steps.push('read');
     };
-    const exports = [1, 2, 3].map(() => service.exportPrices(send));
-    await Promise.all([...exports, service.importPrices({ book: 25, pen: 3 })]);
-    expect(sent.sort()).toEqual(['book 20', 'book 20', 'book 20', 'pen 2', 'pen 2', 'pen 2']);
-    await service.exportPrices(send);
-    expect(sent).toContain('book 25');
+    const exports = [1, 2, 3].map(() => service.exportPrices(read));
+    await Promise.all([...exports, service.importPrices(async () => void steps.push('written'))]);
+    expect(steps).toEqual(['reading', 'reading', 'reading', 'read', 'read', 'read', 'written']);
     await module.close();
   });
 });

@@ -1,9 +1,11 @@
+import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { toJest } from '../../support/test-dialects.js';
 import { root } from './root.js';
 import { codeBlocks, type CodeBlock } from './markdown.js';
+import { applyChanges, diffWith } from './page-diffs.js';
 
 /** This folder is inside the repository so that the snippets can import its packages. */
 const parent = join(root, 'test/tmp');
@@ -32,6 +34,13 @@ export class Snippets {
       },
       load: async () => import(pathOf()) as Promise<any>,
     };
+  }
+
+  /** Loads the only block that contains `text`, with the changes of the diff that contains `change`. */
+  async loadChanged<T>(text: string, change: string): Promise<T> {
+    const path = join(this.#folder, `changed-${randomUUID()}.ts`);
+    await writeFile(path, applyChanges(this.claim(text).code, diffWith(this.text, change)));
+    return import(path) as Promise<T>;
   }
 
   get paths(): string[] {

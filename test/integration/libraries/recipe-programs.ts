@@ -12,41 +12,42 @@ const APPLICATIONS: Record<string, string> = {
   TypeORM: `
     import type { DataSource, MigrationInterface, QueryRunner } from 'typeorm';
     export type { MigrationInterface, QueryRunner };
-    export declare class Invoice { id: number; total: number }
+    export declare class Invoice { id: number; total: string }
     export declare const dataSource: DataSource;`,
   'Prisma 8': `
     import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
     import type { PostgresClient } from '@prisma/orm-postgres/runtime';
     const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, ({ field, model, type }) => ({
-      models: { Invoice: model('Invoice', { fields: { id: field.column(type.Int()).id(), total: field.column(type.Int()) } }) },
+      models: { Invoice: model('Invoice', { fields: { id: field.column(type.Int()).id(), total: field.column(type.Decimal()) } }) },
     }));
     export declare const db: PostgresClient<typeof contract>;`,
   // A stand-in for the client that `prisma generate` writes.
   Prisma: `
     interface Invoices {
-      findUniqueOrThrow(query: { where: { id: number } }): Promise<{ total: number }>;
-      update(query: { where: { id: number }; data: { total: number } }): Promise<unknown>;
+      update(query: { where: { id: number }; data: { total: { increment: number } } }): Promise<unknown>;
     }
     export declare const prisma: { $transaction<R>(work: (tx: { invoice: Invoices }) => Promise<R>): Promise<R> };`,
   Knex: `
     import type { Knex } from 'knex';
     export declare const knex: Knex;`,
   Drizzle: `
-    import { eq } from 'drizzle-orm';
-    import { integer, pgTable } from 'drizzle-orm/pg-core';
-    export const invoices = pgTable('invoices', { id: integer(), total: integer().notNull() });
+    import { eq, sql } from 'drizzle-orm';
+    import { integer, numeric, pgTable } from 'drizzle-orm/pg-core';
+    export const invoices = pgTable('invoices', { id: integer(), total: numeric().notNull() });
     export declare const db: import('drizzle-orm/node-postgres').NodePgDatabase;`,
   Kysely: `
     import { sql, type Kysely } from 'kysely';
     export { sql };
-    export declare const db: Kysely<{ invoices: { id: number; total: number } }>;`,
+    export declare const db: Kysely<{ invoices: { id: number; total: string } }>;`,
   Sequelize: `
     import { Model, type QueryInterface, type Sequelize } from 'sequelize';
     export type { QueryInterface };
-    export declare class Invoice extends Model { total: number }
+    export declare class Invoice extends Model { total: string }
     export declare const sequelize: Sequelize;`,
   MikroORM: `
-    export declare class Invoice { id: number; total: number }
+    import { raw } from '@mikro-orm/postgresql';
+    export { raw };
+    export declare class Invoice { id: number; total: string }
     export declare const em: import('@mikro-orm/postgresql').EntityManager;`,
   'postgres.js': `export declare const sql: import('postgres').Sql;`,
   'pg and other drivers': `export declare const pool: import('pg').Pool;`,

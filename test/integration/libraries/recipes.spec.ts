@@ -1,8 +1,16 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { ConflictException } from '@nestjs/common';
 import { transformSync } from '@swc/core';
 import { compileFunction } from 'node:vm';
-import { fencedTransaction, fencingSchemaSql, LockManager, StaleTokenError } from 'nestjs-fenced-lock';
+import {
+  fencedTransaction,
+  fencingSchemaSql,
+  LockManager,
+  LockOptionsError,
+  StaleTokenError,
+} from 'nestjs-fenced-lock';
 import { connectPostgres } from 'nestjs-fenced-lock/postgres';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { codeBlocks } from '../docs/markdown.js';
 import { Snippets } from '../docs/snippets.js';
@@ -31,7 +39,7 @@ function run(code: string, given: Variables = {}): Promise<any> {
 }
 
 async function typeOrmOptions(migration: string): Promise<Variables> {
-  const columns = { id: { type: 'int', primary: true }, total: { type: 'int' } };
+  const columns = { id: { type: 'int', primary: true }, total: { type: 'numeric' } };
   const entities = [new (load('typeorm').EntitySchema)({ name: 'Invoice', tableName: 'invoices', columns })];
   const migrations = Object.values(await run(migration));
   return { type: 'postgres', url: database.server.url, entities, migrations, migrationsRun: true };
@@ -47,7 +55,7 @@ const RECIPES: Record<string, (migration: string, root: any) => Promise<Variable
   async 'Prisma 8'() {
     await database.pool.query(fencingSchemaSql());
     const { root: db, close } = await openPrisma8(load, { url: database.server.url }, ({ field, model, type }) => {
-      const fields = { id: field.column(type.Int()).id(), total: field.column(type.Int()) };
+      const fields = { id: field.column(type.Int()).id(), total: field.column(type.Decimal()) };
       return { Invoice: model('Invoice', { fields }).sql({ table: 'invoices' }) };
     });
     return { db, close };
@@ -60,26 +68,27 @@ const RECIPES: Record<string, (migration: string, root: any) => Promise<Variable
   },
   async Drizzle(_migration, db) {
     await database.pool.query(fencingSchemaSql());
-    const { pgTable, integer } = load('drizzle-orm/pg-core');
-    return { db, eq: load('drizzle-orm').eq, invoices: pgTable('invoices', { id: integer(), total: integer() }) };
+    const { pgTable, integer, numeric } = load('drizzle-orm/pg-core');
+    const { eq, sql } = load('drizzle-orm');
+    return { db, eq, sql, invoices: pgTable('invoices', { id: integer(), total: numeric() }) };
   },
   async Kysely(migration, db) {
     const { Migrator, sql } = load('kysely');
     const provider = { getMigrations: async () => ({ first: await run(migration, { sql }) }) };
     expect((await new Migrator({ db, provider }).migrateToLatest()).error).toBeUndefined();
-    return { db };
+    return { db, sql };
   },
   async Sequelize(migration, sequelize) {
     await (await run(migration)).up(sequelize.getQueryInterface());
-    return { sequelize, Invoice: sequelize.define('invoice', { total: 'integer' }, { timestamps: false }) };
+    return { sequelize, Invoice: sequelize.define('invoice', { total: 'numeric' }, { timestamps: false }) };
   },
   async MikroORM(migration, em) {
     await run(migration.replace('this.addSql', 'await addSql'), { addSql: (sql: string) => em.execute(sql) });
-    const properties = { id: { type: 'number', primary: true }, total: { type: 'number' } };
+    const properties = { id: { type: 'number', primary: true }, total: { type: 'decimal' } };
     const Invoice = new (load('@mikro-orm/core').EntitySchema)({ name: 'Invoice', tableName: 'invoices', properties });
     const options = { clientUrl: database.server.url, entities: [Invoice] };
     const orm = await load('@mikro-orm/postgresql').MikroORM.init(options);
-    return { em: orm.em.fork(), Invoice, close: () => orm.close() };
+    return { em: orm.em.fork(), Invoice, raw: load('@mikro-orm/core').raw, close: () => orm.close() };
   },
   'postgres.js': (migration, sql) => run(migration, { sql }).then(() => ({ sql })),
   'pg and other drivers': (migration, pool) => run(migration, { pool }).then(() => ({ pool })),
@@ -89,25 +98,28 @@ beforeAll(async () => void (database = await PostgresFixture.start()));
 afterAll(() => database.stop());
 beforeEach(async () => {
   await database.pool.query(`DROP SCHEMA public CASCADE; CREATE SCHEMA public;
-    CREATE TABLE invoices (id int PRIMARY KEY, total int NOT NULL); INSERT INTO invoices VALUES (1, 10)`);
+    CREATE TABLE invoices (id int PRIMARY KEY, total numeric(12, 2) NOT NULL); INSERT INTO invoices VALUES (1, 100)`);
 });
 
 describe('The recipe in the docs', () => {
-  it.each(Object.entries(RECIPES))('for %s creates the table, and refuses a late write', async (name, migrate) => {
-    const library = await (LIBRARIES[name] ?? LIBRARIES['driver']!)(load, 'postgres', database.server.url);
-    const blocks = blocksOf(name);
-    let variables: Variables = {};
-    try {
-      variables = await migrate(blocks[0]!, library.root);
-      const add = (token: number): Promise<unknown> =>
-        run(blocks.at(-1)!, { ...variables, id: 1, amount: 5, lock: { resource: 'invoice:1', token } });
-      await add(2);
-      await expect(add(1)).rejects.toThrow(StaleTokenError);
-      expect((await database.pool.query('SELECT total FROM invoices')).rows).toEqual([{ total: 15 }]);
-    } finally {
-      await Promise.all([library.close(), (variables['close'] as (() => unknown) | undefined)?.()]);
-    }
-  });
+  it.each(Object.entries(RECIPES))(
+    'for %s creates the table, adds money, and refuses a late write',
+    async (name, migrate) => {
+      const library = await (LIBRARIES[name] ?? LIBRARIES['driver']!)(load, 'postgres', database.server.url);
+      const blocks = blocksOf(name);
+      let variables: Variables = {};
+      try {
+        variables = await migrate(blocks[0]!, library.root);
+        const add = (token: number): Promise<unknown> =>
+          run(blocks.at(-1)!, { ...variables, id: 1, amount: 4.99, lock: { resource: 'invoice:1', token } });
+        await add(2);
+        await expect(add(1)).rejects.toThrow(StaleTokenError);
+        expect((await database.pool.query('SELECT total FROM invoices')).rows).toEqual([{ total: '104.99' }]);
+      } finally {
+        await Promise.all([library.close(), (variables['close'] as (() => unknown) | undefined)?.()]);
+      }
+    },
+  );
 
   it('for TypeORM works after each `dropSchema`, with locks in the same database', async () => {
     const log: string[] = [];
@@ -135,3 +147,55 @@ describe('The recipe in the docs', () => {
     }
   });
 });
+
+describe.each(['README.md', 'docs/get-started.md', 'docs/guarded-writes.md'])(
+  'The first guarded write of %s',
+  (page) => {
+    const snippets = new Snippets(page);
+    let dataSource: any;
+    let WalletsService: any;
+
+    beforeAll(async () => {
+      await snippets.write();
+      const { DataSource } = load('typeorm');
+      jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
+      ({ WalletsService } = await snippets.claim("from 'typeorm'").load<any>());
+      dataSource = await new DataSource({ type: 'postgres', url: database.server.url }).initialize();
+    });
+    afterAll(() => Promise.all([dataSource.destroy(), snippets.remove()]));
+
+    const createTables = (id: string, money: string) =>
+      database.pool.query(`${fencingSchemaSql()}; CREATE TABLE entries (wallet ${id}, amount ${money})`);
+    const balance = async () => (await database.pool.query('SELECT sum(amount) FROM entries')).rows[0].sum;
+
+    it.each([
+      ['int', 'int', 1, [100, 5, -80], '25'],
+      ['bigint', 'bigint', '9007199254740993', ['100', 5, '-80'], '25'],
+      ['int', 'numeric(12, 2)', '7', [100, 0.1, '0.20', -80], '20.30'],
+    ])('is right with an id of type %s, and money of type %s', async (idType, moneyType, id, amounts, expected) => {
+      await createTables(idType, moneyType);
+      const wallets = withLocks(new WalletsService(dataSource));
+      await expect(wallets.add(id, -1)).rejects.toThrow(ConflictException);
+      for (const amount of amounts) await wallets.add(id, amount);
+      await expect(wallets.add(id, -80)).rejects.toThrow(ConflictException);
+      expect(await balance()).toBe(expected);
+    });
+
+    it.each(['07', '0B5E6C1E-5D3A-4C57-9A53-0F4B8F6F1C2D'])(
+      'refuses the id %s, which has several spellings',
+      async (id) => {
+        await expect(withLocks(new WalletsService(dataSource)).add(id, 1)).rejects.toThrow(LockOptionsError);
+      },
+    );
+
+    it('pays out once if every withdrawal believes that it has the lock', async () => {
+      await createTables('int', 'numeric(12, 2)');
+      await withLocks(new WalletsService(dataSource)).add(1, 100);
+      // Each service has its own locks in memory, as if the lock store had lost its data.
+      const withdrawals = Array.from({ length: 8 }, () => withLocks(new WalletsService(dataSource)).add(1, -80));
+      const results = await Promise.allSettled(withdrawals);
+      expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+      expect(await balance()).toBe('20.00');
+    });
+  },
+);

@@ -15,6 +15,7 @@ import {
 } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from '../docs/snippets.js';
 import { deferred } from '../nest/deferred.js';
 import { installLibraries } from './application.js';
@@ -183,19 +184,16 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
   it.each(pages)('leave the example of %s working outside of their transactions', async (page) => {
     const snippets = new Snippets(page);
     await snippets.write();
-    try {
-      jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
-      const { InvoicesService } = await snippets.claim("from 'typeorm'").load<any>();
-      await source.query('CREATE TABLE invoices AS SELECT 1 AS id, 100 AS total');
-      const service = withLocks(new InvoicesService(source));
-      await service.add(1, 5);
-      await claimFence(database.pool, { resource: 'invoice:1', token: Number.MAX_SAFE_INTEGER });
-      await expect(service.add(1, 5)).rejects.toThrow(StaleTokenError);
-      expect(await source.query('SELECT total FROM invoices')).toEqual([{ total: 105 }]);
-    } finally {
-      await source.query('DROP TABLE IF EXISTS invoices');
-      await snippets.remove();
-    }
+    onTestFinished(() => snippets.remove());
+    jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
+    const { WalletsService } = await snippets.claim("from 'typeorm'").load<any>();
+    await source.query('DROP TABLE IF EXISTS entries; CREATE TABLE entries (wallet int, amount int)');
+    await source.query("DELETE FROM fencing_tokens WHERE resource = 'wallet:1'");
+    const wallets = withLocks(new WalletsService(source));
+    await wallets.add(1, 5);
+    await claimFence(database.pool, { resource: 'wallet:1', token: Number.MAX_SAFE_INTEGER });
+    await expect(wallets.add(1, 5)).rejects.toThrow(StaleTokenError);
+    expect(await source.query('SELECT amount FROM entries')).toEqual([{ amount: 5 }]);
   });
 
   it('roll back the claim when the method fails, and throw its error', async () => {

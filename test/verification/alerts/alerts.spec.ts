@@ -4,10 +4,12 @@ import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { ServerClock } from '../../../lib/stores/support/server-clock.js';
+import { codeBlocks } from '../../integration/docs/markdown.js';
+import { Snippets } from '../../integration/docs/snippets.js';
 import { steal, withMethods } from '../../support/manual-locks.js';
 import { jobClass, MONTHLY, sleep, UTC } from '../../unit/jobs/job-application.js';
 import { Deployment, type Instance } from './deployment.js';
-import { Prometheus } from './prometheus.js';
+import { Prometheus, runPromtool } from './prometheus.js';
 
 const EVERY_10_S = '*/10 * * * * *';
 const EVERY_MINUTE = '* * * * *';
@@ -301,4 +303,30 @@ it.each([
     prometheus.addScrape(new Map([['a', `lock_attempts_total{lock_outcome="${outcome}"} ${calls}`]]));
   }
   expect(prometheus.check([alert])).toBe('');
+});
+
+describe('The rule of the manual for an application that is down', () => {
+  const [rules] = codeBlocks(new Snippets('docs/operations.md').text, 'yaml');
+
+  // Each list has one value for each minute. The first instance is replaced in minute 5, and the second ends in minute 10.
+  it.each([
+    ['ShopDown', 'up', ['1x4 stale', '_x6 1x3 0x10']],
+    ['ShopDown', 'up', ['1x4 stale', '_x6 1x3 stale']],
+    // Without a scrape, Prometheus doesn't learn that a series has ended.
+    ['ShopSilent', 'target_info', ['1x4', '_x6 1x3']],
+  ])('%s pages when the last instance has ended, but not in a deploy: %s %j', (name, metric, instances) => {
+    const firing = `ALERTS{alertname="${name}",alertstate="firing",severity="critical"}`;
+    const test = {
+      interval: '1m',
+      input_series: [
+        ...instances.map((values, instance) => ({ series: `${metric}{job="shop",instance="${instance}"}`, values })),
+        { series: `${metric}{job="other",instance="0"}`, values: '1x20' },
+      ],
+      promql_expr_test: [
+        { expr: `count_over_time(${firing}[1h])`, eval_time: '10m', exp_samples: [] },
+        { expr: `count(${firing})`, eval_time: '13m', exp_samples: [{ labels: '{}', value: 1 }] },
+      ],
+    };
+    expect(runPromtool({ rule_files: ['rules.yml'], evaluation_interval: '1m', tests: [test] }, rules!.code)).toBe('');
+  });
 });

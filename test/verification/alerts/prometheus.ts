@@ -73,11 +73,13 @@ export class Prometheus {
   }
 }
 
-function runPromtool(tests: object): string {
+/** Returns the complaints of `promtool`, or an empty text. The tests can name `ownRules` as `rules.yml`. */
+export function runPromtool(tests: object, ownRules = ''): string {
   const promtool = findPromtool();
   if (!promtool) throw new Error('promtool is missing. Run `node scripts/setup.mjs promtool`.');
   const folder = mkdtempSync(join(tmpdir(), 'alerts-'));
   try {
+    writeFileSync(join(folder, 'rules.yml'), ownRules);
     // JSON is valid YAML.
     writeFileSync(join(folder, 'tests.yml'), JSON.stringify(tests));
     const { status, stdout, stderr } = spawnSync(promtool, ['test', 'rules', join(folder, 'tests.yml')], {

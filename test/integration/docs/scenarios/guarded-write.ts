@@ -17,10 +17,10 @@ export async function addsForLatestHolder(database: Database, add: Addition): Pr
 
   expect(await add(database, 'a', 5, OLDER)).toBe(true);
   expect(await add(database, 'a', 5, NEWER)).toBe(true);
-  expect(await invoice()).toEqual({ total: 110, fence: String(NEWER) });
+  expect(await invoice()).toEqual({ total: '110', fence: String(NEWER) });
 
   expect(await add(database, 'a', 5, OLDER)).toBe(false);
-  expect(await invoice()).toEqual({ total: 110, fence: String(NEWER) });
+  expect(await invoice()).toEqual({ total: '110', fence: String(NEWER) });
 
   // This holder pauses between its read and its write, and a newer holder writes in the meantime.
   let queries = 0;
@@ -31,5 +31,5 @@ export async function addsForLatestHolder(database: Database, add: Addition): Pr
     },
   };
   expect(await add(freezing, 'a', 5, NEWER)).toBe(false);
-  expect(await invoice()).toEqual({ total: 117, fence: String(NEWEST) });
+  expect(await invoice()).toEqual({ total: '117', fence: String(NEWEST) });
 }

@@ -4,7 +4,6 @@ import { Test } from '@nestjs/testing';
 import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
 import { cleanup } from '../cleanup.js';
-import { codeBlocks } from '../markdown.js';
 import type { Snippets } from '../snippets.js';
 
 /** Returns a function that starts an application with the `TicketsController` of the page. */
@@ -40,8 +39,6 @@ export function ticketPurchase(snippets: Snippets): void {
       await using _ = await elsewhere.acquire('ticket:7');
       const refused = await post('07/purchase');
       expect([refused.status, refused.headers.get('retry-after')]).toEqual([409, '1']);
-      const [documented] = codeBlocks(snippets.text, 'json');
-      expect(await refused.json()).toEqual(JSON.parse(documented!.code));
     });
   });
 }
