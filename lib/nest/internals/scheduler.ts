@@ -5,8 +5,8 @@ import { toVariant } from '../../jobs/job-identity.js';
 import { intervalSchedule, runScheduledCode, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
 import { describeMethod } from '../locked-method.js';
 import { instancesOf, type NestModule } from './container.js';
-import { observeCronJob, type CronJob, type CronListener } from './cron-job.js';
-import { hasUnknownScheduleMetadata } from './handler-metadata.js';
+import { observeCronJob, RUNS_WITHOUT_TICK, type CronJob, type CronListener } from './cron-job.js';
+import { hasUnknownScheduleMetadata, SCHEDULER_TYPE } from './handler-metadata.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 // The parts of `@nestjs/schedule` that are used here. The package is optional, so it isn't imported.
@@ -26,12 +26,14 @@ interface CronOptions {
   readonly name?: string;
   readonly disabled?: boolean;
   readonly initialDelay?: number;
+  readonly runOnInit?: boolean;
 }
 
 /** Has the scheduled methods by their names in the registry, from their discovery until it starts them. */
 interface Orchestrator {
-  readonly cronJobs: Record<string, { options: CronOptions }>;
+  readonly cronJobs: Record<string, { options: CronOptions; target: (...args: unknown[]) => unknown; ref?: CronJob }>;
   readonly intervals: Record<string, { target: () => unknown; readonly timeout: number }>;
+  onApplicationBootstrap?: () => unknown;
 }
 
 const UNOBSERVED_METHODS =
@@ -64,6 +66,8 @@ export class SchedulerObserver {
   private readonly callers = new Map<string, JobTrigger>();
   /** The names of the jobs that this class starts in place of the scheduler. */
   private readonly unstarted = new Set<string>();
+  /** The names of the jobs of `@Cron` methods that have not been added to the registry. */
+  private readonly unobserved = new Set<string>();
   /** The explorers that have not called the patched method yet. */
   private readonly silentExplorers = new Set<Explorer>();
   private readonly loggedEffects = new Set<string>();
@@ -109,6 +113,7 @@ export class SchedulerObserver {
     const warn = (effect: string): void => this.warnOnce('`cron`', effect);
     const observe = (job: CronJob, name: string): void => {
       const caller = this.methodNames.get(name) ?? name;
+      this.unobserved.delete(name);
       if (!this.triggers.has(job)) this.triggers.set(job, observeCronJob(job, caller, listener, warn, isAwaited));
       const trigger = this.triggers.get(job);
       if (trigger && !job.cronTime.realDate) this.addCaller(toVariant(caller), trigger);
@@ -137,25 +142,29 @@ export class SchedulerObserver {
     for (const [name, each] of this.callers) if (each !== trigger && !each.switch()?.isOn) this.callers.delete(name);
   }
 
-  private observeDiscovery(explorer: Explorer, { cronJobs, intervals }: Orchestrator, registry: Registry): void {
+  private observeDiscovery(explorer: Explorer, orchestrator: Orchestrator, registry: Registry): void {
     const lookupSchedulers = explorer.lookupSchedulers.bind(explorer);
-    const seen = new Set<object>();
-    const findNew = <T extends object>(entries: Record<string, T>, isKnown: (entry: T) => boolean): [string, T][] => {
-      const added = Object.entries(entries).filter(([, entry]) => !seen.has(entry) && seen.add(entry));
-      const known = added.filter(([, entry]) => isKnown(entry));
+    const [seenJobs, seenIntervals] = [new Set<string>(), new Set<string>()];
+    const findNew = <T>(table: Record<string, T>, seen: Set<string>, isKnown: (entry: T) => boolean): [string, T][] => {
+      const added = Object.keys(table).filter((name) => !seen.has(name) && seen.add(name));
+      const known = added.filter((name) => isKnown(table[name]!));
       if (known.length < added.length) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
-      return known;
+      return known.map((name) => [name, table[name]!]);
     };
+    const isKnownInterval = (entry: { target: unknown }) => typeof entry.target === 'function' && 'timeout' in entry;
     this.observeErrors(explorer);
+    this.startRemainingJobs(orchestrator, registry);
     this.silentExplorers.add(explorer);
     explorer.lookupSchedulers = (instance, method) => {
       const result = lookupSchedulers(instance, method);
-      this.silentExplorers.delete(explorer);
-      const newJobs = findNew(cronJobs, ({ options }) => options !== undefined);
-      const newIntervals = findNew(intervals, (entry) => typeof entry.target === 'function' && 'timeout' in entry);
+      const isFirst = this.silentExplorers.delete(explorer);
+      const handler = Object((instance as Record<string, unknown>)[method]) as object;
+      // A search after each method would delay the start. The first one finds the entries that other packages have added.
+      if (!isFirst && !Reflect.hasMetadata(SCHEDULER_TYPE, handler)) return result;
+      const newJobs = findNew(orchestrator.cronJobs, seenJobs, ({ options }) => options !== undefined);
+      const newIntervals = findNew(orchestrator.intervals, seenIntervals, isKnownInterval);
       if (newJobs.length + newIntervals.length === 0) return result;
-      if (hasUnknownScheduleMetadata((instance as Record<string, object>)[method]!))
-        this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
+      if (hasUnknownScheduleMetadata(handler)) this.warnOnce('@nestjs/schedule', UNOBSERVED_METHODS);
       for (const [name, { options }] of newJobs)
         if (!options.name) this.methodNames.set(name, describeMethod(instance, method));
       const triggers = [
@@ -181,9 +190,33 @@ export class SchedulerObserver {
    * runs at once, and would have no tick.
    */
   private startWhenObserved(name: string, job: Orchestrator['cronJobs'][string]): void {
-    if (job.options.disabled || job.options.initialDelay) return;
-    job.options = { ...job.options, disabled: true };
+    const { options, target } = job;
+    this.unobserved.add(name);
+    job.target = (...args) => {
+      if (this.unobserved.has(name) && !options.runOnInit) this.warnOnce('@nestjs/schedule', RUNS_WITHOUT_TICK);
+      return target(...args);
+    };
+    if (options.disabled || options.initialDelay) return;
+    job.options = { ...options, disabled: true };
     this.unstarted.add(name);
+  }
+
+  /** If a later scheduler adds its jobs in another way, or at a later time, nothing else would start them. */
+  private startRemainingJobs(orchestrator: Orchestrator, registry: Registry): void {
+    const mount = orchestrator.onApplicationBootstrap?.bind(orchestrator);
+    orchestrator.onApplicationBootstrap = async () => {
+      const jobsBefore = registry.getCronJobs().size;
+      await mount?.();
+      for (const [name, entry] of Object.entries(orchestrator.cronJobs)) {
+        if (!this.unstarted.has(name)) continue;
+        entry.options = { ...entry.options, disabled: false };
+        const job = registry.getCronJobs().get(name) ?? entry.ref;
+        job?.start();
+        const effect = job ? RUNS_WITHOUT_TICK : '`@Cron` methods may never run, also those without a lock.';
+        // Without any new job, the scheduler creates them later, or a test has switched it off.
+        if (job || registry.getCronJobs().size > jobsBefore) this.warnOnce('@nestjs/schedule', effect);
+      }
+    };
   }
 
   /** Looks the job up each time, because the application can stop or delete it. */

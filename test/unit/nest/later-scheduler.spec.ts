@@ -1,0 +1,200 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger, type Type } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { CronJob } from 'cron';
+import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { currentTick } from '../../../lib/jobs/job.js';
+import { cacheCronSearches } from '../../support/cron-cache.js';
+
+cacheCronSearches();
+
+const RUNS_ON_EACH_INSTANCE = /is not supported\. A locked `@Cron` method can run on each instance/;
+
+let app: TestingModule;
+let orchestrator: any;
+let runs: string[];
+let warnings: unknown[];
+
+beforeEach(() => {
+  [runs, warnings] = [[], []];
+  jest.spyOn(Logger.prototype, 'warn').mockImplementation((message) => void warnings.push(message));
+  jest.useFakeTimers({
+    now: Date.UTC(2030, 0, 1, 0, 0, 55),
+    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
+  });
+});
+
+afterEach(async () => {
+  await Promise.all([app.close(), jest.advanceTimersByTimeAsync(10_000)]);
+  jest.useRealTimers();
+  jest.restoreAllMocks();
+});
+
+function jobs(options: CronOptions & { runOnInit?: boolean } = {}): Type {
+  class Jobs {
+    @Cron('* * * * *', { ...options, name: 'locked' })
+    @WithLock('job')
+    async locked(): Promise<void> {
+      runs.push('locked');
+    }
+
+    @Cron('* * * * *', options)
+    plain(): void {
+      runs.push('plain');
+    }
+  }
+  return Jobs;
+}
+
+async function compile(providers = [jobs()], schedulers = [ScheduleModule.forRoot()]): Promise<void> {
+  const imports = [...schedulers, DistributedLockModule.forRoot({ store: new MemoryStore() })];
+  app = await Test.createTestingModule({ imports, providers }).compile();
+  orchestrator = providerWith('mountCron');
+}
+
+function providerWith(member: string): any {
+  const wrappers = [...app.get(ModulesContainer).values()].flatMap((module) => [...module.providers.values()]);
+  return wrappers.find(({ instance }) => member in Object(instance))!.instance;
+}
+
+async function runsOfFirstMinute(): Promise<string[]> {
+  await app.init();
+  await jest.advanceTimersByTimeAsync(6000);
+  return runs.sort();
+}
+
+/** Changes how the scheduler adds its jobs to the registry. */
+function registerWith(addCronJob: (registry: SchedulerRegistry, name: string, job: any) => unknown): void {
+  const { mountCron } = orchestrator;
+  orchestrator.mountCron = () => {
+    const schedulerRegistry = Object.create(orchestrator.schedulerRegistry);
+    schedulerRegistry.addCronJob = (name: string, job: unknown) =>
+      addCronJob(orchestrator.schedulerRegistry, name, job);
+    mountCron.call({ cronJobs: orchestrator.cronJobs, schedulerRegistry });
+  };
+}
+
+const bypassRegistry = (): void => registerWith((registry, name, job) => registry.getCronJobs().set(name, job));
+const renameJobs = (): void => registerWith((registry, name, job) => registry.addCronJob(`cron:${name}`, job));
+
+function mountLater(): void {
+  const mountCron = orchestrator.mountCron.bind(orchestrator);
+  orchestrator.mountCron = () => setTimeout(mountCron, 100);
+}
+
+function mountEarlier(): void {
+  const explorer = providerWith('explore');
+  explorer.onModuleInit = () => {
+    explorer.explore();
+    orchestrator.mountCron();
+  };
+  orchestrator.onApplicationBootstrap = undefined;
+}
+
+function bypassFireOnTick(): void {
+  const { start, fireOnTick } = CronJob.prototype;
+  jest.spyOn(CronJob.prototype, 'start').mockImplementation(function (this: any) {
+    const read = (name: string | symbol): unknown => (name === 'fireOnTick' ? fireOnTick : this[name]);
+    const get = (_: object, name: string | symbol): unknown => {
+      const member = read(name);
+      return typeof member === 'function' ? member.bind(this) : member;
+    };
+    start.call(new Proxy(this, { get }));
+  });
+}
+
+describe('A later scheduler', () => {
+  it.each([
+    ['adds its jobs without `addCronJob`', [bypassRegistry]],
+    ['adds its jobs under other names', [renameJobs]],
+    ['adds its jobs without `addCronJob`, before its last hook', [bypassRegistry, mountEarlier]],
+    ['adds its jobs without `addCronJob`, after its last hook', [bypassRegistry, mountLater]],
+    ['has a timer that bypasses `fireOnTick` of the job', [bypassFireOnTick]],
+  ])('runs all jobs, and causes one warning, if it %s', async (_, changes) => {
+    await compile();
+    for (const change of changes) change();
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+    expect(warnings).toEqual([expect.stringMatching(RUNS_ON_EACH_INSTANCE)]);
+  });
+
+  it('also causes the warning for jobs that it starts after a delay', async () => {
+    await compile([jobs({ initialDelay: 100 })]);
+    bypassRegistry();
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+    expect(warnings).toEqual([expect.stringMatching(RUNS_ON_EACH_INSTANCE)]);
+  });
+
+  it.each([
+    ['before', mountEarlier],
+    ['after', mountLater],
+  ])('needs no warning if it only creates its jobs %s its last hook', async (_, change) => {
+    await compile();
+    change();
+    expect([await runsOfFirstMinute(), warnings]).toEqual([['locked', 'plain'], []]);
+  });
+
+  it('causes a warning at startup if its jobs can not be found', async () => {
+    await compile();
+    registerWith((registry, name, job) => {
+      registry.addCronJob(`cron:${name}`, job);
+      delete orchestrator.cronJobs[name].ref;
+    });
+    await app.init();
+    expect(warnings).toEqual([expect.stringMatching(/schedule is not supported\. `@Cron` methods may never run/)]);
+  });
+});
+
+describe('The supported scheduler causes no warning about its version', () => {
+  afterEach(() => expect(warnings.join()).not.toContain('not supported'));
+
+  it('if a test keeps it from creating jobs', async () => {
+    await compile();
+    orchestrator.mountCron = () => undefined;
+    expect(await runsOfFirstMinute()).toEqual([]);
+  });
+
+  it('if the application fires a job itself', async () => {
+    await compile([jobs({ disabled: true })]);
+    expect(await runsOfFirstMinute()).toEqual([]);
+    await app.get(SchedulerRegistry).getCronJob('locked').fireOnTick();
+    await jest.advanceTimersByTimeAsync(100);
+    expect(runs).toEqual(['locked']);
+  });
+
+  it('if jobs have the option `runOnInit` of `cron`', async () => {
+    await compile([jobs({ runOnInit: true, disabled: true })]);
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+  });
+
+  it('if the application imports it twice', async () => {
+    await compile([jobs()], [ScheduleModule.forRoot(), ScheduleModule.forRoot()]);
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain', 'plain']);
+  });
+});
+
+describe('The search for scheduled methods', () => {
+  it('does not read the table of the scheduler for other methods', async () => {
+    class Service {}
+    for (let index = 0; index < 200; index++) Object.assign(Service.prototype, { [`method${index}`]: () => undefined });
+    await compile([jobs(), Service]);
+    const ownKeys = jest.fn(Reflect.ownKeys);
+    orchestrator.cronJobs = new Proxy(orchestrator.cronJobs, { ownKeys });
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+    expect(ownKeys.mock.calls.length).toBeLessThan(10);
+  });
+
+  it('finds a method that inherits its metadata from the function that it wraps', async () => {
+    class Poller {
+      other(): void {}
+
+      @Interval(4000)
+      poll(): void {}
+    }
+    const wrapper = (): number => runs.push(`every ${currentTick.getStore()?.tick.schedule.intervalMs} ms`);
+    Poller.prototype.poll = Object.setPrototypeOf(wrapper, Poller.prototype.poll);
+    await compile([Poller]);
+    expect(await runsOfFirstMinute()).toEqual(['every 4000 ms']);
+  });
+});
