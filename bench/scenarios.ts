@@ -68,6 +68,10 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings),
   },
   {
+    name: 'awaits',
+    run: async (settings) => (await import('./scenarios/awaits.js')).measureAwaits(settings),
+  },
+  {
     name: 'jobs',
     run: async (settings) => (await import('./scenarios/jobs.js')).measureJobs(settings),
   },
