@@ -1,6 +1,7 @@
 import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../../common/errors.js';
 import type { JobInspector } from './job-inspector.js';
+import type { JobLabel } from '../job-identity.js';
 import type { JobContext } from '../job.js';
 import type { OwnJobs } from '../own-jobs.js';
 import {
@@ -72,6 +73,17 @@ export class JobOverview {
     const states = await this.inspector.inspect(jobs);
     this.#states = new Map([...this.#states, ...states]);
     return this.#list().filter(({ id }) => states.has(id));
+  }
+
+  /** Reads the matching jobs with their whole history. Of the others it needs only the records, which decide the names. */
+  async readMatching(matches: (label: JobLabel) => boolean): Promise<readonly ListedJob[]> {
+    const known = await this.records.load(undefined, { skipsArchive: true });
+    const wanted = known.filter(({ record }) => matches(record.label));
+    if (wanted.length === 0) return [];
+    this.#states = new Map(known.map(({ id, record, events, readAt }) => [id, { record, events, now: readAt }]));
+    this.#validUntil = Number.NEGATIVE_INFINITY;
+    this.records.requestFullHistory();
+    return this.read(wanted);
   }
 
   /** Returns the jobs as they were up to a minute ago, so that frequent calls cost nothing. Never rejects. */

@@ -2,6 +2,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
 import { CHECK_ROUND_MS } from '../planning/job-planner.js';
+import { countSuspiciousInterruptions } from '../planning/restarting-run.js';
 import { isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
@@ -21,6 +22,8 @@ export interface Attention {
   readonly isLoop: boolean;
   /** Only the number of `attempts` keeps `catchUp` from repeating the latest run. */
   readonly isOutOfAttempts: boolean;
+  /** Set if `catchUp` repeats the incomplete run, and shutdowns have interrupted it more often than deploys explain. */
+  readonly interruptions: number | undefined;
   /** Shows which calls of a loop are still open. */
   readonly record: JobRecord;
   /** The record of a loop has incomplete calls whose keys the history may lack. */
@@ -55,16 +58,19 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
   const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
   const { isLoop } = JOB_KINDS[record.label.kind];
   const openTime = Number(incomplete?.scheduledAt);
+  const interruptions = incomplete?.retry === 'catchUp' ? countSuspiciousInterruptions(record, openTime) : undefined;
+  const isStuck = interruptions !== undefined || !healsItself;
   const isNamed = (key: string | undefined): boolean =>
     runs.some((run) => key && run.key === key && run.result !== 'done' && Number(run.scheduledAt) === openTime);
   return {
     hasJob,
     isFrequent: frequent,
-    needsAction: overdue || givenUp !== undefined || (incomplete !== undefined && !healsItself && !isOff),
+    needsAction: overdue || givenUp !== undefined || (incomplete !== undefined && isStuck && !isOff),
     hasCatchUp: hasCatchUp(record),
     canRetry: canRetry(record),
     isLoop,
     isOutOfAttempts: latest?.time === openTime && isOutOfAttempts(record, latest, now),
+    interruptions,
     record,
     hasUnnamedCalls: record.times.some(
       (entry) => entry.type === 'call' && entry.time === openTime && entry.state !== 'done' && !isNamed(entry.key),

@@ -4,6 +4,7 @@ import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
+import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
 import { isWaiting } from '../record/time-entry.js';
@@ -87,6 +88,8 @@ export function explainIncomplete(job: ReportedJob): string {
   const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
+  if (job.interruptions)
+    return `shutdowns have interrupted it ${job.interruptions} times, and \`catchUp\` keeps repeating it. The job itself may cause these restarts, for example by exceeding a memory limit of PM2 or Kubernetes.`;
   const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}${blockedBy === 'hanging' ? describeLostAttempts(job) : ''}`;
   if (job.hasUnreachedCalls)
@@ -126,11 +129,16 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   const { retry, blockedBy, requested, resolveOnly, harmless, range, scheduledAt } = job.incomplete!;
   // By the time somebody reads this, other runs can be open, and a range can have grown. So each command names its times.
   const first = scheduledAt.toISOString();
-  const retryFlags = `--retry --at ${beginsAfterClosedRun(job.incomplete!) ? '<time>' : first}`;
+  // `--retry --at` also repeats a completed run, so it must not be advised for one that may still start by itself.
+  const mayStartLate = awaitsLateTimer(job);
+  const retryFlags = mayStartLate
+    ? '--retry'
+    : `--retry --at ${beginsAfterClosedRun(job.incomplete!) ? '<time>' : first}`;
   const resolveFlags = `--resolve --at ${range ? `${first}/${range.last.toISOString()}` : first}`;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
   if (retry === 'delayed') return '';
+  if (job.interruptions) return ` If it does, run \`${command} --pause\`, fix the cause, and then run \`--resume\`.`;
   if (harmless && !job.overdue) return ' That run has succeeded since, so nothing has to be done.';
   if (blockedBy) return ` To give this run up, run \`${command} ${resolveFlags}\`.`;
   if (isUnattended(job))
@@ -148,7 +156,16 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
     resolveOnly || isOff
       ? `do the rest in another way, and run \`${command} ${resolveFlags}\``
       : `run \`${command} ${retryFlags}\` to ${effect}, or \`${resolveFlags}\` if nothing is left to do`;
-  return ` Check what was done. Then ${action}.`;
+  const lateStart = mayStartLate
+    ? ' If a machine has slept through that time, its late timer can still start the run.'
+    : '';
+  return `${lateStart} Check what was done. Then ${action}.`;
+}
+
+/** A miss without a cause means that an instance had the job at that time, and its scheduler has not called it yet. */
+function awaitsLateTimer({ incomplete, givenUp }: ReportedJob): boolean {
+  const { result, attempts, cause, requested } = incomplete!;
+  return result === 'missed' && attempts === 0 && !cause && !requested && !givenUp;
 }
 
 function adviseOnRemoval(command: string): string {
@@ -228,7 +245,8 @@ function describeError({ isLoop }: ReportedJob, error: string | undefined): stri
 export function explainOverdue(job: ReportedJob, flags: string): string {
   const { lastSuccess, incomplete, runs } = job;
   const summary = `no run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}.`;
-  if (!incomplete || runs[0]?.result === 'running') return `${summary} ${describeLastRun(job, flags)}`;
+  if (!incomplete || (runs[0]?.result === 'running' && !job.interruptions))
+    return `${summary} ${describeLastRun(job, flags)}`;
   const run = `The run for ${describeFirstTime(incomplete)} is not completed`;
   return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
@@ -245,8 +263,10 @@ function describeLastRun(job: ReportedJob, flags: string): string {
     : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
   if (!run) return `It has never started. ${advice}`;
   const lastRun = `The last run ${describeStartAndEnd(job, run)}`;
-  if (run.result === 'running') return `${describeEarlierFailure(job)}${lastRun} ${HANGING_ADVICE}`;
-  return `${lastRun} ${advice}`;
+  if (run.result !== 'running') return `${lastRun} ${advice}`;
+  // A run that has only just started is not the reason why the job is overdue.
+  const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
+  return `${describeEarlierFailure(job)}${lastRun} ${mayHang ? HANGING_ADVICE : 'If it succeeds, the job is no longer overdue.'}`;
 }
 
 /** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */

@@ -1,6 +1,7 @@
 import { JOB_KINDS } from '../job-kind.js';
 import { findGivenUpRuns } from '../planning/given-up-runs.js';
 import { findIncompleteRun, findRequestedRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
+import { findRestartingRun } from '../planning/restarting-run.js';
 import {
   isInPause,
   isPaused,
@@ -74,7 +75,8 @@ export interface JobStatus {
   readonly overdue: boolean;
   /**
    * Set if the latest scheduled time has no completed run, and none is running. Otherwise, it can be an earlier time that
-   * an operator has asked for. If neither needs a person, the first of `givenUp` takes their place.
+   * an operator has asked for. If neither needs a person, the first of `givenUp` takes their place. A run that
+   * shutdowns have interrupted ten times stays here until it is completed, also while it runs.
    */
   readonly incomplete?: IncompleteRun;
   /**
@@ -128,7 +130,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const recent = findRecentProblem({ record, events, now }, runs);
   // A range includes its first run until the retry of that run has succeeded.
   const oldest = givenUp.find(({ scheduledAt }) => Number(scheduledAt) !== Number(recent?.scheduledAt));
-  const incomplete = recent && !recent.retry ? recent : (oldest ?? recent);
+  const incomplete = recent && !recent.retry ? recent : (oldest ?? findRestartingRun(record, now) ?? recent);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isDoneOrResolved(record, latest);

@@ -137,7 +137,7 @@ export class JobRecords {
   }
 
   /** Reads these jobs, or all, with their history and with what earlier releases have done. */
-  async load(jobs?: readonly KnownJob[]): Promise<KnownJob[]> {
+  async load(jobs?: readonly KnownJob[], { skipsArchive = false } = {}): Promise<KnownJob[]> {
     const { now: readAt } = this.history;
     const isForPerson = readAt < this.#fullHistoryUntil;
     const wanted = jobs?.map(({ record }) => this.#cachedOf(record.label));
@@ -155,7 +155,7 @@ export class JobRecords {
     };
     const found = await inSlices(await readJobs(logs, expected, this.history.now), (slice) => slice.flatMap(absorb));
     const ownIds = new Set(expected.map(({ label }) => recordIdOf(label)));
-    await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
+    if (!skipsArchive) await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
     const foundJobs = new Set(found);
     for (const [cached, count] of writes) if (!foundJobs.has(cached) && cached.writes === count) this.#delete(cached);

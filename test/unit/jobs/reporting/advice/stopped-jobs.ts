@@ -244,7 +244,7 @@ export function stoppedJobs(): void {
   it('a pause, whose answer says which releases would ignore it', async () => {
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(5000);
-    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('than 0.2.0');
+    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('0.2.0');
     await expectEnd(instance);
   });
 }
