@@ -71,6 +71,7 @@ describe('The page on @WithLock', () => {
     const responses = await Promise.all(Array.from({ length: REQUESTS }, (_, each) => fetch(urls[each % 2]!, request)));
 
     expect(responses.map(({ status }) => status).sort()).toEqual([201, 201, 201, ...Array(REQUESTS - 3).fill(409)]);
+    expect((await fetch(urls[0]!, { ...request, body: '{"amount":0.005}' })).status).toBe(400);
     expect((await pool.query('SELECT balance FROM users')).rows).toEqual([{ balance: '0.20' }]);
   });
 
