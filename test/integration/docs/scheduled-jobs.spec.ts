@@ -114,12 +114,12 @@ it('The page on scheduled jobs shows a cleanup without options that runs once ea
   expect(log).toHaveBeenCalledTimes(2);
 });
 
-it('The page on scheduled jobs shows a report that runs again for an earlier day', async () => {
-  const { app, log } = await startExample('ReportService');
+it('The page on catching up shows a report that can run again for an earlier day', async () => {
+  const { app, log } = await startExample('ReportService', 'docs/catch-up.md');
   const locks = app.get(LockManager);
   const at = new Date(Date.now() - 4 * 86_400_000);
-  at.setUTCHours(6, 0, 0, 0);
+  at.setUTCHours(2, 0, 0, 0);
   await eventually(async () => expect(await locks.jobs()).toHaveLength(1));
-  await locks.retryJob('ReportService.send', { at });
+  await locks.retryJob('ReportService.create', { at });
   await eventually(() => expect(log).toHaveBeenCalledWith(`Report for ${at.toISOString()}`));
 });
