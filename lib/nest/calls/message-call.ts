@@ -13,6 +13,7 @@ import type { Caller, MethodCall } from './method-call.js';
  */
 export const messageCaller: Caller = {
   call(call) {
+    currentDelivery()?.handlerCalled(call.args);
     const index = isGrpcStreamMethod(call.handler) ? call.args.findIndex(isObservable) : -1;
     if (index >= 0) call.args[index] = keepUntilRead(call.args[index] as Observable<unknown>);
     return callDirectly(call);

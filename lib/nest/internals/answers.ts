@@ -3,7 +3,8 @@ import { findNestPrototype } from './nest-classes.js';
 
 const SERVER_METHODS = ['getHandlers', 'getRouteFromPattern', 'transformToObservable', 'handleRequest'];
 
-const answersOfServers = new WeakMap<NestServer, WeakMap<object, Promise<void>>>();
+/** One map for all servers, because the methods of a traced server run with another `this` than its proxy. */
+const answers = new WeakMap<object, Promise<void>>();
 const patchedPrototypes = new WeakSet<object>();
 
 /**
@@ -12,8 +13,6 @@ const patchedPrototypes = new WeakSet<object>();
  * @returns a promise for the context of each request, which resolves when no part of its answer is left to send
  */
 export function watchAnswers(server: NestServer): WeakMap<object, Promise<void>> {
-  const answers = new WeakMap<object, Promise<void>>();
-  answersOfServers.set(server, answers);
   // The patch is on Nest's base class, because a custom transport can have an unrelated method with the same name.
   const prototype = findNestPrototype<Required<NestServer>>(server, SERVER_METHODS);
   if (prototype && !patchedPrototypes.has(prototype)) patchHandleRequest(prototype);
@@ -24,9 +23,8 @@ function patchHandleRequest(prototype: Required<NestServer>): void {
   patchedPrototypes.add(prototype);
   const { handleRequest } = prototype;
   prototype.handleRequest = function (context, produce, respond, ...further): unknown {
-    const answers = answersOfServers.get(this);
     // A custom transport can pass any value as the context.
-    if (!answers || Object(context) !== context) return handleRequest.call(this, context, produce, respond, ...further);
+    if (Object(context) !== context) return handleRequest.call(this, context, produce, respond, ...further);
     let end!: () => void;
     answers.set(context, new Promise((resolve) => (end = resolve)));
     const produceOrEnd = async (): Promise<unknown> => {

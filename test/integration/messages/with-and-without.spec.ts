@@ -15,6 +15,7 @@ import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { describeAnswers } from './answers.cases.js';
 import { connectPayments, PROTO_PATH, toCallback } from './grpc-client.js';
+import { describeModeledTransports } from './modeled-transports.cases.js';
 import { describeAcknowledgments } from './rabbitmq.cases.js';
 import type { ShopSettings } from './shop.js';
 import { describeShutdowns } from './shutdown.cases.js';
@@ -196,4 +197,5 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
 
 describeAcknowledgments(() => rabbitMq.url);
 describeAnswers(() => ({ RabbitMQ: rabbitMq.url, NATS: nats.url, Redis: redis.url }));
+describeModeledTransports(() => ({ rabbitMqUrl: rabbitMq.url, natsUrl: nats.url }));
 describeShutdowns(() => ({ rabbitMqUrl: rabbitMq.url, natsUrl: nats.url }));

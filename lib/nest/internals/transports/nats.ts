@@ -1,5 +1,4 @@
-import { findNestPrototype } from '../nest-classes.js';
-import type { Transport } from './transport.js';
+import { hasMethods, UNKNOWN_ENVELOPE, type Transport } from './transport.js';
 
 interface Subscription {
   /** Unsubscribes, but still delivers the messages that are on their way. */
@@ -12,15 +11,20 @@ interface NatsClient {
 }
 
 interface NatsServer {
-  bindEvents: (client: NatsClient) => unknown;
+  createNatsClient: unknown;
+  bindEvents: (...args: unknown[]) => unknown;
   /** Called for each message with an id. Nest 10 passes no context. */
-  getPublisher: (message: { readonly reply?: string }, id: unknown, context?: object) => unknown;
+  getPublisher: (...args: [message?: { readonly reply?: string }, id?: unknown, context?: unknown]) => unknown;
 }
 
-const SERVER_METHODS = ['createNatsClient', 'bindEvents', 'getPublisher', 'handleStatusUpdates'];
-
+/** Also true of the transports that are modeled on Nest's, but don't extend it. */
 export function isNatsServer(server: object): server is NatsServer {
-  return findNestPrototype(server, SERVER_METHODS) !== undefined;
+  return hasMethods<NatsServer>(server, 'createNatsClient', 'bindEvents', 'getPublisher');
+}
+
+/** A transport for JetStream can extend Nest's, but has its own context, with which a handler acknowledges. */
+function isNatsContext(context: unknown): context is object {
+  return hasMethods<{ getSubject(): string }>(context, 'getSubject');
 }
 
 /** NATS keeps no messages. Only the members of a queue group can take them over from each other. */
@@ -28,7 +32,9 @@ export function natsTransport(server: NatsServer): Transport {
   const inQueueGroups: Subscription[] = [];
   let connected: NatsClient | undefined;
   const bindEvents = server.bindEvents.bind(server);
-  server.bindEvents = (client) => {
+  server.bindEvents = (...args) => {
+    const [client] = args;
+    if (!hasMethods<NatsClient>(client, 'subscribe', 'flush')) return bindEvents(...args);
     connected = client;
     const { subscribe } = client;
     client.subscribe = (subject, options) => {
@@ -37,7 +43,7 @@ export function natsTransport(server: NatsServer): Transport {
       return subscription;
     };
     try {
-      return bindEvents(client);
+      return bindEvents(...args);
     } finally {
       // Later subscriptions belong to the application.
       client.subscribe = subscribe;
@@ -45,13 +51,15 @@ export function natsTransport(server: NatsServer): Transport {
   };
   const hasReplySubject = new WeakMap<object, boolean>();
   const { getPublisher } = server;
-  server.getPublisher = (message, id, context) => {
-    if (context) hasReplySubject.set(context, Boolean(message.reply));
-    return getPublisher.call(server, message, id, context);
+  server.getPublisher = (...args) => {
+    const [message, , context] = args;
+    if (isNatsContext(context)) hasReplySubject.set(context, Boolean(message?.reply));
+    return getPublisher.apply(server, args);
   };
   return {
     hasBroker: true,
-    envelopeOf: ([, context]) => ({ hasReplyAddress: hasReplySubject.get(context as object) }),
+    envelopeOf: ([, context]) =>
+      isNatsContext(context) ? { hasReplyAddress: hasReplySubject.get(context) } : UNKNOWN_ENVELOPE,
     leaveToOthers: () => Promise.allSettled(inQueueGroups.splice(0).map(async (each) => each.drain())),
     flush: async () => connected?.flush(),
   };

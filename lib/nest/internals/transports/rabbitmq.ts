@@ -1,5 +1,5 @@
-import { findNestPrototype } from '../nest-classes.js';
 import type { Acknowledgment, Envelope, Settlement, Transport } from './transport.js';
+import { hasMethods, UNKNOWN_ENVELOPE } from './transport.js';
 
 interface Message {
   readonly fields: { readonly deliveryTag: number };
@@ -12,6 +12,7 @@ interface Channel {
     queue: string,
     onMessage: (message: Message | null) => unknown,
     options?: { readonly noAck?: boolean },
+    ...further: unknown[]
   ) => Promise<{ readonly consumerTag: string }>;
   cancel(consumerTag: string): Promise<unknown>;
   ack: (message: Message, allUpTo?: boolean) => void;
@@ -25,18 +26,17 @@ interface Channel {
 interface RabbitMqServer {
   readonly noAck: boolean;
   /** Starts the consumer, also after each reconnection. */
-  setupChannel: (channel: Channel, ...further: unknown[]) => Promise<unknown>;
+  setupChannel: (...args: unknown[]) => unknown;
 }
 
 interface RmqContext {
-  getMessage(): Message;
+  getMessage(): Message | undefined;
   getChannelRef(): Channel;
 }
 
-const SERVER_METHODS = ['createClient', 'setupChannel', 'sendMessage', 'parseMessageContent'];
-
+/** Also true of the transports that are modeled on Nest's, but don't extend it. */
 export function isRabbitMqServer(server: object): server is RabbitMqServer {
-  return findNestPrototype(server, SERVER_METHODS) !== undefined && 'noAck' in server;
+  return hasMethods<RabbitMqServer>(server, 'setupChannel') && 'noAck' in server;
 }
 
 export function rabbitMqTransport(server: RabbitMqServer): Transport {
@@ -44,19 +44,27 @@ export function rabbitMqTransport(server: RabbitMqServer): Transport {
   let current: Consumer | undefined;
   let isStopped = false;
   const setupChannel = server.setupChannel.bind(server);
-  server.setupChannel = async (channel, ...further) => {
-    if (isStopped) return undefined;
+  server.setupChannel = (...args) => {
+    const channel = args.find((arg) => hasMethods<Channel>(arg, 'consume', 'ack', 'nack', 'once'));
+    if (!channel) return setupChannel(...args);
+    if (isStopped) return Promise.resolve();
     current = consumers.get(channel) ?? new Consumer(channel);
     consumers.set(channel, current);
     current.expectConsume();
-    return setupChannel(channel, ...further);
+    return setupChannel(...args);
   };
   return {
     hasBroker: true,
     envelopeOf([, context]): Envelope {
-      const message = (context as RmqContext).getMessage();
-      const consumer = server.noAck ? undefined : consumers.get((context as RmqContext).getChannelRef());
-      return { hasReplyAddress: Boolean(message.properties.replyTo), acknowledgment: consumer?.track(message) };
+      if (!hasMethods<RmqContext>(context, 'getMessage', 'getChannelRef')) return UNKNOWN_ENVELOPE;
+      const message = context.getMessage();
+      if (!message?.properties) return UNKNOWN_ENVELOPE;
+      const consumer = consumers.get(context.getChannelRef());
+      return {
+        hasReplyAddress: Boolean(message.properties.replyTo),
+        acknowledgment: consumer?.track(message),
+        hasUnknownProtocol: !consumer && !server.noAck,
+      };
     },
     async leaveToOthers(): Promise<void> {
       isStopped = true;
@@ -81,13 +89,17 @@ class Consumer {
 
   constructor(private readonly channel: Channel) {
     const { consume, ack, nack, reject, ackAll, nackAll } = channel;
-    channel.consume = (...args) => {
-      const started = consume.apply(channel, args);
-      // Later consumers belong to the application.
-      this.#tag ??= started.then(
-        ({ consumerTag }) => consumerTag,
-        () => undefined,
-      );
+    channel.consume = (queue, onMessage, options, ...further) => {
+      const receive = (message: Message | null): unknown => {
+        const tag = message?.fields.deliveryTag;
+        if (tag !== undefined && !options?.noAck) this.#unsettled.set(tag, () => this.#unsettled.delete(tag));
+        return onMessage(message);
+      };
+      const started = consume.call(channel, queue, receive, options, ...further);
+      // Later consumers belong to the application. The callback API of amqplib returns no promise.
+      this.#tag ??= Promise.resolve(started)
+        .then(({ consumerTag }) => consumerTag)
+        .catch(() => undefined);
       return started;
     };
     channel.ack = (message, allUpTo) =>
@@ -117,9 +129,11 @@ class Consumer {
     if (tag !== undefined) await this.channel.cancel(tag);
   }
 
-  track(message: Message): Acknowledgment {
+  /** Returns undefined if the message needs no acknowledgment, or if its transport has settled it on arrival. */
+  track(message: Message): Acknowledgment | undefined {
     const { channel } = this;
     const tag = message.fields.deliveryTag;
+    if (!this.#unsettled.has(tag)) return undefined;
     let settlement: Settlement | undefined;
     const settled = new Promise<void>((resolve) => {
       this.#unsettled.set(tag, (outcome) => {

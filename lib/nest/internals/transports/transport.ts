@@ -23,9 +23,18 @@ export interface Envelope {
   readonly acknowledgment?: Acknowledgment | undefined;
   /** Whether the broker delivers an event again if its handler throws. */
   readonly isRetriedAfterError?: boolean;
+  /** Whether the message may need an acknowledgment that the package can't send. */
+  readonly hasUnknownProtocol?: boolean;
 }
 
-/** What is special about one transport of `@nestjs/microservices`. A transport without any of this is `{}`. */
+export const UNKNOWN_ENVELOPE: Envelope = { hasUnknownProtocol: true };
+
+/** A custom transport can have unrelated members with the names of Nest's, so check what they get before using it. */
+export function hasMethods<T>(value: unknown, ...names: (keyof T)[]): value is T {
+  return names.every((name) => typeof (value as Partial<T> | null | undefined)?.[name] === 'function');
+}
+
+/** What is special about one kind of transport. A transport without any of this is `{}`. */
 export interface Transport {
   /** Whether the senders don't notice which instance gets a message. */
   readonly hasBroker?: boolean;
