@@ -1,6 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import type { Type } from '@nestjs/common';
+import { Controller, Inject, Post, type Type } from '@nestjs/common';
+import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
+import { Test } from '@nestjs/testing';
+import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
+import { eventually } from '../../support/eventually.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/messages.md');
@@ -28,5 +33,54 @@ describe('The page about messages', () => {
     expect(nack).not.toHaveBeenCalled();
     await handled;
     expect(nack.mock.calls).toEqual([['message', false, true]]);
+  });
+
+  it('acknowledges a message of another transport, or returns it after a pause', async () => {
+    type Handler = (message: object, call: () => Promise<void>) => Promise<void>;
+    const { handleOrder } = await snippets.claim('function handleOrder').load<{ handleOrder: Handler }>();
+    const error = jest.spyOn(console, 'error').mockReturnValue();
+    onTestFinished(() => error.mockRestore());
+    const message = { ack: jest.fn(), nak: jest.fn() };
+    await handleOrder(message, () => Promise.reject(new Error('busy')));
+    await handleOrder(message, () => Promise.resolve());
+    expect([message.nak.mock.calls, message.ack.mock.calls]).toEqual([[[1000]], [[]]]);
+  });
+
+  it('fails a webhook whose listener a deploy has stopped, so that the next instance sends the receipt', async () => {
+    const { ReceiptsListener } = await snippets.claim('class ReceiptsListener').load<{ ReceiptsListener: Type }>();
+    const log = jest.spyOn(console, 'log').mockReturnValue();
+    onTestFinished(() => log.mockRestore());
+    @Controller()
+    class Webhooks {
+      hasBegun = false;
+
+      constructor(@Inject(EventEmitter2) private readonly events: EventEmitter2) {}
+
+      @Post()
+      @WithLock('payment:A', { once: 'receive' })
+      async receive(): Promise<void> {
+        this.hasBegun = true;
+        await this.events.emitAsync('paid', { id: 'A', customerId: 7 });
+      }
+    }
+    const store = new MemoryStore();
+    // The default timeout applies, because a `shutdownTimeout` would fail the request with any listener.
+    const start = async () => {
+      const imports = [DistributedLockModule.forRoot({ store }), EventEmitterModule.forRoot()];
+      const metadata = { imports, controllers: [Webhooks], providers: [ReceiptsListener] };
+      const app = (await Test.createTestingModule(metadata).compile()).createNestApplication({ logger: false });
+      await app.listen(0, '127.0.0.1');
+      const [url, options] = [await app.getUrl(), { method: 'POST', headers: { connection: 'close' } }];
+      return { app, deliver: async () => (await fetch(url, options)).status };
+    };
+    const [old, next] = [await start(), await start()];
+    onTestFinished(() => next.app.close());
+    const lock = await new LockManager(store).acquire('customer:7');
+    const first = old.deliver();
+    await eventually(() => expect(old.app.get(Webhooks).hasBegun).toBe(true));
+    await old.app.close();
+    await lock.release();
+    expect([await first, await next.deliver()]).toEqual([503, 201]);
+    expect(log.mock.calls).toEqual([['Sending the receipt for A']]);
   });
 });
