@@ -75,7 +75,7 @@ const WRITE_PATH = `
       local expiry = string.format('%.0f', endsAt)
       redis.call('SET', lists[level], (above and string.format('%.0f', firstEnd) or expiry) .. all, 'PXAT', expiry)
       if not above then redis.call('SET', lock, '${READERS}', 'PXAT', expiry) end
-    elseif level < #path then
+    else
       redis.call('DEL', lists[level])
     end
   end`;
@@ -84,9 +84,9 @@ const WRITE_PATH = `
 export const ADD_READER = `
   local count, endsAt = 1, nowMs + lockMs${WRITE_PATH}`;
 
-/** Needs FIND_READER. It first deletes a key, because Redis then refuses no other command for lack of memory. */
+/** Needs FIND_READER. Its first write needs no memory, as lua.ts explains. WRITE_PATH then replaces or deletes that list. */
 export const REMOVE_READER = `
-  redis.call('DEL', lists[#path])
+  redis.call('PEXPIRE', lists[#path], fenceMs)
   local count, endsAt = 0, 0${WRITE_PATH}`;
 
 /** Adds the readers to `readerCount`. One that has expired in a group counts until another one changes the group. */
