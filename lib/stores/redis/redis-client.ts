@@ -92,7 +92,7 @@ export function keyPrefixOf({ options }: RedisClient): string {
 }
 
 /** Returns `host:port`. */
-export function addressOf({ options }: Server): string {
+export function addressOf({ options }: Pick<Server, 'options'>): string {
   const { host = '', port = '' } = (options ?? {}) as { host?: string; port?: number };
   return `${host}:${port}`;
 }

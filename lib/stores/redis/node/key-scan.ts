@@ -1,6 +1,7 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
 import { type RedisClient, serversOf } from '../redis-client.js';
+import { followMovedSlots } from '../replicas/cluster-slots.js';
 import { awaitReply } from './connection-problems.js';
 import { keyOf, lockPattern } from './key-names.js';
 import type { LockNode } from './lock-node.js';
@@ -24,6 +25,7 @@ export function createKeyScan(
     const [match, index = '0', from = '0'] = CURSOR.exec(cursor) ?? [];
     if (match === undefined) throw new LockOptionsError('cursor', cursor, 'give the cursor of the page before.');
     if (client.status !== 'ready') throw new Error(disconnectReason());
+    if (cursor === '') await followMovedSlots(client, TIMEOUT_MS, timers);
     const servers = serversOf(client);
     const server = servers[Number(index)];
     if (!server) return { keys: [], cursor: '' };

@@ -1,3 +1,5 @@
+import { withTimeout } from '../../../common/promises.js';
+import type { Timers } from '../../../common/runtime.js';
 import { addressOf, serversOf, type RedisClient, type Server } from '../redis-client.js';
 
 const SLOTS = 16_384;
@@ -19,6 +21,10 @@ export function slotOf(name: string): number {
 interface ClusterClient {
   readonly slots?: readonly (readonly string[] | undefined)[];
   primaryAddressOf?(slot: number): string | undefined;
+  cluster?(subcommand: string): Promise<unknown>;
+  refreshSlotsCache?(onEnd: () => void): void;
+  /** Only in ioredis: applies its option `natMap` to an address that the Cluster announces. */
+  natMapper?(announced: object): object;
 }
 
 export const NO_SERVER_FOR_SLOT = 'CLUSTERDOWN No server has the slot of this key';
@@ -32,4 +38,26 @@ export function addressOfSlot(client: RedisClient, slot: number): string | undef
 /** Returns the primary of a Cluster with this address, or the only server of another client. */
 export function serverAt(client: RedisClient, address: string): Server | undefined {
   return serversOf(client).find((server) => !client.isCluster || addressOf(server) === address);
+}
+
+/**
+ * Updates the client of a Cluster if slots have moved. By itself, it learns of that only from a command for such a slot.
+ * @throws Error if the client then lacks a primary.
+ */
+export async function followMovedSlots(client: RedisClient, limitMs: number, timers: Timers): Promise<void> {
+  const cluster = client as ClusterClient;
+  if (!client.isCluster || !cluster.cluster || client.status !== 'ready') return;
+  // A server that doesn't answer may have been replaced, so that also leads to an update.
+  const ranges = await withTimeout(cluster.cluster('SLOTS'), limitMs, timers).catch(() => []);
+  const primaries = new Set<string>();
+  let hasMoved = false;
+  for (const [first, last, [host, port]] of ranges as [number, number, [string, number]][]) {
+    const address = addressOf({ options: cluster.natMapper?.({ host, port }) ?? { host, port } });
+    primaries.add(address);
+    for (let slot = Number(first); slot <= Number(last); slot++) hasMoved ||= addressOfSlot(client, slot) !== address;
+  }
+  // An update opens new connections, which is too expensive for each call.
+  if (!hasMoved && serversOf(client).length === primaries.size) return;
+  await withTimeout(new Promise<void>((resolve) => cluster.refreshSlotsCache?.(resolve)), limitMs, timers);
+  if (serversOf(client).length < primaries.size) throw new Error('not connected to all of its primaries');
 }

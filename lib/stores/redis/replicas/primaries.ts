@@ -6,7 +6,7 @@ import { describeUncoveredReplicas } from '../../support/replica-coverage.js';
 import { lockName, probeName } from '../node/key-names.js';
 import { reasonOf } from '../node/node-errors.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
-import { addressOfSlot, NO_SERVER_FOR_SLOT, slotOf } from './cluster-slots.js';
+import { addressOfSlot, followMovedSlots, NO_SERVER_FOR_SLOT, slotOf } from './cluster-slots.js';
 import { Primary, type PrimaryListener, type PrimarySettings } from './primary.js';
 
 export interface PrimariesSettings extends PrimarySettings {
@@ -110,6 +110,8 @@ export class Primaries {
 
   /** Updates the state, and returns why a primary can't grant locks, if one can't. Never rejects. */
   async check(timeoutMs: number): Promise<string | undefined> {
+    // The checks have connections of their own, which follow no redirection. They also report a server that fails here.
+    if (this.settings.replicas > 0) await followMovedSlots(this.client, timeoutMs, this.timers).catch(() => undefined);
     return this.#missingReason() ?? this.#checkAll(timeoutMs);
   }
 

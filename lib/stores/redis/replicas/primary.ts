@@ -4,6 +4,7 @@ import type { ReplicaHealth } from '../../lock-store.js';
 import { awaitReply } from '../node/connection-problems.js';
 import { timeoutsForCopy } from '../node/connection.js';
 import { probeName } from '../node/key-names.js';
+import { reasonOf } from '../node/node-errors.js';
 import { keyPrefixOf, type RedisClient, type Server } from '../redis-client.js';
 import { NO_SERVER_FOR_SLOT, serverAt } from './cluster-slots.js';
 import { tooFewReplicas, WaitConnection, type WaitingClient, type Write } from './wait-connection.js';
@@ -105,7 +106,11 @@ export class Primary {
   async check(timeoutMs: number): Promise<void> {
     const counted = this.#count(timeoutMs);
     if (this.settings.replicas === 0) return counted;
-    await Promise.all([this.probe(timeoutMs), this.#writes.open()]).finally(() => counted);
+    const probed = this.probe(timeoutMs).catch((error: unknown) => {
+      // The slot of the probe is moving. The replicas have answered, or the error would be about them.
+      if (!this.client.isCluster || !/^(?:ASK|MOVED) /.test(reasonOf(error))) throw error;
+    });
+    await Promise.all([probed, this.#writes.open()]).finally(() => counted);
     if (this.missingReason === undefined) return;
     this.missingReason = undefined;
     // The replica may have connected while the probe waited.
