@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
+import { toMs } from '../common/duration.js';
 import { toIoredisOptions } from '../stores/redis/ioredis-options.js';
 import { connectCluster } from '../stores/redis/node/connection.js';
 import type { RedisNodeEntry, RedisNodeOptions } from '../stores/redis/redis-client.js';
@@ -7,11 +8,12 @@ import type { CliArguments } from './usage.js';
 
 const REDIS_PORT = 6379;
 const SENTINEL_PORT = 26_379;
+const MIN_SOCKET_TIMEOUT_MS = 3000;
 
 /** Returns the URLs as `nodes`. With `--cluster` or `--sentinel`, they are one node, with the settings of the first URL. */
 export async function toRedisNodes(
   urls: readonly string[],
-  { cluster, sentinel }: CliArguments,
+  { cluster, sentinel, nodeTimeout = '1s' }: CliArguments,
   sentinelPassword: string | undefined,
   log: (message: string) => void,
 ): Promise<readonly RedisNodeEntry[]> {
@@ -31,7 +33,9 @@ export async function toRedisNodes(
   };
   if (cluster) {
     const tls = { checkServerIdentity: clusterIdentityCheck(servers.map(({ host }) => host)) };
-    return [await connectCluster(servers, usesTls ? { ...login, tls } : login)];
+    // Without this option, the client keeps a connection that the network has dropped.
+    const socketTimeout = Math.max(MIN_SOCKET_TIMEOUT_MS, 3 * toMs('nodeTimeout', nodeTimeout, 1));
+    return [await connectCluster(servers, { socketTimeout, ...login, ...(usesTls ? { tls } : {}) })];
   }
   const tls = usesTls ? { sentinelTLS: {}, enableTLSForSentinelMode: true } : {};
   return [{ ...login, ...tls, sentinels: servers, name: sentinel, sentinelPassword, db: pathname.slice(1) || 0 }];

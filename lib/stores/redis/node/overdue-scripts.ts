@@ -1,6 +1,6 @@
 import type { Timers } from '../../../common/runtime.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
-import { addressOfSlot, slotOf } from '../replicas/cluster-slots.js';
+import { addressOfSlot, serverAt, slotOf } from '../replicas/cluster-slots.js';
 import { lockName, probeName } from './key-names.js';
 import type { NodeRequest } from './lock-node.js';
 import type { InFlightBatch } from './request-batcher.js';
@@ -19,6 +19,8 @@ interface SilentServer {
   readonly request: NodeRequest | undefined;
   /** For how long the server has answered none of its overdue scripts. */
   silentMs: number;
+  /** Whether a request is open that shows if this primary of a Cluster answers. */
+  isProbed?: boolean;
 }
 
 const CHECK_INTERVAL_MS = 500;
@@ -27,6 +29,9 @@ const WARN_AFTER_MS = 3000;
 const NEEDS_SOCKET_TIMEOUT =
   'does not answer, and your client keeps its connection, even if another server has taken over. ' +
   'Give the client the option `socketTimeout: 3000`, unless it sends blocking commands, or pass a URL in `nodes`.';
+const CLUSTER_NEEDS_SOCKET_TIMEOUT =
+  ' Your client also keeps a connection that the network has dropped. ' +
+  'Set its option `redisOptions.socketTimeout` to 3000, unless it sends blocking commands.';
 
 /**
  * The scripts that have timed out and still have no reply, for each server of a node. A machine that fails doesn't close
@@ -105,19 +110,30 @@ export class OverdueScripts {
       server.silentMs += CHECK_INTERVAL_MS;
       const isInUse = this.client.status === 'ready' && this.#addressOf(server.request) === address;
       if (isInUse && server.silentMs >= WARN_AFTER_MS && !this.#warned.has(address)) this.#warn(address);
+      if (isInUse && this.client.isCluster && !server.isProbed) void this.#probe(address, server);
     }
     this.#continueWatching();
   }
 
+  /** A script is also overdue while the client repeats it after errors such as CLUSTERDOWN, which are answers. */
+  async #probe(address: string, server: SilentServer): Promise<void> {
+    server.isProbed = true;
+    const primary = serverAt(this.client, address);
+    if ((await primary?.eval('return 0', 0).catch(() => undefined)) !== undefined) server.silentMs = 0;
+    server.isProbed = false;
+  }
+
   #warn(address: string): void {
     const { isCluster, options = {} } = this.client;
-    const { socketTimeout, sentinels } = options as Record<string, unknown>;
-    // These clients leave the server, and the log reports the closed connection.
-    if (!isCluster && (this.settings.own || socketTimeout || sentinels)) return;
+    const { socketTimeout, sentinels } = (Reflect.get(options, 'redisOptions') ?? options) as Record<string, unknown>;
+    const leavesServer = Boolean(this.settings.own || socketTimeout || sentinels);
+    // The log reports the closed connection.
+    if (!isCluster && leavesServer) return;
+    const advice = leavesServer ? '' : CLUSTER_NEEDS_SOCKET_TIMEOUT;
     this.#warned.add(address);
     this.#log(
       isCluster
-        ? `gets no answer for the keys of its primary ${address}. They are unavailable until it answers, or a replica takes over.`
+        ? `gets no answer for the keys of its primary ${address}. They are unavailable until it answers, or a replica takes over.${advice}`
         : NEEDS_SOCKET_TIMEOUT,
     );
   }
