@@ -181,7 +181,8 @@ export class PreflightCheck {
       return `it runs Redis ${version}, and locks need ${OLDEST_VERSION} or later`;
     }
     if (this.client.isCluster) return undefined;
-    if (inCluster || topology === 'member') {
+    // Dragonfly can report a Cluster for the sake of Cluster clients, while one server runs scripts on any keys.
+    if ((inCluster && topology !== 'single') || topology === 'member') {
       return 'MOVED: this server is a member of a Cluster. Pass the whole Cluster as one node: `new Cluster([…])`, or --cluster on the command line';
     }
     if (topology !== 'sharded' || !this.settings.hasQuarantine) return undefined;

@@ -101,12 +101,13 @@ export type Topology = 'single' | 'sharded' | 'member';
 /** So many that no member of a Cluster has them all by chance. */
 const PROBED_SLOTS = 16;
 
-/** The script touches no key, and a sharded server refuses it before it runs. */
-export async function findTopology(server: Server, root: string): Promise<Topology> {
+/** The script touches no key, and a sharded server refuses it before it runs. Undefined after any other error. */
+export async function findTopology(server: Server, root: string): Promise<Topology | undefined> {
   const errorFor = (...keys: string[]): Promise<string> =>
     server.eval('return 0', keys.length, ...keys).then(() => '', reasonOf);
   const names = Array.from({ length: PROBED_SLOTS }, (_, index) => probeName(root, String(index)));
-  if (!isCrossSlot(await errorFor(...names))) return 'single';
+  const refusal = await errorFor(...names);
+  if (!isCrossSlot(refusal)) return refusal === '' ? 'single' : undefined;
   const errors = await Promise.all(names.map((name) => errorFor(name)));
   return errors.some((error) => /^(?:MOVED|ASK)\b/.test(error)) ? 'member' : 'sharded';
 }
