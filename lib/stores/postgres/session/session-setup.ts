@@ -4,6 +4,7 @@ import { describeConflict, PROTOCOL_VERSION } from '../../support/protocol-versi
 import type { PostgresSettings } from '../postgres.options.js';
 import { protectHeldLocksSql } from '../sql/failover-row.js';
 import { CREATE_TABLES_LOCK, readProtocol, schemaSql, sqlNames, type SqlNames } from '../sql/schema.js';
+import { refuseIneffectiveLocks } from './lock-check.js';
 import { explainConnectError, type Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
 import { whenReadyForLocks } from './primary-checks.js';
@@ -61,6 +62,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
     if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks.newSession, runtime.timers);
     const [info = {}] = await session.query(SERVER_INFO);
     checkServer(name, info);
+    await refuseIneffectiveLocks(name, session);
     const protocol = Number(info['protocol']);
     const conflict =
       protocol > 0 ? describeConflict(protocol, `the comment of the table ${sqlNames(namespace).fences}`) : undefined;
