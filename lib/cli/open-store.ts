@@ -133,8 +133,8 @@ function readFileOf(variable: string, file: string): Buffer {
 function readZooKeeperAddress(nodes: readonly string[], env: NodeJS.ProcessEnv): StoreAddress {
   const urls = nodes.flatMap((node) => (URL.canParse(node) ? new URL(node) : []));
   const [first] = urls;
-  const isLikeFirst = ({ protocol, pathname, username }: URL): boolean =>
-    protocol === first!.protocol && pathname === first!.pathname && username === '';
+  const isLikeFirst = ({ protocol, pathname, href }: URL): boolean =>
+    protocol === first!.protocol && pathname === first!.pathname && !href.includes('@');
   if (!first || urls.length < nodes.length || !urls.every(isLikeFirst)) {
     const credentials = 'The user and the password belong in ZOOKEEPER_USER and ZOOKEEPER_PASSWORD';
     throw new UsageError(

@@ -34,10 +34,22 @@ export function isAddress(value: unknown): value is string {
   return typeof value === 'string' && /[@=]|\/\//.test(value);
 }
 
+/** Whether it has a parameter such as `;password=`. After a wrong separator, clients read that as a part of another value. */
+export function hasPassword(text: string): boolean {
+  return /(?:password|passwd|pwd)\s*=/i.test(text);
+}
+
+/** Returns how a warning names an unknown parameter. `earlier` has the names of those before it. */
+export function describeParameter(name: string, earlier: readonly string[]): string {
+  if (earlier.some((other) => hasPassword(`${other}=`))) return 'a parameter after the password (write & in it as %26)';
+  // Any other text can be a part of a password.
+  return /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
+}
+
 /** Returns the scheme and the host, or `…` if the host isn't certain, because a password can contain any character. */
 function withoutCredentials(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   // An `@` after the host means that what looks like the host can be the beginning of a password.
-  if (!url?.host || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
+  if (!url?.host || hasPassword(url.host) || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
   return `${url.protocol}//${url.host}`;
 }

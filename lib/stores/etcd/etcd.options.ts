@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
+import { refuseLogins } from '../support/server-url.js';
 
 /** Options of `etcd(…)`. URLs alone are short for `{ endpoints: urls }`. */
 export interface EtcdOptions {
@@ -37,6 +38,7 @@ export function toEtcdSettings(value: string | readonly string[] | EtcdOptions):
   }
   refuseUnknown('etcd option', options, OPTIONS);
   const { endpoints: urls = [], tls, timeout = '1s' } = options;
+  refuseLogins([urls].flat());
   const endpoints = [urls].flat().map((url) => toUrl(url, tls !== undefined));
   if (endpoints.length === 0) throw new LockOptionsError('endpoints', urls, `give the URLs, such as ${EXAMPLE}.`);
   checkTls(tls);
@@ -54,7 +56,6 @@ function toUrl(endpoint: string, hasTls: boolean): URL {
     throw new LockOptionsError('endpoint', endpoint, remedy);
   };
   if (!url || !/^https?:$/.test(url.protocol)) return refuse(`give a URL with http or https, such as ${EXAMPLE}.`);
-  if (url.username || url.password) refuse('give the user as `username` and `password`, not in the URL.');
   if (hasTls && url.protocol === 'http:') refuse('with `tls`, it must begin with https.');
   return url;
 }

@@ -1,3 +1,4 @@
+import { describeParameter } from '../../common/redact.js';
 import { findCertificateDoubt } from '../support/option-checks.js';
 import { isHostList } from '../support/server-url.js';
 import { asksForChannelBinding, type PostgresConnectionOptions } from './connection-address.js';
@@ -113,17 +114,16 @@ function findIgnored(connection: Connection): string[] {
 
 function findIgnoredParameters(connection: Connection, client: ResolvedOptions): string[] {
   const { connectionString = '' } = connection;
-  const names = new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys();
+  const names = [...new Set(new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys())];
   const isSocket = connectionString.startsWith('socket:');
-  return [...new Set(names)]
+  return names
     .filter((name) => !KNOWN_PARAMETERS.has(name) && !(isSocket && SOCKET_PARAMETERS.includes(name)))
     .filter((name) => !(name === 'channel_binding' && asksForChannelBinding(connection) && client.enableChannelBinding))
     .map((name) => {
       if (name === 'query_timeout') return `ignores \`${name}\` in its URL. ${USE_TIMEOUT}`;
       if (name === 'channel_binding')
         return `ignores \`${name}\` in its URL. It needs the value \`require\`, TLS, and pg 8.14 or later.`;
-      // Any other text can be a part of a password.
-      const shown = /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
+      const shown = describeParameter(name, names.slice(0, names.indexOf(name)));
       return `ignores ${shown} in its URL, because pg doesn't read it there. Check its name, or remove it.`;
     });
 }

@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
+import { hasPassword } from '../../common/redact.js';
 
 /** A URL in the form that clients read correctly, and its parts without the credentials. */
 export interface ServerUrl {
@@ -68,6 +69,12 @@ export function splitUrls(text: string): string[] {
   return /^["'`]/.test(urls[0] ?? '') ? split(unquote(text)).map(clean) : urls;
 }
 
+/** Call this before an error names one of the addresses: after a split at commas, each can be a part of a password. */
+export function refuseLogins(endpoints: readonly unknown[]): void {
+  if (!endpoints.map(String).some((text) => text.includes('@') || hasPassword(text))) return;
+  throw new LockOptionsError('endpoint', '…', 'give the user as `username` and `password`, not in the address.');
+}
+
 /** Reads a URL as people type it. @throws LockOptionsError that contains no part of the password. */
 export function parseServerUrl(given: string, format: UrlFormat): ServerUrl {
   const refusal = (remedy: string, shown = given): LockOptionsError =>
@@ -89,7 +96,7 @@ export function parseServerUrl(given: string, format: UrlFormat): ServerUrl {
     .some((pair) => pair.includes('@') && !TEXT_PARAMETER.test(pair.split('=')[0]!));
   if ((path.includes('@') && !isDatabaseName) || endsInQuery || fragment.includes('@'))
     throw refusal(/\s#/.test(given) ? `remove the comment after it, or ${ENCODE_PASSWORD}` : ENCODE_PASSWORD, '…');
-  if (!URL.canParse(`${scheme}://${host}`)) {
+  if (!URL.canParse(`${scheme}://${host}`) || hasPassword(host)) {
     const problem = isHostList(host) ? 'it has several hosts' : 'its host or port is not valid';
     throw refusal(`${problem}. Give one host, and encode the password with encodeURIComponent().`, '…');
   }

@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
+import { refuseLogins } from '../support/server-url.js';
 
 /** Options of `zookeeper(…)`. Addresses alone are short for `{ endpoints: addresses }`. */
 export interface ZooKeeperOptions {
@@ -66,6 +67,7 @@ export function toZooKeeperSettings(value: string | readonly string[] | ZooKeepe
   if (!Array.isArray(addresses) || addresses.length === 0) {
     throw new LockOptionsError('endpoints', endpoints, "give the address of each server, such as 'zk-1:2181'.");
   }
+  refuseLogins(addresses);
   checkTls(tls);
   const credentials = toCredentials(options);
   if (credentials?.username.includes(':')) {
@@ -86,8 +88,7 @@ export function toZooKeeperSettings(value: string | readonly string[] | ZooKeepe
 function toEndpoint(address: unknown): Endpoint {
   const { host, port = DEFAULT_PORT } = (typeof address === 'string' && ENDPOINT.exec(address.trim())?.groups) || {};
   if (host === undefined || Number(port) > 65_535) {
-    const remedy =
-      "give a host and a port, such as 'zk-1:2181'. A path belongs into `path`, and a user into `username` and `password`.";
+    const remedy = "give a host and a port, such as 'zk-1:2181'. A path belongs into `path`.";
     throw new LockOptionsError('endpoint', address, remedy);
   }
   return { host: host.replace(/[[\]]/g, ''), port: Number(port) };

@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../../common/errors.js';
+import { hasPassword } from '../../../common/redact.js';
 import type { Timers } from '../../../common/runtime.js';
 import { asksForChannelBinding, toUrlOfPg, type PostgresConnectionOptions } from '../connection-address.js';
 
@@ -72,9 +73,11 @@ export async function clientFactory(connection: PostgresConnectionOptions): Prom
   try {
     client = create(false);
   } catch (error) {
+    refuseMisplacedPassword((error as Error).message);
     throw new LockOptionsError('connection', 'options', `pg does not accept them: ${(error as Error).message}`);
   }
   refuseFatalOptions(client);
+  refuseMisplacedPassword([client.host, client.user, client.database].join());
   // Without TLS, `pg` would fail behind a proxy that adds it.
   const bindsChannel = Boolean(client.ssl) && asksForChannelBinding(connection);
   return () => create(bindsChannel);
@@ -92,6 +95,12 @@ function refuseFatalOptions({ ssl, user, database }: PgClient): void {
     if (!value || typeof value === 'string') continue;
     throw new LockOptionsError(name, value, 'give it as text.');
   }
+}
+
+/** @param shown text that errors and the log repeat */
+function refuseMisplacedPassword(shown: string): void {
+  const remedy = 'its password is a part of another value. Begin the parameters of a URL with ?, and join them with &.';
+  if (hasPassword(shown)) throw new LockOptionsError('connection', '…', remedy);
 }
 
 /** The server has a certificate that this process does not accept. */

@@ -40,7 +40,7 @@ describe('The options of zookeeper(…)', () => {
 
   it('refuse a password in an address, without repeating it', () => {
     const create = (): unknown => zookeeper('app:secret@zk-1:2181');
-    expect(create).toThrow('a user into `username` and `password`');
+    expect(create).toThrow('the user as `username` and `password`');
     expect(create).not.toThrow('secret');
   });
 });
