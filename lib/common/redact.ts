@@ -39,9 +39,9 @@ export function hasPassword(text: string): boolean {
   return /(?:password|passwd|pwd)\s*=/i.test(text);
 }
 
-/** Returns how a warning names an unknown parameter. `earlier` has the names of those before it. */
-export function describeParameter(name: string, earlier: readonly string[]): string {
-  if (earlier.some((other) => hasPassword(`${other}=`))) return 'a parameter after the password (write & in it as %26)';
+/** Returns how a warning names an unknown parameter, which can be one of `url`. */
+export function describeParameter(name: string, url = ''): string {
+  if (hasPassword(url.slice(0, url.lastIndexOf(name)))) return 'a parameter after the password (write & in it as %26)';
   // Any other text can be a part of a password.
   return /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
 }
@@ -50,6 +50,6 @@ export function describeParameter(name: string, earlier: readonly string[]): str
 function withoutCredentials(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   // An `@` after the host means that what looks like the host can be the beginning of a password.
-  if (!url?.host || hasPassword(url.host) || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
+  if (!url?.host || hasPassword(address) || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
   return `${url.protocol}//${url.host}`;
 }

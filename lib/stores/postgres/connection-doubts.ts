@@ -114,16 +114,16 @@ function findIgnored(connection: Connection): string[] {
 
 function findIgnoredParameters(connection: Connection, client: ResolvedOptions): string[] {
   const { connectionString = '' } = connection;
-  const names = [...new Set(new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys())];
+  const names = new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys();
   const isSocket = connectionString.startsWith('socket:');
-  return names
+  return [...new Set(names)]
     .filter((name) => !KNOWN_PARAMETERS.has(name) && !(isSocket && SOCKET_PARAMETERS.includes(name)))
     .filter((name) => !(name === 'channel_binding' && asksForChannelBinding(connection) && client.enableChannelBinding))
     .map((name) => {
       if (name === 'query_timeout') return `ignores \`${name}\` in its URL. ${USE_TIMEOUT}`;
       if (name === 'channel_binding')
         return `ignores \`${name}\` in its URL. It needs the value \`require\`, TLS, and pg 8.14 or later.`;
-      const shown = describeParameter(name, names.slice(0, names.indexOf(name)));
+      const shown = describeParameter(name, connectionString);
       return `ignores ${shown} in its URL, because pg doesn't read it there. Check its name, or remove it.`;
     });
 }

@@ -35,8 +35,8 @@ export function checkNodes(nodes: readonly RedisNodeEntry[], log?: (message: str
   if (!Array.isArray(nodes) || nodes.length === 0) {
     throw new LockOptionsError('nodes', nodes, "give at least one Redis, such as ['redis://localhost:6379'].");
   }
-  // After a split at commas, the entries before such a one can be other parts of its password.
-  if (nodes.slice(1).some((node) => typeof node === 'string' && node.includes('@') && !node.includes('://')))
+  // After a split at commas, such an entry and the one before it can be parts of a password.
+  if (nodes.slice(1).some((node) => typeof node === 'string' && !node.includes('://')))
     throw new LockOptionsError('nodes', '…', 'begin each URL with redis://, and write a comma in a password as %2C.');
   if (nodes.length % 2 === 0) {
     const remedy =

@@ -57,7 +57,7 @@ export function toIoredisOptions({ url, ...beside }: RedisNodeOptions, warn: War
   const parsed = new URL(url);
   // `parseRedisUrl` compares this parameter with the scheme.
   if (/^(?:true|false)$/i.test(parsed.searchParams.get('ssl') ?? '')) parsed.searchParams.delete('ssl');
-  const parameters = convert(Object.fromEntries(parsed.searchParams), warn, [...parsed.searchParams.keys()]);
+  const parameters = convert(Object.fromEntries(parsed.searchParams), warn, String(url));
   // As in ioredis, the URL wins.
   for (const [name, value] of Object.entries({ ...parameters, ...partsOf(parsed) })) {
     const ignored = options[name];
@@ -88,7 +88,7 @@ function isSame(one: unknown, other: unknown): boolean {
   return String(one) === String(other);
 }
 
-function convert(given: RedisNodeOptions, warn: Warn, urlNames: readonly string[] = []): RedisNodeOptions {
+function convert(given: RedisNodeOptions, warn: Warn, url?: string): RedisNodeOptions {
   const options: Record<string, unknown> = {};
   for (const [name, text] of Object.entries(given)) {
     const value = typeof text === 'string' ? fromText(name, text, warn) : text;
@@ -102,7 +102,7 @@ function convert(given: RedisNodeOptions, warn: Warn, urlNames: readonly string[
       warn(`has \`${name}\`, which is ignored, because the store decides when a request is sent. Remove it.`);
       continue;
     }
-    if (![NUMBERS, BOOLEANS, FUNCTIONS, OTHERS].some((names) => names.has(name))) warn(describeUnknown(name, urlNames));
+    if (![NUMBERS, BOOLEANS, FUNCTIONS, OTHERS].some((names) => names.has(name))) warn(describeUnknown(name, url));
     // A later version of the client may know it.
     options[name] = value;
   }
@@ -113,8 +113,8 @@ function isTimeout(value: unknown): boolean {
   return typeof value === 'number' && Number.isFinite(value) && value >= 0;
 }
 
-function describeUnknown(name: string, urlNames: readonly string[]): string {
-  const shown = describeParameter(name, urlNames.slice(0, urlNames.indexOf(name)));
+function describeUnknown(name: string, url?: string): string {
+  const shown = describeParameter(name, url);
   return `has ${shown}, which is not a known option of ioredis. ${REMEDIES.get(name) ?? 'Check its name, or remove it.'}`;
 }
 

@@ -208,6 +208,35 @@ describe.each(['session', 'transaction'] as const)('In %s mode', (mode) => {
     );
   });
 
+  describe.each([
+    ['shows its locks', ''],
+    [
+      'hides new locks, like YugabyteDB',
+      'create view public.pg_locks as select * from pg_catalog.pg_locks where false',
+    ],
+    ['lets the role read no locks', 'revoke select on pg_catalog.pg_locks from public'],
+  ])('a server that %s', (_, setup) => {
+    async function openAsRole(...statements: string[]): ReturnType<typeof open> {
+      const role = `role${databases}`;
+      const grants = `create role ${role} login; grant all on schema public to ${role}`;
+      const views = `alter default privileges grant select on tables to ${role}`;
+      const url = await createDatabase([grants, views, setup, ...statements].join(';'));
+      return open(`${url}?user=${role}&options=-csearch_path%3Dpublic,pg_catalog`, { mode });
+    }
+
+    it('is refused if its advisory locks do nothing', async () => {
+      const stubs = ['pg_try_advisory_lock', 'pg_advisory_unlock'].map(
+        (name) => `create function public.${name}(bigint) returns boolean return true`,
+      );
+      await expect(openAsRole(...stubs)).rejects.toThrow('its advisory locks succeed without locking');
+    });
+
+    it('grants locks otherwise', async () => {
+      const { locks } = await openAsRole();
+      expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
+    });
+  });
+
   it('the first lock succeeds after the connections were dropped during a freeze', async () => {
     const proxy = await forTest(TcpProxy.start(server.port));
     const { store, locks } = await open(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`, { mode });

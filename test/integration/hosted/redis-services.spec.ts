@@ -80,7 +80,35 @@ describe('A sharded Redis behind one address', () => {
   });
 });
 
+describe('A server that only reports a Cluster', () => {
+  it('grants locks, like the emulated cluster mode of Dragonfly', async () => {
+    const client = clientOf(await forTest(RedisServer.start()));
+    const info = client.info.bind(client) as (...args: unknown[]) => Promise<string>;
+    Object.assign(client, {
+      info: async (...args: unknown[]) => (await info(...args)).replace('cluster_enabled:0', 'cluster_enabled:1'),
+    });
+    const { locks, logged } = await openRedis([client]);
+    expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
+    expect(logged).toEqual([]);
+  });
+});
+
 describe('A server with another Lua', () => {
+  it('is down if its SET lacks an option that grants need, as in Garnet', async () => {
+    const prelude = `
+      local function call(...)
+        for _, argument in ipairs({ ... }) do if argument == 'PXAT' then error('ERR unknown option') end end
+        return redis.call(...)
+      end
+      local redis = { call = call, pcall = redis.pcall }`;
+    const { store } = await openRedis([clientOf(await forTest(RedisServer.start()), prelude)]);
+    await expect(store.acquire('k', 'o', TTL_MS)).rejects.toThrow('unknown option');
+    expect(await store.checkHealth()).toMatchObject({
+      status: 'down',
+      nodes: [{ reason: expect.stringContaining('unknown option') }],
+    });
+  });
+
   it('queues callers and admits readers if min and max convert no text, as in Lua 5.4', async () => {
     const server = await forTest(RedisServer.start());
     const prelude = `

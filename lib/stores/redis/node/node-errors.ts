@@ -21,6 +21,7 @@ const REPLACEMENTS: readonly (readonly [RegExp, string])[] = [
   // Redis treats a connection with MONITOR as a replica.
   [/^(?:Connection is in monitoring mode|ERR Replica can't interact with the keyspace)/, IN_MONITOR_MODE],
   [/^(?:Protocol error, got|Unknown RESP type)/, 'it does not speak the protocol of Redis: check the address and port'],
+  [/^Cannot find node /, 'TRYAGAIN the slot moves to a new shard, which node-redis finds only after the move'],
   // This message contains the reply, which may be a secret.
   [/^Command queue state error/, 'its client got a reply without a command: connect to Redis without a proxy'],
 ];

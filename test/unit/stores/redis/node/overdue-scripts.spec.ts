@@ -21,10 +21,10 @@ function setUp(client: object, own = false) {
 }
 
 describe('Overdue scripts in a Cluster', () => {
-  function setUpCluster() {
+  function setUpCluster(client: object = {}) {
     const slots = { [slotOf('a')]: ['first:1'], [slotOf('b')]: ['second:1'] };
     const refreshSlotsCache = jest.fn();
-    return { slots, refreshSlotsCache, ...setUp({ isCluster: true, slots, refreshSlotsCache }) };
+    return { slots, refreshSlotsCache, ...setUp({ isCluster: true, slots, refreshSlotsCache, ...client }) };
   }
 
   it('count for their own primary and for a health check, but not for another shard or a successor', () => {
@@ -55,6 +55,30 @@ describe('Overdue scripts in a Cluster', () => {
     expect(log).toHaveLength(1);
     overdue.replyArrived(scriptFor('a'));
     expect(log[1]).toBe('Redis node n gets answers from its primary first:1 again');
+  });
+
+  it('cause no warning about a primary that answers, as it does while the client repeats them after CLUSTERDOWN', async () => {
+    const primary = { options: { host: 'first', port: 1 }, eval: async () => 0 };
+    const { runtime, log } = setUpCluster({ nodes: () => [primary] });
+    await runtime.advance(10_000);
+    expect(log).toEqual([]);
+  });
+
+  it('cause only one further request to a silent primary', async () => {
+    const primary = { options: { host: 'first', port: 1 }, eval: jest.fn(() => new Promise(() => undefined)) };
+    const { runtime, log } = setUpCluster({ nodes: () => [primary] });
+    await runtime.advance(10_000);
+    expect(primary.eval).toHaveBeenCalledTimes(1);
+    expect(log).toHaveLength(1);
+  });
+
+  it.each([
+    [{}, true],
+    [{ socketTimeout: 3000 }, false],
+  ])('name the option that replaces a dropped connection if %j lacks it', async (redisOptions, isNamed) => {
+    const { runtime, log } = setUpCluster({ options: { redisOptions } });
+    await runtime.advance(3000);
+    expect(log.map((line) => line.includes('`redisOptions.socketTimeout`'))).toEqual([isNamed]);
   });
 
   it('leave no timer after the node is closed', () => {
