@@ -217,7 +217,9 @@ describe.each(CLIENTS)('With %s', (client, createClient) => {
       Promise.all(CALLS.map(([call], index) => call(stores[index]!).catch((error: unknown) => error)));
     const expected = CALLS.map(([, result]) => result);
 
-    const [during, beforeJoining] = await Promise.all([openInstances(), openInstances()]);
+    const beforeJoining = await openInstances();
+    await new SlotMove('other', first, second).run();
+    const during = await openInstances();
     const move = new SlotMove(prefix, first, second);
     await move.begin();
     const results = await callAll(during);
@@ -228,6 +230,7 @@ describe.each(CLIENTS)('With %s', (client, createClient) => {
     expect(await callAll(beforeJoining)).toMatchObject(expected);
 
     const beforeLeaving = await openInstances();
+    await new SlotMove('other', second, first).run();
     await new SlotMove(prefix, second, first).run();
     expect(await callAll(beforeLeaving)).toMatchObject(expected);
   });
@@ -238,7 +241,8 @@ describe.each(CLIENTS)('With %s', (client, createClient) => {
     await store.acquire('held', 'a/1', TTL_MS);
     const move = new SlotMove(prefix, first, second);
     await move.begin();
-    await move.moveKeys();
+    // ioredis leaves its own ASKING unhandled if it then drops the connection to a shard without slots.
+    if (client !== 'ioredis') await move.moveKeys();
     await expect(store.release('held', 'a/1')).rejects.toThrow(REDIRECTION);
     await move.finish();
     onTestFinished(() => new SlotMove(prefix, second, first).run());

@@ -59,5 +59,5 @@ export async function followMovedSlots(client: RedisClient, limitMs: number, tim
   // An update opens new connections, which is too expensive for each call.
   if (!hasMoved && serversOf(client).length === primaries.size) return;
   await withTimeout(new Promise<void>((resolve) => cluster.refreshSlotsCache?.(resolve)), limitMs, timers);
-  if (serversOf(client).length < primaries.size) throw new Error('not connected to all of its primaries');
+  if (serversOf(client).length < Math.max(1, primaries.size)) throw new Error('not connected to all of its primaries');
 }
