@@ -14,9 +14,11 @@ type ReportedJob = JobStatus & Partial<Attention>;
 export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
+  const zone = job.record?.schedules[0]?.zone;
   return {
     name,
     schedule,
+    ...(zone && { zone }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),

@@ -49,6 +49,7 @@ export interface Update {
 /** The process that sends the updates. Its statistics are on the page. */
 export interface ServerInfo {
   readonly manager: string;
+  readonly namespace?: string;
   readonly pod: string;
   readonly pid: number;
   /** Whether the page can release locks. */
@@ -122,6 +123,8 @@ export function holdId({
 export interface JobRow {
   readonly name: string;
   readonly schedule: string;
+  /** The time zone of a cron expression: a name, or an offset from UTC in minutes. */
+  readonly zone?: string;
   readonly nextAt?: number;
   readonly lastSuccess?: number;
   readonly paused?: { readonly by: string; readonly since: number };

@@ -28,6 +28,13 @@ export function formatDateTime(time: number): string {
   return Number.isNaN(date.getTime()) ? 'unknown' : date.toISOString().replace(/T(.{8}).*/, ' $1 UTC');
 }
 
+/** Returns the name of a time zone, or `UTC+05:30` for an offset in minutes. */
+export function formatZone(zone: string): string {
+  const minutes = Number(zone);
+  if (Number.isNaN(minutes)) return zone;
+  return `UTC${minutes < 0 ? '-' : '+'}${formatTime(Math.abs(minutes) * 60_000).slice(0, 5)}`;
+}
+
 /** Returns the name of a process: its host name, which is the name of the pod on Kubernetes, and its process id. */
 export function formatProcess({ pod, pid }: Pick<LockRow, 'pod' | 'pid'>): string {
   if (pod === undefined) return 'unknown';

@@ -2,7 +2,7 @@ import type { ComponentChild } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
-import { formatCount, formatDateTime, formatDistance, formatNextRun, formatProcess } from './format.js';
+import { formatCount, formatDateTime, formatDistance, formatNextRun, formatProcess, formatZone } from './format.js';
 import { hasProblem, problemOf } from './job-problem.js';
 import './jobs-card.css';
 
@@ -61,7 +61,7 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
 
 function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, paused, nextAt, lastSuccess, runs } = job;
+  const { name, schedule, zone, paused, nextAt, lastSuccess, runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
   const badge = problemOf(job) ?? (paused && 'paused');
@@ -74,19 +74,19 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
               {name}
             </button>
             {badge !== undefined && <span class="badge">{badge}</span>}
-            <span class="dim">{schedule}</span>
+            <span class="dim">{zone ? `${schedule} (${formatZone(zone)})` : schedule}</span>
           </div>
         </th>
-        <td>
+        <td data-title="History">
           <HistoryStrip entries={entries} />
         </td>
-        <td>
+        <td data-title="Last run">
           {last ? describeLastRun(last, now) : 'has never run'}
           <span class="dim">
             last success {lastSuccess === undefined ? 'unknown' : formatDistance(lastSuccess, now)}
           </span>
         </td>
-        <td>
+        <td data-title="Next run">
           {formatNextRun(nextAt, now, lateBefore)}
           {nextAt !== undefined && <span class="dim">{formatDateTime(nextAt)}</span>}
         </td>
@@ -97,7 +97,7 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
             {hasProblem(job) && <p class="reason">{withCode(describeProblem(job))}</p>}
             {paused && (
               <p class="dim">
-                Paused since {formatDateTime(paused.since)}, by {paused.by}.
+                Paused since {formatDateTime(paused.since)}, by {withCode(paused.by)}.
               </p>
             )}
             {onRequest && <JobActions job={job} onRequest={onRequest} />}

@@ -26,6 +26,20 @@ export interface LockColumn {
 
 const UNKNOWN = '–';
 
+/** A key that doesn't fit loses its middle: its start says what is locked, and its end which one. */
+function KeyText({ text }: { readonly text: string }) {
+  const characters = [...text];
+  const middle = Math.floor(characters.length / 2);
+  return (
+    <span class="text" role="group" aria-label={text} title={text}>
+      <span class="cut-end">{characters.slice(0, middle).join('')}</span>
+      <span class="cut-start">
+        <bdi>{characters.slice(middle).join('')}</bdi>
+      </span>
+    </span>
+  );
+}
+
 export const KEY_COLUMN: LockColumn = {
   id: 'key',
   title: 'Key',
@@ -36,11 +50,10 @@ export const KEY_COLUMN: LockColumn = {
     const remark = describeCondition(mostUrgentLock(held, seenAt), seenAt);
     return (
       <>
-        <span class="text" title={held.key}>
-          {held.key}
+        <KeyText text={held.key} />
+        <span>
+          {kind && <span class="badge kind">{kind}</span>} {remark && <span class="badge">{remark}</span>}
         </span>
-        {kind && <span class="badge kind">{kind}</span>}
-        {remark && <span class="badge">{remark}</span>}
       </>
     );
   },
@@ -61,9 +74,9 @@ export const LOCK_COLUMNS: readonly LockColumn[] = [
       const processes = [...new Set(held.locks.map(formatProcess))];
       // Pods of a deployment differ only at the end of their names, so CSS cuts long names at the start.
       return (
-        <bdi title={processes.join(', ')}>
-          {processes.length === 1 ? processes[0] : formatCount(processes.length, 'process', 'processes')}
-        </bdi>
+        <div class="cut-start" title={processes.join(', ')}>
+          <bdi>{processes.length === 1 ? processes[0] : formatCount(processes.length, 'process', 'processes')}</bdi>
+        </div>
       );
     },
   },

@@ -7,7 +7,7 @@ import './lock-table.css';
 
 /** The heights are in JavaScript, because it places the rows. */
 const ROW_PX = 40;
-const PHONE_ROW_PX = 68;
+const PHONE_ROW_PX = 88;
 /** As in lock-table.css. */
 const PHONE = '(max-width: 700px)';
 /** Rows that are rendered above and below the visible ones. */
@@ -111,8 +111,8 @@ export function LockTable(props: LockTableProps) {
                 onFocus={() => onActivate(held.key)}
                 onClick={() => onOpen(held.key)}
               >
-                {LOCK_COLUMNS.map(({ id, Cell }) => (
-                  <div key={id} role="gridcell" class={id}>
+                {LOCK_COLUMNS.map(({ id, title, Cell }) => (
+                  <div key={id} role="gridcell" class={id} data-title={title}>
                     <Cell held={held} now={now} seenAt={seenAt} />
                   </div>
                 ))}

@@ -30,6 +30,7 @@ export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
   const { server, health, readError, readAt } = state;
   const failoverState = health?.failoverState;
   const storeStatus = health && storeStatusOf(health);
+  const pausedCount = state.jobs.filter(({ paused }) => paused).length;
   return (
     <>
       <header class="top">
@@ -39,6 +40,7 @@ export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
             {server?.manager === 'default' ? '' : server?.manager}
           </span>
         </h1>
+        {server?.namespace && <p id="namespace">namespace {server.namespace}</p>}
         <p class="pills">
           <span id="connection" class={`pill ${connection === 'live' ? 'up' : 'degraded'}`}>
             {connection ? CONNECTION_STATES[connection] : 'connecting'}
@@ -58,6 +60,7 @@ export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
               {text}
             </span>
           ))}
+          {pausedCount > 0 && <span class="pill degraded">{formatCount(pausedCount, 'job')} paused</span>}
           {describeProcessProblems(state, seenAt).map((text) => (
             <span key={text} class="pill degraded">
               {text}

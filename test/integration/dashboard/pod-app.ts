@@ -10,10 +10,10 @@ function tell(message: PodMessage): void {
   process.send!(message);
 }
 
-export async function startPod(nodes: readonly string[], port: number) {
+export async function startPod(nodes: readonly string[], port: number, namespace?: string) {
   @Module({
     imports: [
-      DistributedLockModule.forRoot({ nodes, quarantine: 0, shutdownTimeout: '2s' }),
+      DistributedLockModule.forRoot({ nodes, quarantine: 0, shutdownTimeout: '2s', ...(namespace && { namespace }) }),
       LockDashboardModule.forRoot({ guards: [{ canActivate: () => true }], release: true }),
     ],
   })

@@ -26,8 +26,8 @@ export class PodProcess {
     readonly process: ChildProcess,
   ) {}
 
-  static async start(name: string, nodes: readonly string[], port = 0): Promise<PodProcess> {
-    const env = { POD_NAME: name, POD_NODES: nodes.join(','), POD_PORT: String(port) };
+  static async start(name: string, nodes: readonly string[], port = 0, namespace = ''): Promise<PodProcess> {
+    const env = { POD_NAME: name, POD_NODES: nodes.join(','), POD_PORT: String(port), POD_NAMESPACE: namespace };
     const process = await ChildProcess.start('test/integration/dashboard/pod.ts', { env });
     const { url } = await process.next<Extract<PodMessage, { type: 'ready' }>>(({ type }) => type === 'ready', 60_000);
     return new PodProcess(name, url, process);

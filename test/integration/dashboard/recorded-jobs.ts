@@ -10,6 +10,7 @@ const PODS = ['billing-7c9f8d5b6-x2x9k', 'billing-7c9f8d5b6-qq7wn', 'billing-7c9
 interface RecordedJob {
   readonly name: string;
   readonly schedule: string;
+  readonly zone?: string;
   readonly periodMinutes: number;
   /** The number of periods since the last run. */
   readonly lastRun?: number;
@@ -27,7 +28,14 @@ const JOBS: readonly RecordedJob[] = [
     results: { 4: 'failed', 9: 'missed', 10: 'missed', 11: 'lost' },
   },
   { name: 'ReportsService.create', schedule: '0 3 * * *', periodMinutes: 1440, results: { 0: 'running' } },
-  { name: 'BackupService.run', schedule: '0 1 * * *', periodMinutes: 1440, lastRun: 0.25, results: { 0: 'running' } },
+  {
+    name: 'BackupService.run',
+    schedule: '0 1 * * *',
+    zone: 'Europe/Berlin',
+    periodMinutes: 1440,
+    lastRun: 0.25,
+    results: { 0: 'running' },
+  },
 ];
 const PERIODS = 16;
 
@@ -36,7 +44,7 @@ export async function recordJobs(locks: LockManager): Promise<void> {
   const history = historyOf(locks);
   const now = Date.now();
   const writes: Promise<void>[] = [];
-  for (const { name, schedule, periodMinutes, lastRun = 0, results = {} } of JOBS) {
+  for (const { name, schedule, zone = 'UTC', periodMinutes, lastRun = 0, results = {} } of JOBS) {
     const periodMs = periodMinutes * MINUTE_MS;
     const record = (type: JobEventType, scheduledAt: number, period: number, durationMs?: number): void => {
       const at = scheduledAt + (durationMs ?? 0);
@@ -51,7 +59,9 @@ export async function recordJobs(locks: LockManager): Promise<void> {
         ...(type === 'failed' ? { error: 'TimeoutError' } : {}),
       };
       const nextAt = scheduledAt + periodMs;
-      writes.push(history.record(name, type, { at, schedule, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run }));
+      writes.push(
+        history.record(name, type, { at, schedule, zone, nextAt, overdueAt: nextAt + periodMs + MINUTE_MS, run }),
+      );
     };
     for (let period = PERIODS - 1; period >= 0; period--) {
       const result = results[period] ?? 'done';

@@ -11,6 +11,11 @@ describe('The texts of the page', () => {
     expect(texts).toEqual(['no next run', 'next run in 5 s', 'due now', 'was due 20 s ago']);
   });
 
+  it('name a time zone, also if it is an offset in minutes', () => {
+    const zones = ['Europe/Berlin', 'UTC', '330', '-480'].map(format.formatZone);
+    expect(zones).toEqual(['Europe/Berlin', 'UTC', 'UTC+05:30', 'UTC-08:00']);
+  });
+
   it('name a process by its host name and process id, if they are known', () => {
     const processes = [{ pod: 'p', pid: 1 }, { pod: 'p' }, {}];
     expect(processes.map(format.formatProcess)).toEqual(['p (1)', 'p', 'unknown']);

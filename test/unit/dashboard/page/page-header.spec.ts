@@ -29,7 +29,7 @@ describe('The header of the page', () => {
     expect(text).toContain('wrong clock');
   });
 
-  it('names a job and its problem, counts jobs with the same problem, and leaves out paused ones', () => {
+  it('names a job and its problem, counts jobs with the same problem, and counts paused ones apart', () => {
     const job = { schedule: '* * * * *', runs: [], missed: [] };
     const jobs = [
       { ...job, name: 'Billing.bill', incomplete: { scheduledAt: 1, result: 'failed', reason: '' } },
@@ -38,7 +38,7 @@ describe('The header of the page', () => {
       { ...job, name: 'Reports.send', overdue: 'no run', paused: { by: 'admin', since: 1 } },
     ];
     const { text } = render({ status: 'degraded', nodes: [] }, { jobs });
-    expect(text).toContain('store upBilling.bill: failed2 jobs: overdue');
+    expect(text).toContain('store upBilling.bill: failed2 jobs: overdue1 job paused');
   });
 
   it('names a holder that has stopped renewing, unless it never renews or the locks are unreadable', () => {
