@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller } from '@nestjs/common';
 import { EventPattern, Payload } from '@nestjs/microservices';
 import { WithLock } from 'nestjs-fenced-lock';
+import { eventually } from '../../../support/eventually.js';
 import { startConsumer } from './rabbitmq-server.js';
 
 @Controller()
@@ -17,6 +18,24 @@ class Orders {
   @EventPattern('paid')
   @WithLock('order:{0.earlierId}')
   async merge(@Payload() _order: object): Promise<void> {}
+
+  @EventPattern('by function')
+  @WithLock((order: { key: string }) => order.key)
+  async byFunction(@Payload() _order: object): Promise<void> {}
+
+  @EventPattern('by property')
+  @WithLock('region:{this.region}')
+  async byProperty(@Payload() _order: object): Promise<void> {}
+
+  @EventPattern('cancelled')
+  @WithLock('order:{0.id}', { onBusy: 'skip' })
+  async notify(@Payload() _order: object): Promise<void> {}
+
+  @EventPattern('cancelled')
+  @WithLock('refunds')
+  async refund(@Payload() _order: object): Promise<void> {
+    throw new Error('The bank is down.');
+  }
 }
 
 /** A shutdown ends the pause before a requeue, and waits until each event is settled. */
@@ -41,5 +60,27 @@ describe('An event from RabbitMQ', () => {
 
   it('is discarded if no handler finds a key in it', async () => {
     expect(await outcomesOf('paid', {})).toEqual(['discarded']);
+  });
+
+  it('is discarded if a key function finds no key in it', async () => {
+    expect(await outcomesOf('by function', {})).toEqual(['discarded']);
+  });
+
+  it('goes back to its queue if the key lacks a property of the instance, which is no fault of the event', async () => {
+    const { channel } = await startConsumer(Orders);
+    await channel.deliver('by property', {});
+    await eventually(() => expect(channel.outcomes).toEqual(['requeued']));
+  });
+
+  it('is not acknowledged for a skipped handler if another one has failed', async () => {
+    expect(await outcomesOf('cancelled', { id: 'taken' })).toEqual([]);
+  });
+
+  it('is not requeued if the broker has taken it back during the pause', async () => {
+    const { app, channel } = await startConsumer(Orders);
+    await channel.deliver('ordered', { id: 'taken' });
+    channel.emit('close');
+    await app.close();
+    expect(channel.outcomes).toEqual([]);
   });
 });

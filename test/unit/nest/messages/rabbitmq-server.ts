@@ -14,7 +14,6 @@ interface Message {
 /** A channel of `amqplib` that records what happens to its messages. It delivers none of them again. */
 export class RecordingChannel extends EventEmitter {
   readonly outcomes: ('acknowledged' | 'requeued' | 'discarded')[] = [];
-  isConsuming = false;
   #onMessage: ((message: Message) => unknown) | undefined;
   #lastTag = 0;
 
@@ -26,13 +25,10 @@ export class RecordingChannel extends EventEmitter {
 
   async consume(_queue: string, onMessage: (message: Message) => unknown, _options: object): Promise<object> {
     this.#onMessage = onMessage;
-    this.isConsuming = true;
     return { consumerTag: 'consumer' };
   }
 
-  async cancel(): Promise<void> {
-    this.isConsuming = false;
-  }
+  async cancel(): Promise<void> {}
 
   ack(): void {
     this.outcomes.push('acknowledged');
@@ -99,5 +95,5 @@ export async function startConsumer(controller: Type) {
   const app = module.createNestMicroservice({ strategy: new RabbitMqServerOfNest10(channel), logger: false });
   await app.listen();
   onTestFinished(() => app.close());
-  return { app, channel, taken };
+  return { app, channel };
 }

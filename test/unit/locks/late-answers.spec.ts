@@ -1,0 +1,59 @@
+import { describe, expect, it } from '@jest/globals';
+import { manualLocks, watch } from '../../support/manual-locks.js';
+
+describe('An answer that comes too late', () => {
+  it('frees the key that a reader has got after it gave up', async () => {
+    let answer!: () => void;
+    const answered = new Promise<void>((resolve) => (answer = resolve));
+    const { locks, memory, runtime } = manualLocks((store) => {
+      const acquire = store.shared.acquire.bind(store.shared);
+      let attempts = 0;
+      store.shared.acquire = async (...args) => {
+        const isLate = ++attempts === 3;
+        const result = await acquire(...args);
+        if (isLate) await answered;
+        return result;
+      };
+      return store;
+    });
+    const controller = new AbortController();
+    const options = { mode: 'shared', wait: '1m' } as const;
+    const readers = [locks.acquire('a', options), locks.acquire('a', options)];
+    const last = watch(locks.acquire('a', { ...options, signal: controller.signal }));
+    await runtime.advance(0);
+    controller.abort();
+    await runtime.advance(0);
+    expect(last.outcome).toEqual({ error: controller.signal.reason });
+
+    answer();
+    for (const reader of await Promise.all(readers)) await reader.release();
+    await runtime.advance(0);
+    expect(await memory.inspect('a')).toMatchObject({ locked: false });
+  });
+
+  it('frees the keys that a waiting call would have kept', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    await memory.acquire('b', 'other', 600_000);
+    store.fail('acquire', 'hang');
+    const call = watch(locks.acquire(['a', 'b'], { ttl: '10s', wait: '1s' }));
+    await runtime.advance(11_000);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockUnavailableError' } });
+
+    store.heal();
+    await runtime.advance(0);
+    expect(await memory.inspect('a')).toMatchObject({ locked: false });
+  });
+
+  it('leaves a ticket valid whose exchange has outlasted the ttl', async () => {
+    const { locks, store, runtime } = manualLocks();
+    const ticket = await (await locks.acquire('a')).transfer({ within: '10m' });
+    store.fail('transfer', 'hang', 1);
+    const call = watch(locks.resume(ticket, { ttl: '10s' }));
+    await runtime.advance(11_000);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockUnavailableError' } });
+
+    store.heal();
+    await runtime.advance(0);
+    expect((await locks.resume(ticket)).held).toBe(true);
+  });
+});

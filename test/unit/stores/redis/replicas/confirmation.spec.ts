@@ -1,0 +1,31 @@
+import { describe, expect, it } from '@jest/globals';
+import type { LockNode, NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
+import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
+import type { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
+import { ReplicaAcknowledgments } from '../../../../../lib/stores/redis/replicas/replica-acknowledgments.js';
+
+const ATTEMPT: NodeRequest = { verb: 'acquire', key: 'a', owner: 'me', ttlMs: 30_000, minToken: 1 };
+
+/** Returns what counts as the vote of a node that has granted the key, and then gives this reply to the repeated write. */
+function voteAfter(repeatedReply: unknown): Promise<NodeReply['status'] | 'failure'> {
+  const primaries = { primaryOf: () => ({ replicate: async () => repeatedReply }) } as unknown as Primaries;
+  const acknowledgments = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock');
+  return new Promise((resolve) => {
+    const handler = acknowledgments.guard(ATTEMPT, 1000, {
+      onReply: (_, { status }) => resolve(status),
+      onFailure: () => resolve('failure'),
+      onLateReply: () => undefined,
+    });
+    handler.onReply({} as LockNode, { status: 'yes', token: 1 });
+  });
+}
+
+describe('A grant with the option `replicas`', () => {
+  it.each([
+    ['counts if the primary still has the lock', 0, 'yes'],
+    ['fails if a new primary lacks the lock', [0, 0], 'failure'],
+    ['fails after an unknown reply', 'OK', 'failure'],
+  ])('%s', async (_, reply, vote) => {
+    expect(await voteAfter(reply)).toBe(vote);
+  });
+});
