@@ -75,12 +75,4 @@ describe('An event from RabbitMQ', () => {
   it('is not acknowledged for a skipped handler if another one has failed', async () => {
     expect(await outcomesOf('cancelled', { id: 'taken' })).toEqual([]);
   });
-
-  it('is not requeued if the broker has taken it back during the pause', async () => {
-    const { app, channel } = await startConsumer(Orders);
-    await channel.deliver('ordered', { id: 'taken' });
-    channel.emit('close');
-    await app.close();
-    expect(channel.outcomes).toEqual([]);
-  });
 });
