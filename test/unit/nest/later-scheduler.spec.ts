@@ -81,7 +81,7 @@ const renameJobs = (): void => registerWith((registry, name, job) => registry.ad
 
 function mountLater(): void {
   const mountCron = orchestrator.mountCron.bind(orchestrator);
-  orchestrator.mountCron = () => setTimeout(mountCron, 100);
+  orchestrator.mountCron = () => setTimeout(() => mountCron(), 100);
 }
 
 function mountEarlier(): void {
