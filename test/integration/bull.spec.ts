@@ -4,6 +4,7 @@ import type { INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { DoneCallback, Job, Queue } from 'bull';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { PHRASES } from '../support/phrases.js';
 import { RedisServer } from '../support/redis-server.js';
 
 @Processor('bills')
@@ -72,7 +73,7 @@ describe('A locked processor of @nestjs/bull', () => {
 
   it.each(['plain', 'second', 'callback'])('fails its job while the key is busy: %s', async (name) => {
     await using _ = await new LockManager(store).acquire(name);
-    await expect(run(name, { id: 1 })).rejects.toThrow(/is held by/);
+    await expect(run(name, { id: 1 })).rejects.toThrow(PHRASES.holder);
   });
 
   it('keeps its lock until it calls back, and that outcome decides whether the work is done', async () => {

@@ -4,6 +4,7 @@ import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { PHRASES } from '../support/phrases.js';
 import type { DemoState } from '../../sample/demo/protocol.js';
 import { eventually } from '../support/eventually.js';
 import type { Exit, ManagedProcess } from '../support/managed-process.js';
@@ -111,7 +112,7 @@ describe('the demo of the sample', () => {
     const once = await end(child);
 
     expectSuccess(once, [...CHECKS, ...OUTAGE_CHECKS]);
-    expect(once.output).not.toMatch(/longer than the quarantine|has given up/);
+    expect(once.output).not.toMatch(new RegExp(`${PHRASES.longerThanQuarantine}|${PHRASES.givenUp}`));
     expect(once.output).toMatch(/SIGSTOP to process \d+/);
     expect(once.output).toMatch(/^Every lock, live: http:\/\/127\.0\.0\.1:\d+\/locks$/m);
     expect(once.output).toMatch(

@@ -11,6 +11,7 @@ import { parser } from '@prometheus-io/lezer-promql';
 import { DistributedLockModule, LeaderElection, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
+import { PHRASES } from '../../support/phrases.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { root } from './root.js';
 
@@ -120,7 +121,7 @@ beforeAll(async () => {
     let end: (() => void) | undefined;
     const first = reports.create(() => new Promise<void>((resolve) => void (end = resolve)));
     await eventually(() => expect(end).toBeDefined());
-    await expect(reports.create()).rejects.toThrow('is held by');
+    await expect(reports.create()).rejects.toThrow(PHRASES.holder);
     end!();
     await first;
     await redis.kill();

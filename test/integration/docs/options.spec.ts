@@ -6,6 +6,7 @@ import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
+import { PHRASES } from '../../support/phrases.js';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
@@ -115,7 +116,7 @@ describe('The tables of the page on options', () => {
 
       // If there is a quarantine, the store logs a warning about a lock with a longer ttl.
       const quarantine = cell('quarantine', count);
-      const outlasted = expect.stringContaining(`longer than the quarantine of ${ttlMs} ms`);
+      const outlasted = expect.stringContaining(`${PHRASES.longerThanQuarantine} of ${ttlMs} ms`);
       expect(said).toEqual(quarantine === '0' ? [] : [outlasted]);
       expect(quarantine).toMatch(/^(0|the ttl)$/);
     });

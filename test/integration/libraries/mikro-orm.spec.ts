@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { fencedTransaction } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../support/phrases.js';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { installLibraries } from './application.js';
 
@@ -91,6 +92,6 @@ describe('fencedTransaction with entities that MikroORM has loaded before the cl
 
   it('refuses a nested call with another fork, whose changes the transaction would not save', async () => {
     const call = fencedTransaction(em, fence, () => fencedTransaction(orm.em.fork(), fence, () => undefined));
-    await expect(call).rejects.toThrow('through another object');
+    await expect(call).rejects.toThrow(PHRASES.otherDatabaseObject);
   });
 });

@@ -10,6 +10,7 @@ import {
   MemoryStore,
   StaleTokenError,
 } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../support/phrases.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';
@@ -148,7 +149,7 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
     it('refuses a session without a transaction or without its database', async () => {
       const session = await client.startSession();
       const fence = { resource: _id, token: OLD };
-      await expect(claimFence({ db, session }, fence)).rejects.toThrow('without a transaction');
+      await expect(claimFence({ db, session }, fence)).rejects.toThrow(PHRASES.noTransaction);
       await expect(claimFence(session, fence)).rejects.toThrow('give `{ db, session }`');
       await session.endSession();
     });

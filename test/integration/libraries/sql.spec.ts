@@ -3,6 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type SqlDialect } from 'nestjs-fenced-lock';
 import { LIBRARIES as KNOWN_LIBRARIES } from '../../../lib/fencing/libraries/index.js';
+import { PHRASES } from '../../support/phrases.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { addedRoundTrips } from '../docs/round-trips.js';
@@ -152,7 +153,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         it('refuses a query runner without a transaction, but not one whose transaction was begun with SQL', async () => {
           const runner = library.root.createQueryRunner();
           for (const db of [runner, runner.manager]) {
-            await expect(claimFence(db, { resource, token: NEW })).rejects.toThrow('without a transaction');
+            await expect(claimFence(db, { resource, token: NEW })).rejects.toThrow(PHRASES.noTransaction);
           }
           await runner.query('BEGIN');
           await claimFence(runner, { resource, token: OLD });
@@ -190,7 +191,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
 
       if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
         it('refuses a client that is no transaction', async () => {
-          await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow('without a transaction');
+          await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow(PHRASES.noTransaction);
         });
       }
 
@@ -207,7 +208,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         it('fencedTransaction refuses a nested call that reaches the same database through another object', async () => {
           const fence = { resource, token: OLD };
           const call = fencedTransaction(driver.root, fence, () => fencedTransaction(library.root, fence, () => 1));
-          await expect(call).rejects.toThrow('through another object');
+          await expect(call).rejects.toThrow(PHRASES.otherDatabaseObject);
         });
       }
 

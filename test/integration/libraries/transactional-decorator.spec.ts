@@ -14,6 +14,7 @@ import {
   type Lock,
 } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
+import { PHRASES } from '../../support/phrases.js';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from '../docs/snippets.js';
@@ -140,7 +141,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     await invoices.pay('a');
     expect(warn).not.toHaveBeenCalled();
     for (const _ of [1, 2]) await claimFence(source, { resource: 'outside', token: 1 });
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('without a transaction'), 'LockOptionsWarning']]);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining(PHRASES.noTransaction), 'LockOptionsWarning']]);
   });
 
   it('accept the injected entity manager in the transaction, without a warning', async () => {

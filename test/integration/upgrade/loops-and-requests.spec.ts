@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
+import { PHRASES } from '../../support/phrases.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
@@ -61,7 +62,7 @@ describe('An earlier release', () => {
     await startJob(today);
     await pass(130_000);
     const [job] = await app.get(release.LockManager).jobs();
-    expect([runs, job!.incomplete, world.linesWith('No run of')]).toEqual([[DUE, at], undefined, []]);
+    expect([runs, job!.incomplete, world.linesWith(PHRASES.incompleteRun)]).toEqual([[DUE, at], undefined, []]);
   });
 });
 

@@ -3,7 +3,11 @@ import { toClaim } from '../../../lib/fencing/fence.js';
 import type { SqlDialect } from '../../../lib/fencing/sql-session.js';
 import { createHandle, forMethods, intercept } from '../../../lib/fencing/transactions/interceptors.js';
 import { SqlGuard } from '../../../lib/fencing/transactions/sql-guard.js';
-import { endsTransaction, StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
+import {
+  endsTransaction,
+  ONLY_THE_GUARD_MAY_END,
+  StatementGate,
+} from '../../../lib/fencing/transactions/statement-gate.js';
 
 describe('The gate for the statements of the work', () => {
   it.each(['commit', ' ROLLBACK WORK;', '-- why\n/* a\nb */ END', 'abort', 'ROLLBACK; UPDATE a SET b = 1 -- to do'])(
@@ -36,7 +40,7 @@ describe('The gate for the statements of the work', () => {
       forMethods(['query', 'execute', 'missing'], new StatementGate('mysql').synchronous),
     );
     const { query } = client;
-    expect(() => query('COMMIT')).toThrow('Only fencedTransaction may end');
+    expect(() => query('COMMIT')).toThrow(ONLY_THE_GUARD_MAY_END);
     restore();
     expect(query('COMMIT')).toBe('COMMIT');
     expect(Object.entries(client)).toEqual([['execute', String]]);
@@ -59,7 +63,7 @@ describe('The gate for the statements of the work', () => {
   it('lets only the library use a shared client after the work', async () => {
     const gate = new StatementGate('postgres');
     const client = createHandle({ query: async (sql: string) => sql }, { query: gate.shared(gate.asynchronous) });
-    await expect(client.query('COMMIT')).rejects.toThrow('Only fencedTransaction may end');
+    await expect(client.query('COMMIT')).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
     let isWork = true;
     await gate.close(() => isWork);
     await expect(client.query('SELECT 1')).rejects.toThrow('after the end of its work');
@@ -145,7 +149,7 @@ describe('The guard of an SQL transaction', () => {
     const [guard, sent] = createGuard('sqlite');
     await guard.identify();
     expect(() => (guard.tx as StatementGate).check('ROLLBACK')).toThrow();
-    await expect(guard.claim(toClaim({ resource: 'a', token: 1 }))).rejects.toThrow('Only fencedTransaction may end');
+    await expect(guard.claim(toClaim({ resource: 'a', token: 1 }))).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
     expect(sent).toEqual([]);
   });
 });

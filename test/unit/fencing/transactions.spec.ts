@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { fencedTransaction, LockManager, MemoryStore, type FencedTransactionOptions } from 'nestjs-fenced-lock';
 import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
 import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
+import { PHRASES } from '../../support/phrases.js';
 import { deferred } from '../../integration/nest/deferred.js';
 
 const FAILURE = new Error('The work fails.');
@@ -174,10 +175,12 @@ describe('A nested call', () => {
 
   it('is refused with another object for the same pool, or for the same database and key', async () => {
     const [pool, identify] = [{}, async () => 'the database'];
-    await expect(guarded(createDb({ pool }), () => guarded(createDb({ pool })))).rejects.toThrow('another object');
+    await expect(guarded(createDb({ pool }), () => guarded(createDb({ pool })))).rejects.toThrow(
+      PHRASES.otherDatabaseObject,
+    );
     const nest = (resource: string): Promise<unknown> =>
       guarded(createDb({}, { identify }), () => guarded(createDb({}, { identify }), undefined, { resource }));
-    await expect(nest('a')).rejects.toThrow('another object');
+    await expect(nest('a')).rejects.toThrow(PHRASES.otherDatabaseObject);
     await nest('b');
   });
 

@@ -12,6 +12,7 @@ import {
   MemoryStore,
   type Lock,
 } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../support/phrases.js';
 
 const fence = { resource: 'a', token: 7 };
 
@@ -52,8 +53,8 @@ describe('Guarded writes', () => {
       for (const missing of [undefined, null, 7, {}, Promise.resolve()]) {
         await expect(guard(missing as never)).rejects.toThrow(/^Invalid lock .*`@CurrentLock\(\)`/);
       }
-      await expect(locks.withLock('a', { slots: 2 }, guard)).rejects.toThrow('parallel holders');
-      await expect(locks.withLock('a', { mode: 'shared' }, guard)).rejects.toThrow('parallel holders');
+      await expect(locks.withLock('a', { slots: 2 }, guard)).rejects.toThrow(PHRASES.parallelHolders);
+      await expect(locks.withLock('a', { mode: 'shared' }, guard)).rejects.toThrow(PHRASES.parallelHolders);
     });
 
     it.each<[string, (token?: number) => Promise<unknown>]>([

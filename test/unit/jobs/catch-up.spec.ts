@@ -9,6 +9,7 @@ import {
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
 import { withMethods } from '../../support/manual-locks.js';
+import { PHRASES } from '../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -58,7 +59,9 @@ describe('Without `catchUp`', () => {
     await pass(8000);
     expect(await other.health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
     await pass(120_000);
-    expect(linesWith('No run of')).toEqual([expect.stringMatching(/03:00:00 UTC: it was interrupted.*--retry/)]);
+    expect(linesWith(PHRASES.incompleteRun)).toEqual([
+      expect.stringMatching(new RegExp(`03:00:00 UTC: it ${PHRASES.interrupted}.*--retry`)),
+    ]);
     expect(starts).toEqual([DUE]);
   });
 
@@ -66,14 +69,14 @@ describe('Without `catchUp`', () => {
     await miss(billing({}), 500);
     await start(billing({}));
     await pass(3000);
-    expect([starts, linesWith('it was missed').length]).toEqual([[], 1]);
+    expect([starts, linesWith(PHRASES.missed).length]).toEqual([[], 1]);
   });
 
   it('a run whose key stays taken by other work is reported within seconds', async () => {
     await start(billing({}));
     void world.operator.withLock('job:billing', {}, () => sleep(100_000));
     await pass(15_000);
-    expect(linesWith('it was missed')).toHaveLength(1);
+    expect(linesWith(PHRASES.missed)).toHaveLength(1);
     expect(await world.operator.jobs()).toMatchObject([{ missed: [{ result: 'missed', scheduledAt: DUE }] }]);
   });
 
@@ -105,7 +108,7 @@ describe('Without `catchUp`', () => {
     expect(store.calls.readLogs).toBe(10);
     worker.crash();
     await pass(225_000);
-    expect(linesWith('is overdue')).toHaveLength(1);
+    expect(linesWith(PHRASES.overdue)).toHaveLength(1);
   });
 
   it('the command in the warning has the namespace', async () => {
@@ -119,7 +122,7 @@ describe('Without `catchUp`', () => {
     error = new RangeError();
     await start(billing({}, '*/5 * * * * *'));
     await pass(300_000);
-    expect(linesWith('No run of')).toHaveLength(1);
+    expect(linesWith(PHRASES.incompleteRun)).toHaveLength(1);
   });
 
   it('a run that throws during a shutdown is lost, and a waiting instance repeats it', async () => {
@@ -148,7 +151,7 @@ describe('`catchUp`', () => {
     expect(starts).toEqual([DUE, DUE]);
     await pass(120_000);
     expect([starts.length, ends, (await other.health()).status]).toEqual([2, 1, 'up']);
-    expect(linesWith('is now completed')).toHaveLength(1);
+    expect(linesWith(PHRASES.completedLater)).toHaveLength(1);
     expect(linesWith('another instance starts it again')).toHaveLength(Number(end === 'stop'));
   });
 
@@ -175,7 +178,7 @@ describe('`catchUp`', () => {
     await before();
     await start(billing());
     await pass(130_000);
-    expect([starts, linesWith('No run of').length]).toEqual([[], warnings]);
+    expect([starts, linesWith(PHRASES.incompleteRun).length]).toEqual([[], warnings]);
   });
 
   it('starts nothing if only the mark shows that the run is done', async () => {
@@ -210,7 +213,7 @@ describe('`catchUp`', () => {
       await pass(8000);
     }
     expect([starts.length, await incomplete()]).toEqual([3, { scheduledAt: DUE, result: 'lost', attempts: 3 }]);
-    expect(linesWith('not repeated after 3 attempts')).not.toEqual([]);
+    expect(linesWith(`${PHRASES.outOfAttempts} 3 attempts`)).not.toEqual([]);
     await world.operator.retryJob(NAME);
     await start(billing());
     await pass(60_000);
@@ -282,7 +285,7 @@ describe('A retry', () => {
     await start(billing(options));
     await pass(30_000);
     expect(await incomplete()).toEqual({ scheduledAt: DUE, result: 'failed', attempts: 3 });
-    expect(linesWith('not repeated after')).toEqual([]);
+    expect(linesWith(PHRASES.outOfAttempts)).toEqual([]);
   });
 
   it.each([
@@ -293,7 +296,7 @@ describe('A retry', () => {
     await start(billing(options));
     await pass(30_000);
     expect(await incomplete()).toEqual({ scheduledAt: DUE, result: 'lost', attempts: 2 });
-    expect(linesWith('not repeated after 2 attempts')).toHaveLength(mentions);
+    expect(linesWith(`${PHRASES.outOfAttempts} 2 attempts`)).toHaveLength(mentions);
   });
 
   it.each([

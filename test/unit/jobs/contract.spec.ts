@@ -4,6 +4,7 @@ import { CronTime } from 'cron';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { formatJobs } from '../../../lib/cli/job-commands.js';
 import { withMethods } from '../../support/manual-locks.js';
+import { PHRASES } from '../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -50,7 +51,11 @@ function billing({
 const hour = (count: number) => new Date(Number(DUE) + count * HOUR_MS);
 const passUntil = (time: Date, laterMs = 0) => pass(Number(time) + laterMs - Date.now());
 const problems = async () => (await world.operator.jobs()).map(({ name, incomplete }) => [name, incomplete?.result]);
-const reports = () => [...linesWith('No run of'), ...linesWith('not completed'), ...linesWith('overdue')];
+const reports = () => [
+  ...linesWith(PHRASES.incompleteRun),
+  ...linesWith('not completed'),
+  ...linesWith(PHRASES.overdue),
+];
 
 async function visit(...args: Parameters<typeof start>) {
   const { stop } = await start(...args);
@@ -174,7 +179,7 @@ describe('`catchUp`', () => {
     starts = [];
     await start(billing({ schedule: HOURLY }));
     await pass(120_000);
-    expect([starts, linesWith('03:00:00 UTC was not completed').length]).toEqual([[hour(1)], 1]);
+    expect([starts, linesWith(`03:00:00 UTC ${PHRASES.replacedRun}`).length]).toEqual([[hour(1)], 1]);
   });
 });
 

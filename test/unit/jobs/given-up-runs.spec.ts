@@ -13,6 +13,7 @@ import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import { ArchivingStore } from '../../support/archiving-store.js';
+import { PHRASES } from '../../support/phrases.js';
 import { DUE, jobClass, pass, setUpApplications, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -82,7 +83,7 @@ describe("With `times: 'all'`", () => {
     await start(all('120s'));
     await pass(10_000);
     expect([billed, await givenUp()]).toEqual([[0, 9, 10], ['1 to 8: 8']]);
-    expect(world.linesWith('starts them again')).toEqual([]);
+    expect(world.linesWith(PHRASES.catchUpStarts)).toEqual([]);
     expect(toJobRow(await status(), '')).toMatchObject({ incomplete: { last: Number(at(8)) }, advisedAction: 'retry' });
     await operator().retryJob(NAME, { at: at(4) });
     await pass(70_000);
@@ -169,7 +170,7 @@ describe("With `times: 'all'`", () => {
     await first.stop();
     const second = await start();
     await passUntil(9.5);
-    expect(await command('--check')).toEqual({ code: 1, text: expect.stringContaining('has given up 7 runs') });
+    expect(await command('--check')).toEqual({ code: 1, text: expect.stringContaining(`${PHRASES.givenUp} 7 runs`) });
     await second.stop();
     await command('--forget');
     await start();

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../support/phrases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -47,7 +48,7 @@ describe('A job runs once', () => {
     await start(job('Billing.bill', Cron('0 2 1 * *', { timeZone: 'America/New_York' }), WithLock('billing')));
     await pass(3_700_000);
     expect(await world.operator.jobs()).toMatchObject([{ runs: [{ startedAt: new Date('2026-11-01T07:00Z') }] }]);
-    expect(linesWith('No run of')).toEqual([]);
+    expect(linesWith(PHRASES.incompleteRun)).toEqual([]);
   });
 
   it('for each call of a loop with `oncePerTick`', async () => {

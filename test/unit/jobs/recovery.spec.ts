@@ -8,6 +8,7 @@ import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { formatTime } from '../../../lib/common/errors.js';
+import { PHRASES } from '../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -73,7 +74,7 @@ describe('`retryErrors`', () => {
     const { health } = await start(billing({ retryErrors: true, attempts: 5 }, MONTHLY));
     await pass(HOUR_MS);
     expect([starts.length, (await health()).incompleteJobs]).toEqual([5, [NAME]]);
-    expect(linesWith('not repeated after 5 attempts')).toHaveLength(1);
+    expect(linesWith(`${PHRASES.outOfAttempts} 5 attempts`)).toHaveLength(1);
   });
 
   it.each<[string, (error: unknown) => boolean, number]>([
@@ -116,7 +117,7 @@ describe("`times: 'all'`", () => {
     for (let count = 0; count < 3; count++) await start(all());
     await pass(60_000);
     expect([starts.join(' '), await incomplete()]).toEqual(['0 1 2 3 4 5 6 7 8', []]);
-    expect(linesWith('was not completed')).toEqual([]);
+    expect(linesWith(PHRASES.replacedRun)).toEqual([]);
   });
 
   it('lets a new time wait for the older ones, also while one of them pauses after an error', async () => {
@@ -132,7 +133,7 @@ describe("`times: 'all'`", () => {
     errorOf = (run) => (run === '2' ? new RangeError() : undefined);
     await start(all());
     await pass(60_000);
-    expect([starts.join(' '), linesWith('05:00:00 UTC was not completed').length]).toEqual(['0 1 2 3', 1]);
+    expect([starts.join(' '), linesWith(`05:00:00 UTC ${PHRASES.replacedRun}`).length]).toEqual(['0 1 2 3', 1]);
   });
 
   it('continues after a crash in the middle', async () => {
@@ -165,7 +166,7 @@ describe("`times: 'all'`", () => {
     await pass(400_000);
     expect(starts.slice(1)).toEqual(Array.from({ length: hours - first + 1 }, (_, index) => String(first + index)));
     const [from, to] = [1, first - 1].map((hour) => formatTime(new Date(Number(DUE) + hour * HOUR_MS)));
-    expect(linesWith('has given up')).toEqual([expect.stringContaining(`${from} to ${to}`)]);
+    expect(linesWith(PHRASES.givenUp)).toEqual([expect.stringContaining(`${from} to ${to}`)]);
   });
 
   it('runs no time from before it was deployed, except the latest', async () => {
@@ -355,7 +356,7 @@ describe('A pause', () => {
   it.each(['latest', 'all'] as const)('outlasts deployments, and causes no run and no report (%s)', async (times) => {
     const first = await start(billing({ times }));
     await pass(11_000);
-    expect(await run(`jobs ${NAME} --pause`)).toContain('earlier release');
+    expect(await run(`jobs ${NAME} --pause`)).toContain('Paused');
     await stayAway(1, first);
     const { health } = await start(billing({ times }));
     await start([]);

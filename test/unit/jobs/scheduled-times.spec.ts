@@ -2,6 +2,7 @@ import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { PHRASES } from '../../support/phrases.js';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
 
 const world = setUpApplications();
@@ -59,7 +60,9 @@ describe('A job with its own `once`', () => {
     await worker.stop();
     await passUntil(hour(ticks), 5000);
     expect(await observer.health()).toMatchObject({ status: 'degraded', incompleteJobs: [NAME] });
-    expect(linesWith(NAME)).toEqual([expect.stringMatching(/it was missed.*jobs "Billing.bill" --forget/)]);
+    expect(linesWith(NAME)).toEqual([
+      expect.stringMatching(new RegExp(`${PHRASES.missed}.*jobs "Billing.bill" --forget`)),
+    ]);
     expect((await status()).incomplete?.scheduledAt).toEqual(hour(ticks));
   });
 
@@ -133,7 +136,7 @@ describe('A method with `oncePerTick`', () => {
     store.heal();
     // The pause after failed reads has grown to its limit.
     await pass(31_000);
-    expect([runs, linesWith('03:00:00 UTC: it was missed').length]).toEqual([[], 1]);
+    expect([runs, linesWith(`03:00:00 UTC: ${PHRASES.missed}`).length]).toEqual([[], 1]);
   });
 
   it('is reported if its instance crashes while its first call waits', async () => {

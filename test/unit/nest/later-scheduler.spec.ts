@@ -7,10 +7,13 @@ import { CronJob } from 'cron';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { cacheCronSearches } from '../../support/cron-cache.js';
+import { PHRASES } from '../../support/phrases.js';
 
 cacheCronSearches();
 
-const RUNS_ON_EACH_INSTANCE = /is not supported\. A locked `@Cron` method can run on each instance/;
+const RUNS_ON_EACH_INSTANCE = new RegExp(
+  `${PHRASES.unsupportedVersion}\\. A locked \`@Cron\` method can run on each instance`,
+);
 
 let app: TestingModule;
 let orchestrator: any;
@@ -142,12 +145,14 @@ describe('A later scheduler', () => {
       delete orchestrator.cronJobs[name].ref;
     });
     await app.init();
-    expect(warnings).toEqual([expect.stringMatching(/schedule is not supported\. `@Cron` methods may never run/)]);
+    expect(warnings).toEqual([
+      expect.stringMatching(new RegExp(`schedule ${PHRASES.unsupportedVersion}\\. \`@Cron\` methods may never run`)),
+    ]);
   });
 });
 
 describe('The supported scheduler causes no warning about its version', () => {
-  afterEach(() => expect(warnings.join()).not.toContain('not supported'));
+  afterEach(() => expect(warnings.join()).not.toContain(PHRASES.unsupportedVersion));
 
   it('if a test keeps it from creating jobs', async () => {
     await compile();

@@ -4,6 +4,7 @@ import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { ServerClock } from '../../../lib/stores/support/server-clock.js';
+import { PHRASES } from '../../support/phrases.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';
 import { steal, withMethods } from '../../support/manual-locks.js';
@@ -75,7 +76,7 @@ describe('No alert fires for', () => {
     await expect(buy(instance)).rejects.toThrow('in quarantine');
     await deployment.repeat(180, () => buy(instance));
     expect(deployment.prometheus.check([])).toBe('');
-    expect(deployment.warnings).toEqual(Array(3).fill(expect.stringContaining('have started without data')));
+    expect(deployment.warnings).toEqual(Array(3).fill(expect.stringContaining(`have ${PHRASES.startedWithoutData}`)));
   });
 
   it('1,000 instances that skip the runs of a job, and follow a leader', async () => {

@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { ManagedProcess } from '../../support/managed-process.js';
 import { startTypeScript } from '../../support/child-process.js';
+import { PHRASES } from '../../support/phrases.js';
 import { setUpRedisNodes, urls } from '../../support/redis-fixture.js';
 
 const JOBS = ['Jobs.bill', 'Jobs.report'];
@@ -26,16 +27,16 @@ describe('The log of an application with scheduled jobs', () => {
       // Each job skips at least two runs.
       for (const job of JOBS) await instance.waitForOutput(new RegExp(`(Skipped ${job}.* unavailable[^]*){2}`));
       await Promise.all(affected.map((server) => server.restart()));
-      for (const job of JOBS) await instance.waitForOutput(new RegExp(`can run again[^]*^${job} ran`, 'm'));
+      for (const job of JOBS) await instance.waitForOutput(new RegExp(`${PHRASES.jobsRecovered}[^]*^${job} ran`, 'm'));
       // Jobs run again as soon as a majority responds.
-      await instance.waitForOutput(new RegExp(`(connected again[^]*){${outage.down}}`));
+      await instance.waitForOutput(new RegExp(`(${PHRASES.reconnected}[^]*){${outage.down}}`));
 
       const lines = instance.output.split('\n');
       const count = (pattern: string): number => lines.filter((line) => new RegExp(pattern).test(line)).length;
       expect(count('ERROR .*(Delayed|Skipped)')).toBe(1);
-      expect(count('WARN .*Scheduled jobs can run again')).toBe(1);
-      expect(count('Redis node .* unreachable')).toBe(outage.down);
-      expect(count('Redis node .* connected again')).toBe(outage.down);
+      expect(count(`WARN .*${PHRASES.jobsRecovered}`)).toBe(1);
+      expect(count(`Redis node .* ${PHRASES.unreachable}`)).toBe(outage.down);
+      expect(count(`Redis node .* ${PHRASES.reconnected}`)).toBe(outage.down);
       // The scheduler logs no error and no stack trace.
       expect(count('\\[Scheduler\\]|^ +at ')).toBe(0);
     },

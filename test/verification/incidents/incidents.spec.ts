@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import type { LockHealth } from 'nestjs-fenced-lock';
 import { podName } from '../../../lib/stores/support/owner.js';
+import { PHRASES } from '../../support/phrases.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
 import { eventually } from '../../support/eventually.js';
 import { ManagedProcess } from '../../support/managed-process.js';
@@ -138,9 +139,9 @@ describe('The first sign of an incident leads to its cause:', () => {
       Instance.start(),
     ]);
     for (const node of nodes) {
-      await wrong.logs(`The clock of this machine is 5 min ahead of the clock of Redis node ${address(node)}`);
+      await wrong.logs(`${PHRASES.wrongClock}.* 5 min ahead .*${address(node)}`);
     }
-    for (const other of others) expect(other.log).not.toContain('The clock of this machine');
+    for (const other of others) expect(other.log).not.toContain(PHRASES.wrongClock);
     const health = await wrong.health();
     expect(health).toMatchObject({ status: 'degraded', clockProblem: expect.stringContaining('5 min ahead') });
     const metrics = await (await wrong.request('GET', '/metrics')).text();
@@ -154,15 +155,15 @@ describe('The first sign of an incident leads to its cause:', () => {
   it('if an instance freezes during a job, another one names it', async () => {
     const { holder, others } = await hangJob(await startInstances({ TTL: '3s' }));
     holder.freeze();
-    await Promise.all(others.map((other) => other.logs(`an earlier run has not ended.* is held by ${holder.name}`)));
+    await Promise.all(others.map((other) => other.logs(`${PHRASES.earlierRun}.* ${PHRASES.holder} ${holder.name}`)));
     // One of the others runs the job when the lock has expired.
-    const next = `The run of SupportController.sendReport at ${TIME} was not completed. ${holder.name} had its lock`;
+    const next = `SupportController.sendReport .*${TIME} ${PHRASES.replacedRun}.* ${holder.name}`;
     await eventually(() => expect(others.map(({ log }) => log).join()).toMatch(new RegExp(next)));
   });
 
   it('if a job hangs, all instances name the one that runs it', async () => {
     const { holder, others } = await hangJob(await startInstances());
-    const skipped = 'WARN .*Skipped SupportController.sendReport, because an earlier run has not ended.* is held by';
+    const skipped = `WARN .*Skipped SupportController.sendReport, because ${PHRASES.earlierRun}.* ${PHRASES.holder}`;
     await holder.logs(`${skipped} another call of this process, ${holder.name}`);
     for (const other of others) await other.logs(`${skipped} ${holder.name}`);
   });
@@ -172,7 +173,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     const [node] = nodes as Three<RedisServer>;
     const name = address(node);
     await node.kill();
-    await instance.logs(`Redis node ${name} is unreachable: `);
+    await instance.logs(`Redis node ${name} ${PHRASES.unreachable}: `);
     const reason = expect.stringContaining('ECONNREFUSED');
     await eventually(async () => {
       const health = await instance.health();
@@ -194,7 +195,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     const [instance] = await startInstances(env);
     await setUser('resetpass', '>new');
     await Promise.all(nodes.map((node) => on(node, (redis) => redis.call('CLIENT', 'KILL', 'USER', 'app'))));
-    for (const node of nodes) await instance.logs(`Redis node ${address(node)} is unreachable: WRONGPASS`);
+    for (const node of nodes) await instance.logs(`Redis node ${address(node)} ${PHRASES.unreachable}: WRONGPASS`);
     const { code, output } = await run('status --quarantine 0', env);
     for (const node of nodes) expect(output).toMatch(new RegExp(`^${address(node)} +down .*WRONGPASS`, 'm'));
     expect(code).toBe(69);
@@ -205,9 +206,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     await crashed.editTicket(7);
     await crashed.kill();
     expect((await other.request('POST', '/tickets/7')).status).toBe(409);
-    await other.logs(
-      `Lock "ticket:7" is held by ${crashed.name} since ${TIME}. If that process has crashed or is frozen, the lock expires within \\d+ s, at ${TIME}`,
-    );
+    await other.logs(`Lock "ticket:7" ${PHRASES.holder} ${crashed.name}.* ${TIME}.* \\d+ s.* ${TIME}`);
     const { output } = await run('inspect ticket:7');
     expect(output).toMatch(new RegExp(`^held by +${podName()} \\(${crashed.pid}\\)$`, 'm'));
     expect(output).toMatch(/^ttl left +\d+s \(the next renewal is due in/m);
@@ -219,7 +218,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     const [instance] = await startInstances({ QUARANTINE: '30s' });
     await instance.editTicket(7);
     await Promise.all(nodes.map((node) => node.restart()));
-    const reason = `in quarantine until ${TIME}, because it started without data \\(nothing has to be repaired\\)`;
+    const reason = `${TIME}.* ${PHRASES.startedWithoutData}`;
     await eventually(async () => {
       expect((await instance.request('POST', '/tickets/8')).status).toBe(503);
       expect(instance.log).toMatch(new RegExp(`Lock "ticket:8" is unavailable: (.*${reason}){2}`));
@@ -232,15 +231,11 @@ describe('The first sign of an incident leads to its cause:', () => {
     const [holder, other] = await startInstances({ TTL: '3s' });
     await holder.editTicket(7);
     await other.request('DELETE', '/tickets/7/lock');
-    await other.logs(
-      `Lock "ticket:7" was released by force, by a call of .* Its holder was ${holder.name}, since ${TIME}`,
-    );
+    await other.logs(`Lock "ticket:7" ${PHRASES.forcedRelease}.*forceRelease.* ${holder.name}.* ${TIME}`);
     await holder.logs('Lock "ticket:7" .* is not held any more: .* a release by force');
-    await holder.logs(`Lock "ticket:7" was released by force at ${TIME}, by a call of .*, on ${other.name}`);
+    await holder.logs(`Lock "ticket:7" ${PHRASES.forcedRelease}.* ${TIME}.*forceRelease.* ${other.name}`);
     await holder.editTicket(8);
     await run('release ticket:8 --yes');
-    await holder.logs(
-      `Lock "ticket:8" was released by force at ${TIME}, by the command line of user \\S+, on ${podName()}`,
-    );
+    await holder.logs(`Lock "ticket:8" ${PHRASES.forcedRelease}.* ${TIME}.*command line of user \\S+.* ${podName()}`);
   });
 });

@@ -6,6 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock, type JobStat
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { eventually } from '../../../support/eventually.js';
 import { cacheCronSearches } from '../../../support/cron-cache.js';
+import { PHRASES } from '../../../support/phrases.js';
 
 cacheCronSearches();
 
@@ -228,7 +229,7 @@ describe('Scheduled jobs with a lock', () => {
     expect(jobs['Jobs.cron']).toMatchObject({ overdue: true, runs: [{ result: 'done' }] });
     expect(jobs['Hanging.run']).toMatchObject({ overdue: true, runs: [{ result: 'running' }] });
     expect(jobs['Jobs.yearly']).toMatchObject({ overdue: false });
-    expect(warnings.map((line) => line.split(' is overdue')[0])).toEqual([
+    expect(warnings.map((line) => line.split(` ${PHRASES.overdue}`)[0])).toEqual([
       'The scheduled job Jobs.interval (every 5 min)',
       'The scheduled job Hanging.run (*/10 * * * *)',
       'The scheduled job Jobs.cron (*/10 * * * *)',

@@ -3,6 +3,7 @@ import { Cron, type CronOptions } from '@nestjs/schedule';
 import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { formatJobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 
 const world = setUpApplications();
@@ -90,7 +91,7 @@ it.each(['method', 'loop'])(
     });
     const { app } = await start(kind === 'loop' ? [Tenants, Tasks] : job({ catchUp }, schedule));
     await pass(200_000);
-    const ranges = linesWith('has given up').map((line) =>
+    const ranges = linesWith(PHRASES.givenUp).map((line) =>
       [...line.matchAll(/(\S+ \S+) UTC/g)].map(([, time]) => Date.parse(`${time}Z`)),
     );
     const owed = Array.from({ length: 30 }, (_, index) => Number(DUE) + index * 4000);
@@ -119,7 +120,7 @@ describe('A run that waits for the store', () => {
     expect([(await health()).incompleteJobs, (await observer.health()).incompleteJobs]).toEqual([undefined, undefined]);
     store.heal();
     await pass(40_000);
-    expect([started, linesWith('No run of'), (await status()).incomplete]).toEqual([[DUE], [], undefined]);
+    expect([started, linesWith(PHRASES.incompleteRun), (await status()).incomplete]).toEqual([[DUE], [], undefined]);
   });
 
   it('is missed when its instance gives up', async () => {
@@ -155,7 +156,7 @@ describe('A promised start', () => {
     work = () => (started.length === 1 ? hang() : sleep(100));
     for (const _ of [1, 2]) await start(job(HANGING));
     await pass(60_000);
-    expect([started, linesWith('has not returned')]).toEqual([[DUE, DUE], []]);
+    expect([started, linesWith(PHRASES.hangingAttempt)]).toEqual([[DUE, DUE], []]);
   });
 
   it('is not withdrawn while other work has the key', async () => {
@@ -172,7 +173,7 @@ describe('A promised start', () => {
     void world.operator.withLock('billing', { ttl: 600 }, () => sleep(1_209_900));
     await pass(1_230_000);
     expect(linesWith('03:00:00 UTC')).toEqual([
-      expect.stringContaining('starts it when its key is free'),
+      expect.stringContaining(PHRASES.startsWhenFree),
       expect.stringContaining('It does not start again'),
     ]);
   });
@@ -258,7 +259,10 @@ describe('A request for an earlier time', () => {
     await pass(2000);
     first.crash();
     await pass(15_000);
-    expect([started, linesWith('2029-12-01 03:00:00 UTC: it was interrupted').length]).toEqual([[DUE, LAST_MONTH], 1]);
+    expect([started, linesWith(`2029-12-01 03:00:00 UTC: it ${PHRASES.interrupted}`).length]).toEqual([
+      [DUE, LAST_MONTH],
+      1,
+    ]);
     expect([await world.operator.resolveJob(NAME), (await status()).incomplete]).toEqual([true, undefined]);
   });
 

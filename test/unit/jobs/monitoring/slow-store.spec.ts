@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockManager, LockUnavailableError, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../../support/phrases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 import { setUpTenants } from '../tenant-loop.js';
 
@@ -57,7 +58,7 @@ describe('No instance reports a run that succeeds', () => {
     await pass(method === 'acquire' ? 6000 : 12_000);
     store.heal();
     await pass(30_000);
-    expect([runs, world.linesWith('No run of')]).toEqual([1, []]);
+    expect([runs, world.linesWith(PHRASES.incompleteRun)]).toEqual([1, []]);
   });
 
   it('if the end of a retry is recorded late', async () => {
@@ -90,7 +91,7 @@ describe('No instance reports a run that succeeds', () => {
     await expect(app.get(LockManager).jobs()).rejects.toThrow(LockUnavailableError);
     store.heal();
     await pass(40_000);
-    expect(world.linesWith('No run of')).toEqual([]);
+    expect(world.linesWith(PHRASES.incompleteRun)).toEqual([]);
   });
 });
 
@@ -106,7 +107,7 @@ it('The report about a run with a past date in its key promises no repeat', asyn
   crash();
   await startOn('2030-01-02');
   await pass(20_000);
-  const [report] = world.linesWith('No run of');
+  const [report] = world.linesWith(PHRASES.incompleteRun);
   expect(report).toContain('only on an instance whose key function still returns "billing:2030-01-01"');
-  expect(report).not.toContain('An instance that has the job starts it');
+  expect(report).not.toContain(PHRASES.instanceWithJob);
 });

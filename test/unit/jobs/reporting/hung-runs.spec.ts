@@ -4,6 +4,7 @@ import { ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-f
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { release } from '../../../../lib/cli/lock-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DUE, jobClass, pass, UTC } from '../job-application.js';
 import { follow, KEY, NAME, passUntil, run, world, type Instance } from './advice/operator.js';
 
@@ -126,7 +127,7 @@ describe('A run that hangs', () => {
     expect(await run('jobs')).toMatch(/ resuming\n/);
     await follow(resumed, '--retry');
     await pass(45_000);
-    expect(world.linesWith('has not returned')).toEqual([
+    expect(world.linesWith(PHRASES.hangingAttempt)).toEqual([
       expect.stringMatching(
         /completed for \S+ 03:00:30 .*can still start it.*lost their lock: for \S+ 03:00:00 UTC on /,
       ),
@@ -142,6 +143,6 @@ describe('A run that hangs', () => {
     await releaseKey();
     await run('jobs', NAME, '--retry');
     expect(await run('jobs', NAME, '--resume')).toContain('retry for 2030-01-01 03:00:00 UTC can start now');
-    expect(await run('jobs', NAME, '--retry')).not.toContain('no instance runs this job');
+    expect(await run('jobs', NAME, '--retry')).not.toContain(PHRASES.noInstanceWithJob);
   });
 });

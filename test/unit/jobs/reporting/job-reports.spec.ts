@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { SchedulerObserver } from '../../../../lib/nest/internals/scheduler.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 
 const world = setUpApplications();
@@ -62,7 +63,7 @@ describe('Healthy operation causes no alert, and at most one warning for each in
     const instances = [await start(job('Outbox.flush', EVERY_10_S)), await start(job('Outbox.flush', EVERY_10_S))];
     expect(await alertsDuring(200, ...instances)).toEqual([]);
     expect(reports().length).toBeLessThanOrEqual(2);
-    expect(linesWith('an earlier run has not ended')).toEqual(reports());
+    expect(linesWith(PHRASES.earlierRun)).toEqual(reports());
     expect(reports()).not.toEqual([]);
   });
 
@@ -96,7 +97,7 @@ describe('Healthy operation causes no alert, and at most one warning for each in
     await pass(11_000);
     first.crash();
     expect(await alertsDuring(30, second)).toEqual([]);
-    expect(linesWith('is now completed')).toHaveLength(1);
+    expect(linesWith(PHRASES.completedLater)).toHaveLength(1);
   });
 
   it('an interval that is registered twice, with ticks far apart', async () => {
@@ -138,7 +139,7 @@ describe('A frequent job', () => {
     expect(await alertsOf(instance)).toEqual([]);
     expect(reports()).toEqual([
       expect.stringContaining('runs again within minutes'),
-      expect.stringContaining('is overdue'),
+      expect.stringContaining(PHRASES.overdue),
       'The scheduled job Outbox.flush runs again.',
     ]);
   });
@@ -153,7 +154,7 @@ describe('A frequent job', () => {
       await pass(5000);
       await instance.stop();
     }
-    expect(linesWith('is overdue')).not.toEqual([]);
+    expect(linesWith(PHRASES.overdue)).not.toEqual([]);
   });
 });
 

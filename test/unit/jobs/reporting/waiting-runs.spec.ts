@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DUE, pass } from '../job-application.js';
 import { cronJob, follow, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
 
@@ -33,7 +34,7 @@ describe("With `times: 'all'`, during a downtime,", () => {
     expect(await resolve(...minutes)).toContain('before they start, start an instance');
     await startInstance();
     await pass(10_000);
-    expect(await resolve(...minutes)).toMatch(/^Resolved: (?!.*No instance has recorded)/);
+    expect(await resolve(...minutes)).toMatch(new RegExp(`^Resolved: (?!.*${PHRASES.noRecordedStart})`));
     await run('jobs', NAME, '--resume');
     await pass(120_000);
     expect(work.done).toEqual(done);
@@ -42,7 +43,7 @@ describe("With `times: 'all'`, during a downtime,", () => {
 
   it('--resolve needs no instance for the first missed run', async () => {
     await missFourRuns();
-    expect(await resolve(20)).toMatch(/^Resolved: (?!.*No instance has recorded)/);
+    expect(await resolve(20)).toMatch(new RegExp(`^Resolved: (?!.*${PHRASES.noRecordedStart})`));
   });
 });
 
@@ -55,6 +56,6 @@ describe("With `times: 'all'`, `jobs <name>`", () => {
     expect(await run('jobs', NAME)).toMatch(/has yet to start the open runs .* up to \S+ 04:00:00 UTC, oldest first/);
     await pass(300_000);
     expect(work.done).toEqual(['0', '20', '40', '60']);
-    expect(await run('jobs', NAME)).not.toContain('has yet to start');
+    expect(await run('jobs', NAME)).not.toContain(PHRASES.catchUpPending);
   });
 });

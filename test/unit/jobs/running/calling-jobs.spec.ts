@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { formatRuns } from '../../../../lib/cli/job-commands.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 
 const world = setUpApplications();
@@ -86,8 +87,8 @@ describe('A loop over a method with `oncePerTick`', () => {
     crash();
     await startLoop();
     await pass(31_000);
-    expect(linesWith('No run of')).toEqual([
-      expect.stringContaining('its call with the key "tenant:2" was interrupted'),
+    expect(linesWith(PHRASES.incompleteRun)).toEqual([
+      expect.stringContaining(`its call with the key "tenant:2" ${PHRASES.interrupted}`),
     ]);
     expect(formatRuns((await world.operator.jobs())[0]!)).toContain('lost (tenant:2)');
   });
@@ -139,7 +140,7 @@ describe('A loop over a method with `oncePerTick`', () => {
     await pass(13_000);
     await stop();
     await pass(80_000);
-    expect([billed.length, linesWith('No run of'), await incomplete()]).toEqual([TENANTS, [], undefined]);
+    expect([billed.length, linesWith(PHRASES.incompleteRun), await incomplete()]).toEqual([TENANTS, [], undefined]);
   });
 
   it('is not reported while it prepares its first call, however long that takes, but if it stays away', async () => {

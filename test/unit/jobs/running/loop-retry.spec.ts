@@ -2,6 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { toJobRow } from '../../../../lib/dashboard/job-row.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DUE, pass, setUpApplications, sleep } from '../job-application.js';
 import { NAME, setUpTenants } from '../tenant-loop.js';
 
@@ -83,7 +84,7 @@ describe('A retry of a loop', () => {
     tenants.hanging.clear();
     await pass(35_000);
     const report = await command();
-    expect(report).toContain('starts it when its key is free (`catchUp`)');
+    expect(report).toContain(`${PHRASES.startsWhenFree} (\`catchUp\`)`);
     expect(report).not.toMatch(/--forget|--retry|"tenant:[02-5]"/);
     await startLoop();
     await pass(15_000);
@@ -118,7 +119,7 @@ describe('A retry of a loop', () => {
     while (!(await incomplete())) await pass(100);
     const report = await command();
     expect(report.match(/"tenant:\d+"/g)).toEqual([`"tenant:${left}"`]);
-    expect(report).not.toMatch(/log of|not repeated after/);
+    expect(report).not.toMatch(new RegExp(`log of|${PHRASES.outOfAttempts}`));
   });
 
   it('leaves the failures reported if it crashes in the last attempt', async () => {

@@ -7,6 +7,7 @@ import { CronJob } from 'cron';
 import { DistributedLockModule, MemoryStore, WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { cacheCronSearches } from '../../../support/cron-cache.js';
+import { PHRASES } from '../../../support/phrases.js';
 
 cacheCronSearches();
 
@@ -290,7 +291,9 @@ describe('A @Cron method with a lock', () => {
     await start(Jobs);
     await pass(5000);
     const errors = lines.filter((line) => line.startsWith('error'));
-    expect(errors).toEqual([expect.stringMatching(/^error LockBusyError: Lock "taken" is held by someone else\./)]);
+    expect(errors).toEqual([
+      expect.stringMatching(new RegExp(`^error LockBusyError: Lock "taken" ${PHRASES.holder} someone else`)),
+    ]);
     expect(errors[0]).not.toContain('`wait`');
   });
 
@@ -381,7 +384,7 @@ describe('While the store is unavailable, a @Cron method', () => {
     store.heal();
     await pass(MINUTE_MS);
     expect(runs).toEqual(['hourly 10']);
-    const recoveries = lines.filter((line) => line.includes('can run again'));
+    const recoveries = lines.filter((line) => line.includes(PHRASES.jobsRecovered));
     expect(recoveries).toHaveLength(2);
     expect(recoveries[0]).toContain('Jobs.impatient (1).');
   });
@@ -402,7 +405,7 @@ describe('While the store is unavailable, a @Cron method', () => {
     store.heal();
     await pass(MINUTE_MS);
     expect(runs).toEqual(['hourly 70']);
-    expect(lines.at(-1)).toMatch(/can run again\. Runs that this instance skipped in \d+ min: .*Jobs\.hourly \(1\)/);
+    expect(lines.at(-1)).toMatch(new RegExp(`${PHRASES.jobsRecovered}.* \\d+ min.*Jobs\\.hourly \\(1\\)`));
   });
 
   it('stops to wait when the application shuts down', async () => {

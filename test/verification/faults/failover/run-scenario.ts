@@ -1,3 +1,4 @@
+import { PHRASES } from '../../../support/phrases.js';
 import { checkRecords } from '../../invariants/invariant-checker.js';
 import { audit } from '../../soak/audit.js';
 import type { LabServers } from '../lab-servers.js';
@@ -93,7 +94,7 @@ function findMissedStateChanges(instances: readonly InstanceProcess[]): string[]
       const change = changes.find((one) => one.epoch === epoch)!;
       if (reason === '' || reason !== change.reason)
         found.push(`${instance.name} got a different reason for the state change: ${reason}`);
-      const line = `The failover state is now ${to} (epoch ${epoch}): ${reason}`;
+      const line = `${PHRASES.failoverState} ${to} (epoch ${epoch}): ${reason}`;
       const isInitial = from === undefined && to === 'REDIS'; // it is not logged
       if (!isInitial && !instance.log.includes(line)) found.push(`${instance.name} did not log: ${line}`);
     }

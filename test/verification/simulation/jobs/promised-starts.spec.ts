@@ -1,10 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
+import { PHRASES } from '../../../support/phrases.js';
 import { PromisedStarts } from './promised-starts.js';
 
 const GIVEN_UP =
   'The run of Jobs.ledger at 2027-11-06 08:00:30 UTC was not completed. Run `--retry --at 2027-11-06T08:00:30Z`.';
-const PROMISE =
-  'No run of Jobs.ledger is completed for 2027-11-06 08:00:30 UTC. An instance that has the job starts it.';
+const PROMISE = `No run of Jobs.ledger is completed for 2027-11-06 08:00:30 UTC. ${PHRASES.instanceWithJob} starts it.`;
 
 describe('The check of promised starts', () => {
   it.each([

@@ -1,5 +1,8 @@
-const PROMISE =
-  /An instance that has the job (starts|repeats) it|another instance starts it again|`catchUp` starts them again/;
+import { PHRASES } from '../../../support/phrases.js';
+
+const PROMISE = new RegExp(
+  `${PHRASES.instanceWithJob} (starts|repeats) it|${PHRASES.restartElsewhere}|\`catchUp\` ${PHRASES.catchUpStarts}`,
+);
 const RETRY_ADVICE = /--retry --at ([\w:.-]+)`/;
 const TIME = /(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g;
 /** A warning can come from a read that was made before the run started, or before another instance gave it up. */
@@ -17,7 +20,7 @@ export class PromisedStarts {
   /** @param limitMs how long a start can take. Default: as long as it does if the instances and the store are there. */
   warned(line: string, now: number, limitMs = PATIENCE_MS): void {
     // A list of several jobs has one outlook for all of them.
-    const mentions = line.startsWith('These jobs') ? line.split('), ') : [line];
+    const mentions = line.startsWith(PHRASES.severalMissed) ? line.split('), ') : [line];
     for (const mention of mentions) {
       const job = /(?:Jobs|Tasks|Loops)\.(\w+)/.exec(mention)?.[1];
       const runs = [...mention.matchAll(TIME)].map(([, day, clock]) => `${job} ${Date.parse(`${day}T${clock}Z`)}`);
@@ -56,7 +59,7 @@ export function findPromisedRanges(
   line: string,
   at: number,
 ): { job: string; first: number; last: number; at: number }[] {
-  if (!line.startsWith('These jobs') || !PROMISE.test(line)) return [];
+  if (!line.startsWith(PHRASES.severalMissed) || !PROMISE.test(line)) return [];
   return [...line.matchAll(/Jobs\.(\w+) \((.*?)\)/g)].map(([, job, range]) => {
     const times = [...range!.matchAll(TIME)].map(([, day, clock]) => Date.parse(`${day}T${clock}Z`));
     return { job: job!, first: times[0]!, last: times.at(-1)!, at };

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, UTC } from '../../job-application.js';
 import {
   alertsOf,
@@ -50,7 +51,7 @@ function SkipFirstCall(): MethodDecorator {
 /** Each leaves the run for `DUE` incomplete, and returns an instance that reports it. */
 const CAUSES: Record<string, () => Promise<Instance>> = {
   'it has failed': () => failFirstRun(MONTHLY),
-  'it was interrupted': async () => {
+  [`it ${PHRASES.interrupted}`]: async () => {
     const [first, second] = [await start(cronJob(MONTHLY)), await start(cronJob(MONTHLY))];
     await crashDuringRun(first);
     return second;
@@ -78,14 +79,14 @@ const CAUSES: Record<string, () => Promise<Instance>> = {
     instance.store.heal();
     return instance;
   },
-  'No instance has recorded a start': async () => {
+  [PHRASES.noRecordedStart]: async () => {
     const instance = await start(
       jobClass(NAME, [Cron(MONTHLY, UTC), SkipFirstCall(), WithLock(KEY)], bill, PARAMETERS),
     );
     await pass(30_000);
     return instance;
   },
-  'not repeated after 2 attempts': async () => {
+  [`${PHRASES.outOfAttempts} 2 attempts`]: async () => {
     work.isBroken = true;
     const instance = await start(cronJob(MONTHLY, { catchUp: { within: '1d', retryErrors: true, attempts: 2 } }));
     await pass(30_000);
@@ -113,7 +114,7 @@ export function incompleteRuns(): void {
       await passUntil(PERIOD_MS + 300_000);
       expect((await instance.health()).overdueJobs).toEqual([NAME]);
       work.isBroken = false;
-      await follow(await readJobs('is overdue'), flag);
+      await follow(await readJobs(PHRASES.overdue), flag);
       await expectEnd(instance);
       expect(work.done).toEqual(done.map(() => '20'));
     });
@@ -190,7 +191,7 @@ export function incompleteRuns(): void {
       const instance = await failFirstRun(MONTHLY, { catchUp: { within: '1d', retryErrors: true } });
       readLog('repeats it after a delay');
       await pass(10_000);
-      readLog('is now completed');
+      readLog(PHRASES.completedLater);
       await expectEnd(instance);
       expect(work.done).toEqual(['0']);
     });
@@ -223,14 +224,14 @@ export function incompleteRuns(): void {
       readLog('until the store responds again');
       instance.store.heal();
       await pass(40_000);
-      readLog('can run again');
+      readLog(PHRASES.jobsRecovered);
       await expectEnd(instance);
       expect(work.done).toEqual(['0']);
     });
 
     it.each([
       ['not every missed time gets a run', {}, ['0', '2', '3']],
-      ['`catchUp` starts them again', { catchUp: '1h' }, ['0', '1', '2', '3']],
+      [`\`catchUp\` ${PHRASES.catchUpStarts}`, { catchUp: '1h' }, ['0', '1', '2', '3']],
     ])('frequent jobs run again after a downtime: %s', async (outlook, options, done) => {
       const first = await start(cronJob(EACH_MINUTE, options));
       await passUntil(5000);
@@ -253,8 +254,8 @@ export function incompleteRuns(): void {
     const second = await start(classes());
     await pass(5000);
     readLog('Run `npx nestjs-fenced-lock jobs` to see the cause');
-    await follow(await readJobs(`No run of ${NAME}`), '--retry');
-    await follow(await readJobs('No run of Reports.send'), '--resolve');
+    await follow(await readJobs(`${PHRASES.incompleteRun} ${NAME}`), '--retry');
+    await follow(await readJobs(`${PHRASES.incompleteRun} Reports.send`), '--resolve');
     await expectEnd(second);
     expect(work.done).toEqual(['0']);
   });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
+import { PHRASES } from '../../../../support/phrases.js';
 import { DUE, jobClass, MONTHLY, pass, UTC } from '../../job-application.js';
 import {
   alertsOf,
@@ -108,7 +109,7 @@ export function owedTimes(): void {
       );
       await passUntil(30_000);
       readLog('Restart its process');
-      expect(await run('jobs', NAME, '--retry')).toContain('has not returned');
+      expect(await run('jobs', NAME, '--retry')).toContain(PHRASES.hangingAttempt);
       await stopAll(first);
       await expectEnd(await start(cronJob(MONTHLY, CATCH_UP)));
       expect(work.done).toEqual(['0']);
@@ -149,6 +150,6 @@ export function owedTimes(): void {
     world.lines.length = 0;
     await call(cronJob(RARE, { onBusy: 'skip' }));
     expect(world.lines).toEqual([]);
-    await expect(call(jobClass('Manual.bill', [WithLock(KEY)], () => undefined))).rejects.toThrow('is held by');
+    await expect(call(jobClass('Manual.bill', [WithLock(KEY)], () => undefined))).rejects.toThrow(PHRASES.holder);
   });
 }

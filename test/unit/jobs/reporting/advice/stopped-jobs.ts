@@ -3,6 +3,7 @@ import type { Type } from '@nestjs/common';
 import { LockManager, type LockStore } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../../../lib/dashboard/job-row.js';
 import { withMethods } from '../../../../support/manual-locks.js';
+import { PHRASES } from '../../../../support/phrases.js';
 import { MONTHLY, pass } from '../../job-application.js';
 import {
   alertsOf,
@@ -39,8 +40,8 @@ const resolve = () => run('jobs', NAME, '--resolve');
 const REMOVED_JOBS: Situation[] = [
   ['No instance has had the job since', () => cronJob(MONTHLY), beforeFirstRun],
   ['No instance has had the job since', () => cronJob(MONTHLY, { catchUp: '3d' }), beforeFirstRun],
-  ['starts it when its key is free', () => cronJob(MONTHLY, { catchUp: '3d' }), crashDuringRun],
-  ['is overdue', () => cronJob('*/20 * * * * *'), beforeFirstRun],
+  [PHRASES.startsWhenFree, () => cronJob(MONTHLY, { catchUp: '3d' }), crashDuringRun],
+  [PHRASES.overdue, () => cronJob('*/20 * * * * *'), beforeFirstRun],
   ['It has never started', intervalJob, beforeFirstRun],
   ['Since then, no instance has started it', intervalJob, () => passUntil(11_000)],
   [
@@ -54,7 +55,7 @@ const REMOVED_JOBS: Situation[] = [
     },
   ],
   [
-    'and was interrupted',
+    `and ${PHRASES.interrupted}`,
     intervalJob,
     (instance) =>
       crashDuringRun(instance, 10_000)
@@ -86,7 +87,7 @@ export function stoppedJobs(): void {
 
       it('starting an instance that has it', async () => {
         const [instance, report] = await removeJob();
-        expect(report).toMatch(/start an instance that has it|An instance that has the job starts it/);
+        expect(report).toMatch(new RegExp(`start an instance that has it|${PHRASES.instanceWithJob} starts it`));
         const before = work.done.length;
         await start(create());
         await pass(30_000);
@@ -112,7 +113,7 @@ export function stoppedJobs(): void {
     await expectEnd(instance);
   });
 
-  it.each(['an earlier run has not ended', 'and has not ended'])(
+  it.each([PHRASES.earlierRun, 'and has not ended'])(
     'a restart with `maxHold`, if a report says "%s"',
     async (subject) => {
       work.durationMs = 1e9;
@@ -133,7 +134,7 @@ export function stoppedJobs(): void {
     Object.assign(work, { isBroken: true, durationMs: 55_000 });
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(250_000);
-    for (const report of [readLog('is overdue'), await readJobs('is overdue')])
+    for (const report of [readLog(PHRASES.overdue), await readJobs(PHRASES.overdue)])
       expect(report).toMatch(/An earlier run .*, and failed \(RangeError\)\. .*The last run .*, and has not ended/);
     Object.assign(work, { isBroken: false, durationMs: 100 });
     await passUntil(296_000);
@@ -148,7 +149,7 @@ export function stoppedJobs(): void {
     await passUntil(65_000);
     work.durationMs = 1e9;
     await passUntil(310_000);
-    expect(await readJobs('is overdue')).not.toContain('failed');
+    expect(await readJobs(PHRASES.overdue)).not.toContain('failed');
     work.durationMs = 100;
     await stopAll(first);
     await expectEnd(await start(cronJob(EACH_MINUTE)));
@@ -158,7 +159,7 @@ export function stoppedJobs(): void {
     work.isBroken = true;
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(250_000);
-    await follow(await readJobs('is overdue'), '--resolve');
+    await follow(await readJobs(PHRASES.overdue), '--resolve');
     expect(await world.operator.jobs()).toMatchObject([{ overdue: false }]);
     await passUntil(301_000);
     expect(await world.operator.jobs()).toMatchObject([{ overdue: true }]);
