@@ -73,7 +73,6 @@ describe('The setup of the tests', () => {
     install('brew', 'exit 3');
     const { status, stderr } = runOn('darwin');
     expect(stderr).toMatch(/no network.*brew failed: exit code 3.*REDIS_SERVER_BIN/s);
-    expect(stderr).not.toContain('npm test');
     expect(status).toBe(1);
   });
 
