@@ -18,7 +18,7 @@ const TEXTS = {
   pause: {
     action: 'Pause',
     effect:
-      'starts on no instance until you resume it, and these times are not caught up. Instances with an earlier release of this package than 0.2.0 ignore the pause',
+      'starts on no instance until you resume it, and these times are not caught up. Instances with a release of this package before 0.2.0 ignore the pause',
     outcome: 'is paused',
   },
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
