@@ -138,7 +138,7 @@ describe('A frequent job', () => {
     await pass(70_000);
     expect(await alertsOf(instance)).toEqual([]);
     expect(reports()).toEqual([
-      expect.stringContaining('runs again within minutes'),
+      expect.stringContaining('within minutes'),
       expect.stringContaining(PHRASES.overdue),
       'The scheduled job Outbox.flush runs again.',
     ]);

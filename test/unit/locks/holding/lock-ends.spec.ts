@@ -13,6 +13,7 @@ describe('A lock', () => {
   });
 
   it('does not count a renewal as successful that the store rejects without a reason', async () => {
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors
     const { locks } = manualLocks((memory) => withMethods(memory, { renew: () => Promise.reject() }));
     const lock = await locks.acquire('a');
     await expect(lock.renew()).rejects.toMatchObject({ name: 'LockUnavailableError' });

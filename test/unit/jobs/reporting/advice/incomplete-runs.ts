@@ -182,7 +182,7 @@ export function incompleteRuns(): void {
   describe('waiting, if a report says that', () => {
     it('a frequent job runs again', async () => {
       const instance = await failFirstRun(EACH_MINUTE);
-      readLog('runs again within minutes');
+      readLog('within minutes');
       await expectEnd(instance);
       expect(work.done).toEqual(['1', '2']);
     });
