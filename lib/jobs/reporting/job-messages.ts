@@ -147,7 +147,8 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   // The command line can't tell whether an instance is about to repeat the run, which `--forget` would drop.
   if (retry)
     return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
-  if (job.isFrequent && !job.overdue && !requested && !job.givenUp) return ' This run is not repeated, but the next one is due within minutes.';
+  if (job.isFrequent && !job.overdue && !requested && !job.givenUp)
+    return ' This run is not repeated, but the next one is due within minutes.';
   const isOff = !hasNextRun(job) && !job.paused;
   if (range && !resolveOnly && !isOff)
     return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
