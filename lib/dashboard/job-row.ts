@@ -11,6 +11,8 @@ import type { JobRow } from './protocol.js';
 
 type ReportedJob = JobStatus & Partial<Attention>;
 
+const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the cause.';
+
 export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
@@ -28,7 +30,9 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
       incomplete: {
         scheduledAt: incomplete.scheduledAt.getTime(),
         result: incomplete.result,
-        reason: [explainIncomplete(job), describeOtherGivenUpRuns(job)].filter(Boolean).join(' '),
+        reason: [explainIncomplete(job), job.interruptions && PAUSE_ADVICE, describeOtherGivenUpRuns(job)]
+          .filter(Boolean)
+          .join(' '),
         ...(incomplete.range && { last: incomplete.range.last.getTime() }),
         ...(job.givenUp && { hasGivenUp: true }),
         ...(incomplete.harmless && { harmless: true }),

@@ -138,7 +138,8 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
   if (retry === 'delayed') return '';
-  if (job.interruptions) return ` If it does, run \`${command} --pause\`, fix the cause, and then run \`--resume\`.`;
+  if (job.interruptions)
+    return ` If it still does, run \`${command} --pause\`, fix the cause, and then run \`--resume\`.`;
   if (harmless && !job.overdue) return ' That run has succeeded since, so nothing has to be done.';
   if (blockedBy) return ` To give this run up, run \`${command} ${resolveFlags}\`.`;
   if (isUnattended(job))

@@ -40,6 +40,7 @@ describe.each([
     const [job] = await eleventh.app.get(LockManager).recentJobs();
     expect(job!.runs[0]!.result).toBe('running');
     expect(problemOf(toJobRow(job!, ''))).toBe('lost');
+    expect(toJobRow(job!, '').incomplete!.reason).toMatch(/10 times.*pause/);
 
     await eleventh.stop();
     expect(await check()).toBe(1);
