@@ -18,7 +18,8 @@ select count(*) as instances,
 
 /**
  * Writes the report of this instance, and reads the failover state. It writes to that row only if a value must be
- * raised, because locks can't be granted meanwhile.
+ * raised, because locks can't be granted meanwhile. The row as first read decides that: if another instance raises it at
+ * the same moment, only the update returns the new values.
  * `redis`: whether the instance can reach Redis. `expired`: the expired instances, and when they last reported.
  */
 const SEND_REPORT = sessionStatement({
@@ -59,8 +60,8 @@ raised as (
     token_ceiling = case when state = 'REDIS'
       then greatest(token_ceiling, token_floor + ${HEADROOM_US}, known.token + ${HEADROOM_US}) else token_ceiling end
   from known
-  where id = 1 and (
-    lease_ms < $4::bigint or ttl_ms < $5::bigint
+  where id = 1 and exists (
+    select from existing where lease_ms < $4::bigint or ttl_ms < $5::bigint
     or (state = 'REDIS' and token_ceiling < greatest(token_floor, known.token) + ${HEADROOM_US / 2})
   )
   returning ${COLUMNS}

@@ -134,6 +134,22 @@ describe('PostgresStore as a fallback', () => {
       expect((await a.sendReport(report())).tokenCeiling).toBeGreaterThanOrEqual(clock + 101 * HEADROOM);
     });
 
+    it.each([
+      ['ttl_ms', 'ttlMs', 'ttlMs'],
+      ['lease_ms', 'leaseMs', 'leaseMs'],
+      ['token_ceiling', 'highestToken', 'tokenCeiling'],
+    ] as const)(
+      'returns the raised %s if another instance raises it at the same moment',
+      async (column, sent, read) => {
+        const needed = (await a.sendReport(report()))[read] + HEADROOM;
+        const other = await beginTransaction(`update distributed_lock_failover set ${column} = ${needed + HEADROOM}`);
+        const record = a.sendReport(report({ [sent]: needed }));
+        await eventually(async () => expect(await waitingStatements()).toBe(1));
+        await other.end();
+        expect((await record)[read]).toBe(needed + HEADROOM);
+      },
+    );
+
     it('writes to the row only if a value changes', async () => {
       await a.sendReport(report());
       const version = async () => (await admin.query('select xmin, xmax, ctid from distributed_lock_failover')).rows;
