@@ -202,6 +202,11 @@ export class TcpProxy {
     if (lane !== 'requests') this.set('replies', { blocked: drop ? 'drop' : 'keep' });
   }
 
+  /** Blocks the replies on the connection that was opened last, and also the news that the server has closed it. */
+  blackholeNewest(): void {
+    [...this.connections].at(-1)!.apply('replies', { blocked: 'keep' });
+  }
+
   /** Closes all connections and refuses new ones until `pass()`. */
   cut(): void {
     this.server?.close();

@@ -174,8 +174,12 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     return listKeys(keyQuery, this.#held, this.#connection);
   }
 
-  forceRelease(key: string, owner?: string): Promise<boolean> {
-    return forceRelease(key, owner, this.#connection);
+  async forceRelease(key: string, owner?: string): Promise<boolean> {
+    const held = this.#held.find(this.#connection.idOf(key).lock);
+    const wasLocked = await forceRelease(key, owner, this.#connection);
+    // The server has ended the transaction, but a proxy may take a moment to say so.
+    if (wasLocked && held) this.#transactions.get(held)?.session.abort(new Error('its lock was released by force'));
+    return wasLocked;
   }
 
   async close(): Promise<void> {
