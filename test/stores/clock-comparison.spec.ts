@@ -3,6 +3,7 @@ import { systemRuntime, type Runtime } from '../../lib/common/runtime.js';
 import type { LockStore } from '../../lib/stores/lock-store.js';
 import { connectPostgres } from '../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
+import { PHRASES } from '../support/phrases.js';
 import { PostgresServer } from '../support/postgres-server.js';
 import { RedisServer } from '../support/redis-server.js';
 
@@ -41,6 +42,6 @@ it.each([
   lateMs = LATE_MS;
   await request(store);
   await request(store);
-  expect(log).toEqual([expect.stringContaining('The clock of this machine is 5 min behind the clock of ')]);
+  expect(log).toEqual([expect.stringMatching(`${PHRASES.wrongClock}.* 5 min behind `)]);
   expect(Math.abs(store.clockCorrection!() - LATE_MS)).toBeLessThan(1000);
 });

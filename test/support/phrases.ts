@@ -9,6 +9,7 @@ export const PHRASES = {
   incompleteRun: 'No run of',
   replacedRun: 'was not completed',
   overdue: 'is overdue',
+  noSuccess: 'no run has succeeded',
   missed: 'it was missed',
   severalMissed: 'These jobs have missed',
   noRecordedStart: 'No instance has recorded',
@@ -33,11 +34,14 @@ export const PHRASES = {
   forcedRelease: 'was released by force',
   wrongClock: 'The clock of this machine',
   unreachable: 'is unreachable',
+  noConnection: 'no connection',
   reconnected: 'connected again',
   startedWithoutData: 'started without data',
   longerThanQuarantine: 'longer than the quarantine',
   failoverState: 'The failover state is now',
   unsupportedVersion: 'is not supported',
+  unknownOption: 'not a known option',
+  droppedEvent: 'Dropped an event for',
 
   // Guarded writes
   noTransaction: 'without a transaction',

@@ -15,6 +15,7 @@ import { CertificateAuthority } from '../../support/certificates.js';
 import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { PHRASES } from '../../support/phrases.js';
 import { CliRun } from '../cli/cli-run.js';
 import { Snippets } from '../docs/snippets.js';
 import { forTest, openLocks, openRedis } from './open-locks.js';
@@ -115,7 +116,7 @@ describe.each([
   it('names a wrong password, and a missing authority', async () => {
     const untrusting = { REDIS_URL: redisUrl(servers[server]) };
     await Promise.all([
-      expectOutput(code, variables('wrong'), /is unreachable: WRONGPASS/),
+      expectOutput(code, variables('wrong'), `${PHRASES.unreachable}: WRONGPASS`),
       expectStatus([...flags], untrusting, EXIT.unavailable, UNTRUSTED),
       logOf(code, untrusting).then((log) => expectLogged(log, UNTRUSTED)),
     ]);

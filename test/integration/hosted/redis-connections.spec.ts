@@ -11,6 +11,7 @@ import type { RedisClient, RedisNodeEntry } from '../../../lib/stores/redis/redi
 import { eventually } from '../../support/eventually.js';
 import { on } from '../../support/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { PHRASES } from '../../support/phrases.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
@@ -41,7 +42,7 @@ describe('The connection that the store opens', () => {
 
   it('reports a client certificate that is not valid', async () => {
     const { logged } = await openRedis([{ url: redis.url, tls: { cert: 'cert.pem', key: 'key.pem' } }]);
-    expect(logged).toEqual([expect.stringMatching(/is unreachable: .*PEM/)]);
+    expect(logged).toEqual([expect.stringMatching(`${PHRASES.unreachable}: .*PEM`)]);
   });
 });
 
@@ -66,9 +67,9 @@ describe.each<[string, (url: string) => RedisNodeEntry]>([
     expect(logged).toEqual([]);
 
     proxy.cut();
-    await eventually(() => expect(logged).toEqual([expect.stringContaining('is unreachable')]));
+    await eventually(() => expect(logged).toEqual([expect.stringContaining(PHRASES.unreachable)]));
     await proxy.pass();
-    await eventually(() => expect(logged.at(-1)).toContain('is connected again'));
+    await eventually(() => expect(logged.at(-1)).toContain(PHRASES.reconnected));
   });
 });
 

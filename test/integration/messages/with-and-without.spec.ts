@@ -11,6 +11,7 @@ import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/free-port.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { PHRASES } from '../../support/phrases.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { describeAnswers } from './answers.cases.js';
@@ -153,13 +154,13 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
       'ABORTED',
       'LOCK_BUSY',
       /in use/,
-      /warning: Dropped .*natsEvent.*busy-nats-event" is held/,
+      new RegExp(`warning: ${PHRASES.droppedEvent} .*natsEvent.*busy-nats-event" ${PHRASES.holder}`),
     );
     await lock.release();
     await instance.process.waitForOutput('charged busy-rabbitmq-event.');
 
     await proxy.close();
-    const logged = /warning: Dropped .*natsEvent.*outage-nats-event" is unavailable/;
+    const logged = new RegExp(`warning: ${PHRASES.droppedEvent} .*natsEvent.*outage-nats-event" is unavailable`);
     await expectRefusals('outage', 'UNAVAILABLE', 'LOCK_UNAVAILABLE', /cannot do this/, logged);
     await proxy.pass();
     await instance.process.waitForOutput('charged outage-rabbitmq-event.');
@@ -167,7 +168,8 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
     await instance.process.stop();
     await expectEmptyQueue();
     for (const name of ['busy', 'outage']) expect(charges(name, instance)).toEqual({ ...each(0), 'rabbitmq-event': 1 });
-    expect(instance.process.output).not.toMatch(/Dropped .*rabbitMq/);
+    const dropped = instance.process.output.split('\n').filter((line) => line.includes(PHRASES.droppedEvent));
+    expect(dropped).toEqual(Array(2).fill(expect.stringContaining('natsEvent')));
   });
 
   it('handles each message once in a rolling deploy, and drops no answer', async () => {

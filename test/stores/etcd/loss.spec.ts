@@ -45,7 +45,7 @@ describe.each(allIfThorough([3, 1]))('A lock in etcd, %i node(s),', (count) => {
     const lock = await holder.acquire(key, { ttl: '60s' });
     await Promise.all(lab.servers.map((server) => server.restart()));
     await lock.renew();
-    await expect(other.acquire(key)).rejects.toThrow('is held by');
+    await expect(other.acquire(key)).rejects.toMatchObject({ code: 'LOCK_BUSY', released: false });
     expect(await lock.release()).toBe(true);
   });
 });

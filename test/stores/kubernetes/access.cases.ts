@@ -104,7 +104,7 @@ export function accessCases(lab: KubernetesLab): void {
     const other = await CertificateAuthority.create();
     await other.remove();
     await expect(lab.open(await accountWith('ca.crt', other.own.cert))).rejects.toThrow(/not trusted.*`ca.crt`/);
-    expect(lab.log.join()).not.toContain('unreachable');
+    expect(lab.log).toEqual([]);
   });
 
   it('names a full quota, and still locks the keys that have an object', async () => {

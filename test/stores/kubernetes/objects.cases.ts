@@ -77,7 +77,7 @@ export function objectsCases(lab: KubernetesLab): void {
     await (await locks.acquire('b')).release();
     const lock = await locks.acquire(['a', 'b'], { ttl: '600s' });
     for (const key of ['a', 'b']) expect(await other.inspect(key)).toMatchObject({ fencingToken: lock.fencingToken });
-    await expect(other.acquire('b')).rejects.toThrow(/is held by/);
+    await expect(other.acquire('b')).rejects.toMatchObject({ code: 'LOCK_BUSY', released: false });
     expect(await lock.release()).toBe(true);
   });
 

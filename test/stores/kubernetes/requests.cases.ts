@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { eventually } from '../../support/eventually.js';
+import { PHRASES } from '../../support/phrases.js';
 import { refusal } from './api-proxy.js';
 import { waits, type KubernetesLab } from './kubernetes-lab.js';
 
@@ -151,7 +152,7 @@ export function requestsCases(lab: KubernetesLab): void {
     it('are repeated until the server responds', async () => {
       lab.api.close();
       const store = await lab.open();
-      expect(lab.log).toEqual([expect.stringMatching(/^kubernetes .* is unreachable: .*ECONNREFUSED/)]);
+      expect(lab.log).toEqual([expect.stringMatching(`^kubernetes .* ${PHRASES.unreachable}: .*ECONNREFUSED`)]);
       expect(await store.checkHealth()).toMatchObject({ status: 'down', nodes: [{ state: 'down' }] });
       await lab.api.listen();
       expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });

@@ -6,6 +6,7 @@ import { checkServer } from '../../../lib/stores/postgres/session/session-setup.
 import { eventually } from '../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../support/leaks.js';
 import { freePort } from '../../support/free-port.js';
+import { PHRASES } from '../../support/phrases.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { PostgresLab } from './postgres-lab.js';
 
@@ -150,7 +151,7 @@ describe('connectPostgres', () => {
     await eventually(() => expect(store.acquire('k', 'o', TTL_MS)).rejects.toThrow(/ECONNREFUSED/));
     await proxy.pass();
     await eventually(async () => expect(await store.acquire('k', 'o', TTL_MS)).toMatchObject({ acquired: true }));
-    expect(log).toEqual([expect.stringContaining('no connection'), expect.stringContaining('connected again')]);
+    expect(log).toEqual([expect.stringContaining(PHRASES.noConnection), expect.stringContaining(PHRASES.reconnected)]);
   });
 
   it('rejects attempts with the reason why the server no longer accepts the connection', async () => {

@@ -4,6 +4,7 @@ import { LockUnavailableError } from '../../../lib/common/errors.js';
 import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { PHRASES } from '../../support/phrases.js';
 import { PostgresPair, sql } from '../../support/postgres-pair.js';
 
 const TTL_MS = 600_000;
@@ -47,10 +48,10 @@ describe.each(['session', 'transaction'] as const)('The %s mode on a primary tha
     const log: string[] = [];
     const store = await open(pair, {}, log);
     await pair.setReadOnly(true);
-    await eventually(() => expect(log.at(-1)).toContain('connected again, but the server is read-only'));
+    await eventually(() => expect(log.at(-1)).toContain(`${PHRASES.reconnected}, but the server is read-only`));
     expect(await store.inspect!('k')).toMatchObject({ locked: false });
     await pair.promote();
-    await eventually(() => expect(log.at(-1)).toMatch(/connected again$/));
+    await eventually(() => expect(log.at(-1)).toMatch(new RegExp(`${PHRASES.reconnected}$`)));
     await hold(store, 'k');
     expect(await sql(pair.standby, 'select key from distributed_lock_fence')).toEqual([{ key: 'k' }]);
   });

@@ -4,6 +4,7 @@ import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { ChildProcess } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
+import { PHRASES } from '../../support/phrases.js';
 import { findLeader, TICK_MS } from '../../support/zookeeper-server.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
 
@@ -137,7 +138,7 @@ it('A ZooKeeperStore continues on another server if its own one is silent, and r
   expect(await store.acquire(key, 'a', 60_000)).toMatchObject({ acquired: true });
   lab.servers[0]!.freeze();
   const lost = expect.stringContaining(`lost the connection to ${lab.endpoints[0]}: no answer within`);
-  await eventually(() => expect(log).toEqual([lost, expect.stringContaining('connected again')]));
+  await eventually(() => expect(log).toEqual([lost, expect.stringContaining(PHRASES.reconnected)]));
   expect(await store.checkHealth()).toMatchObject({
     status: 'degraded',
     nodes: lab.endpoints.map((endpoint, index) => ({

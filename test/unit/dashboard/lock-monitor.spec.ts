@@ -9,6 +9,7 @@ import {
 import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
 import type { JobRow, LockRow } from '../../../lib/dashboard/protocol.js';
 import { withMethods, manualLocks, steal } from '../../support/manual-locks.js';
+import { PHRASES } from '../../support/phrases.js';
 import { FakeResponse } from './fake-response.js';
 import { historyOf } from '../../support/job-history.js';
 
@@ -248,10 +249,10 @@ describe('LockMonitor', () => {
       result: 'missed',
       isUnattended: true,
       scheduledAt: at + 60_000,
-      reason: expect.stringContaining('it was missed'),
+      reason: expect.stringContaining(PHRASES.missed),
     };
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
-    const overdue = expect.stringContaining('no run has succeeded since');
+    const overdue = expect.stringContaining(`${PHRASES.noSuccess} since`);
     const unattended = { ...job, missed, incomplete, advisedAction: 'forget' };
     expect(sent()).toEqual([job, unattended, { ...unattended, overdue }]);
   });
@@ -282,7 +283,9 @@ describe('LockMonitor', () => {
     await world.runtime.advance(1000);
     const [{ holderId }] = viewer.updates.flatMap(({ changed }) => changed as LockRow[]) as [LockRow];
     await expect(monitor.release({ key: 'a', holderId }, '10.0.0.7')).resolves.toBe('released');
-    expect(world.warnings).toEqual([expect.stringContaining('was released by force, by the dashboard, for 10.0.0.7.')]);
+    expect(world.warnings).toEqual([
+      expect.stringContaining(`${PHRASES.forcedRelease}, by the dashboard, for 10.0.0.7.`),
+    ]);
     await world.runtime.advance(10);
     expect(viewer.updates.at(-1)).toMatchObject({ removed: ['a'], pastHolds: [{ key: 'a', end: 'forced' }] });
     await world.runtime.advance(9000);

@@ -43,7 +43,10 @@ describe.each<[string, (lock: Lock) => Lock]>([
   });
 
   it.each([{ slots: 2 }, { mode: 'shared' as const }])('has no token with %j', async (options) => {
-    await expect(locks.withLock('a', options, (lock) => wrap(lock).fencingToken)).rejects.toThrow('parallel holders');
+    await expect(locks.withLock('a', options, (lock) => wrap(lock).fencingToken)).rejects.toMatchObject({
+      code: 'LOCK_OPTIONS',
+      option: expect.stringContaining('fencingToken'),
+    });
   });
 
   it('joins the guarded transaction of the lock itself', async () => {

@@ -3,6 +3,7 @@ import { Redis } from 'ioredis';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
 import { freePort } from '../../../support/free-port.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { RedisFixture } from '../../../support/redis-fixture.js';
 import { RedisServer } from '../../../support/redis-server.js';
 
@@ -39,6 +40,6 @@ describe('The first report of a connection to Redis that fails', () => {
     await fixture.closeAfterTest(new Redis(server.url)).call('CONFIG', 'SET', 'maxclients', '1');
     // It is a matter of chance whether a client reads the error, or only sees the reset.
     for (const { log } of await Promise.all(Array.from({ length: 10 }, () => open(server.url))))
-      expect(log).toEqual([expect.stringMatching(/is unreachable: ERR max number of clients reached$/)]);
+      expect(log).toEqual([expect.stringMatching(`${PHRASES.unreachable}: ERR max number of clients reached$`)]);
   });
 });

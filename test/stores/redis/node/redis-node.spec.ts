@@ -10,6 +10,7 @@ import { QuarantineLog } from '../../../../lib/stores/redis/node/quarantine-log.
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { eventually } from '../../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../../support/leaks.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { RedisServer, stopAll } from '../../../support/redis-server.js';
 import { TcpProxy } from '../../../support/tcp-proxy.js';
 import { ask as askNode } from '../../../unit/stores/redis/promised.js';
@@ -191,7 +192,7 @@ describe('RedisNode', () => {
   it('fails requests immediately with the reason while it is not connected', async () => {
     proxy.cut();
     await eventually(() => expect(logged).toHaveLength(1));
-    expect(logged[0]).toContain('unreachable');
+    expect(logged[0]).toMatch(/^Redis node \S+ is unreachable: /);
     await eventually(() =>
       expect(askNode(node, acquire('a'), SLOW)).rejects.toThrow(/^not connected \(.*ECONNREFUSED/),
     );
@@ -200,7 +201,7 @@ describe('RedisNode', () => {
     // The client has kept none of the requests to send them later.
     expect(await admin.exists('lock:{a}')).toBe(0);
     expect(await askNode(node, acquire('a'), SLOW)).toEqual({ status: 'yes', token: TOKEN });
-    expect(logged[1]).toContain('connected again');
+    expect(logged[1]).toMatch(/^Redis node \S+ is connected again$/);
   });
 
   it('logs the end of the quarantine after the server started without data', async () => {
@@ -210,7 +211,9 @@ describe('RedisNode', () => {
     quarantineLog.endStartup();
     const settings = { name, own, retentionMs: TTL_MS, quarantineMs: TTL_MS, log, quarantineLog };
     opened.push(new RedisNode(client, settings, systemRuntime.timers));
-    await eventually(() => expect(logged).toEqual([expect.stringMatching(/started without data.* at \d{4}-.* UTC\./)]));
+    await eventually(() =>
+      expect(logged).toEqual([expect.stringMatching(`${PHRASES.startedWithoutData}.* at \\d{4}-.* UTC\\.`)]),
+    );
   });
 
   it('reports a failure only after `send` has returned', async () => {
@@ -381,7 +384,7 @@ describe('RedisNode', () => {
       process.off('uncaughtException', listen).off('unhandledRejection', listen);
     }
     expect(escaped).toEqual([]);
-    expect(logged.filter((line) => line.includes('unreachable'))).toHaveLength(2);
+    expect(logged.filter((line) => line.includes(PHRASES.unreachable))).toHaveLength(2);
   });
 
   it('leaves no timer behind after `close`, also with open requests', async () => {

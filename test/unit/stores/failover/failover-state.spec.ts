@@ -3,6 +3,7 @@ import { validityMs, withClockDrift } from '../../../../lib/common/deadline.js';
 import { nextTransition } from '../../../../lib/stores/failover/failover-state.js';
 import type { FailoverRecord } from '../../../../lib/stores/fallback-store.js';
 import type { FailoverState, FailoverStateChange } from '../../../../lib/stores/lock-store.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { FallbackStandIn, FailoverSetup, LEASE_MS, TTL_MS } from './stand-ins.js';
 
 function next(
@@ -367,8 +368,9 @@ describe('FailoverCoordinator and its FailoverLease', () => {
         await setup.changeTo('DRAINING');
         await setup.changeTo('REDIS');
         expect(setup.lease.mayGrantOnRedis(TTL_MS)).toBe(true);
-        expect(setup.log.filter((line) => line.includes('onStateChange threw: no pager'))).toHaveLength(2);
-        expect(setup.log.join()).not.toContain("can't be read");
+        expect(setup.log.filter((line) => !line.includes(PHRASES.failoverState))).toEqual(
+          Array(2).fill(expect.stringContaining('onStateChange threw: no pager')),
+        );
       },
     );
   });

@@ -6,6 +6,7 @@ import { toIoredisOptions } from '../../../../lib/stores/redis/ioredis-options.j
 import { parseNode } from '../../../../lib/stores/redis/node-address.js';
 import { reasonOf, withConnectionHint } from '../../../../lib/stores/redis/node/node-errors.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
+import { PHRASES } from '../../../support/phrases.js';
 
 const host = 'redis.test';
 const url = `redis://${host}`;
@@ -86,7 +87,11 @@ describe('A setting of a Redis connection', () => {
 
   it('is known if ioredis has a default for it', () => {
     const { options } = new Redis({ lazyConnect: true });
-    expect(warningsFor({ ...options }).filter((warning) => warning.includes('not a known option'))).toEqual([]);
+    // The misspelled option shows that the filter finds such warnings.
+    const warnings = warningsFor({ ...options, conectTimeout: 5000 });
+    expect(warnings.filter((warning) => warning.includes(PHRASES.unknownOption))).toEqual([
+      expect.stringContaining('`conectTimeout`'),
+    ]);
   });
 
   it('is refused if the client would throw an uncaught error', () => {
