@@ -12,6 +12,7 @@ import { once } from 'node:events';
 import { WebSocket } from 'ws';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { PHRASES } from '../../support/phrases.js';
 import { RedisServer } from '../../support/redis-server.js';
 
 /** Starts an application whose key is busy, or whose store is down. Jest fails a test with an unhandled rejection. */
@@ -28,7 +29,7 @@ async function start(trouble: 'busy' | 'outage', { imports = [], providers = [] 
   await app.useWebSocketAdapter(new WsAdapter(app)).listen(0, '127.0.0.1');
   onTestFinished(() => app.close());
   const expectLogged = (...methods: string[]) => {
-    const start = trouble === 'busy' ? 'Dropped an event for' : 'The listener';
+    const start = trouble === 'busy' ? PHRASES.droppedEvent : 'The listener';
     const expected = methods.map((method) => expect.stringContaining(`${start} ${method}`));
     return eventually(() => expect([...lines].sort()).toEqual(expected));
   };

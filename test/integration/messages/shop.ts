@@ -16,6 +16,7 @@ import {
 import { DistributedLockModule, WithLock } from 'nestjs-fenced-lock';
 import { writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { PHRASES } from '../../support/phrases.js';
 
 export interface ShopSettings {
   /** Undefined for the application without the package. */
@@ -109,7 +110,8 @@ const typeDefs = 'type Query { ping: String } type Mutation { charge(id: String!
 })
 class Shop {}
 
-const debug = (line: unknown): unknown => String(line).startsWith('Dropped') && report(`debug: ${String(line)}`);
+const debug = (line: unknown): unknown =>
+  String(line).startsWith(PHRASES.droppedEvent) && report(`debug: ${String(line)}`);
 const warn = (line: unknown): void => report(`warning: ${String(line)}`);
 const app = await NestFactory.create(Shop, { logger: { log: () => undefined, debug, warn, error: warn } });
 const { grpcPort, protoPath, rabbitMqUrl, natsUrl } = settings;

@@ -9,6 +9,7 @@ import { checkContract } from '../../support/contract-at-once.js';
 import { eventually } from '../../support/eventually.js';
 import { LEAST_RULES, setUser } from '../../support/least-user.js';
 import { PgBouncer } from '../../support/pgbouncer-server.js';
+import { PHRASES } from '../../support/phrases.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
@@ -156,7 +157,8 @@ describe('A Redis user who may only access one namespace', () => {
     await lock.release();
     await (await next).release();
     // A new namespace is in quarantine, and the ttl is longer than this quarantine.
-    expect(logged.filter((line) => !/without data|quarantine/.test(line))).toEqual([]);
+    const expected = new RegExp(`${PHRASES.startedWithoutData}|${PHRASES.longerThanQuarantine}`);
+    expect(logged.filter((line) => !expected.test(line))).toEqual([]);
 
     for (const namespace of [undefined, 'shop']) {
       const outside = namespace === undefined ? 'lock:*' : 'lock:shop:*';

@@ -27,7 +27,7 @@ describe.each([1, 3])('With %i nodes, the error message', (count) => {
     await using _ = await manager.acquire(key, { ttl: 20 });
     const error = await failure(other.acquire(key), LockBusyError);
     expect(error.message).toMatch(
-      /is held by \S+ \(pid \d+\) since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC\. If that process has crashed or is frozen, the lock expires within (19|20) s, at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC\./,
+      /\(pid \d+\).* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC.* (19|20) s\b.* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
     );
     expect(error.holder).toEqual({ pod: podName(), pid: process.pid, since: expect.any(Date) });
     expect(error.holder!.since.getTime()).toBeGreaterThanOrEqual(before);

@@ -9,6 +9,7 @@ import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js
 import { eventually } from '../../../support/eventually.js';
 import { bulk, FakeRedis } from '../../../support/fake-redis.js';
 import { LEAST_RULES, setUser } from '../../../support/least-user.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { RedisCluster } from '../../../support/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
 import { TcpProxy } from '../../../support/tcp-proxy.js';
@@ -231,7 +232,7 @@ describe('An eviction policy other than noeviction', () => {
     await setPolicy(one, 'allkeys-lru');
     proxy.cut();
     await open([proxy.url(), other.url, third.url]);
-    expect(logged).toEqual([expect.stringContaining('unreachable')]);
+    expect(logged).toEqual([expect.stringContaining(PHRASES.unreachable)]);
     await proxy.pass();
     await eventually(() => expect(logged.at(-1)).toContain('it is allkeys-lru'));
   });
