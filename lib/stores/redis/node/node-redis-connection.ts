@@ -111,8 +111,8 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
   #cancelTimer: (() => void) | undefined;
 
   constructor(
-    /** Creates a client with `connectionOptions`. Throws an error if no server is known at present. */
-    private readonly createClient: () => SingleClient,
+    /** Returns the client that a new connection copies. Throws an error if no server is known at present. */
+    private readonly findOriginal: () => SingleClient,
     private readonly clientOptions: ClientOptions,
     private readonly timers: Timers,
   ) {
@@ -129,7 +129,7 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
 
   /** Opens another connection, for subscriptions or for WAIT. */
   duplicate(): NodeRedisConnection {
-    const connection = new NodeRedisConnection(this.createClient, this.clientOptions, this.timers);
+    const connection = new NodeRedisConnection(this.findOriginal, this.clientOptions, this.timers);
     connection.#open();
     return connection;
   }
@@ -178,7 +178,8 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
     this.status = 'connecting';
     let client: SingleClient;
     try {
-      client = this.#client = this.createClient();
+      const original = this.findOriginal();
+      client = this.#client = original.duplicate(connectionOptions(original.options));
     } catch (error) {
       return this.#retry(error);
     }
@@ -220,7 +221,6 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
   #replace(client: SingleClient | undefined, error?: unknown): void {
     if (client === undefined || client !== this.#client) return;
     this.#cancelTimer?.();
-    this.status = 'reconnecting';
     this.#discard();
     this.#retry(error);
   }
@@ -240,11 +240,6 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
     if (client && this.#isConnected) close(client);
     this.#isConnected = false;
   }
-}
-
-export function createConnection(original: SingleClient, timers: Timers): NodeRedisConnection {
-  const createClient = (): SingleClient => original.duplicate(connectionOptions(original.options));
-  return new NodeRedisConnection(createClient, original.options ?? {}, timers);
 }
 
 export function close(client: Pick<SingleClient, 'destroy'>): void {

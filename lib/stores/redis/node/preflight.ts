@@ -2,7 +2,7 @@ import { LockOptionsError } from '../../../common/errors.js';
 import { anyResults, withTimeout } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import { describeConflict, PROTOCOL_VERSION } from '../../support/protocol-version.js';
-import { serversOf, type RedisClient, type Server } from '../redis-client.js';
+import { keyPrefixOf, serversOf, type RedisClient, type Server } from '../redis-client.js';
 import { protocolName } from './key-names.js';
 import { isClientState, isPermissionError } from './node-errors.js';
 import { findMissingPermissions, findTopology, type MissingPermissions, type Topology } from './server-probe.js';
@@ -88,7 +88,7 @@ export class PreflightCheck {
   /** Called when the node turns out to be a sharded Redis behind one address. */
   onSharded: (() => void) | undefined;
   #permissionError: string | undefined;
-  #running: Promise<void> | undefined;
+  #lastCheck: Promise<void> | undefined;
   #startedAt = Number.NEGATIVE_INFINITY;
   readonly #logged = new Set<string>();
 
@@ -123,7 +123,7 @@ export class PreflightCheck {
   }
 
   async whenChecked(): Promise<void> {
-    await this.#running;
+    await this.#lastCheck;
   }
 
   close(): void {
@@ -142,12 +142,8 @@ export class PreflightCheck {
 
   readonly #start = (): void => {
     this.#startedAt = this.runtime.clock.monotonic();
-    const running = withTimeout(this.#check(), CHECK_TIMEOUT_MS, this.runtime.timers)
-      .catch(() => undefined) // the server hangs, or the connection broke
-      .finally(() => {
-        if (this.#running === running) this.#running = undefined;
-      });
-    this.#running = running;
+    // The check fails if the server hangs, or the connection breaks.
+    this.#lastCheck = withTimeout(this.#check(), CHECK_TIMEOUT_MS, this.runtime.timers).catch(() => undefined);
   };
 
   async #check(): Promise<void> {
@@ -191,9 +187,8 @@ export class PreflightCheck {
 
   /** Returns the results of the servers that could run the probe. */
   async #findMissingPermissions(servers: readonly Server[]): Promise<MissingPermissions[]> {
-    const { keyPrefix = '' } = (this.client.options ?? {}) as { keyPrefix?: string | Buffer };
     const { hasQuarantine, root } = this.settings;
-    const options = { hasQuarantine, prefix: keyPrefix.toString(), root };
+    const options = { hasQuarantine, prefix: keyPrefixOf(this.client), root };
     // Each server of a Cluster has its own users.
     const members = this.client.isCluster ? servers : [];
     return anyResults([
