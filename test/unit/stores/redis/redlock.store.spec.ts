@@ -87,6 +87,17 @@ describe('RedlockStore', () => {
     expect(await store.markDone('a', 'x', 'work', TTL_MS)).toBe(true);
   });
 
+  it('renews many locks one by one if the nodes cannot renew them together', async () => {
+    await grant('x');
+    const answers = ['x', 'y'].map(
+      (owner) =>
+        new Promise((renewalAnswered, renewalFailed) => {
+          store.renewMany([{ key: 'a', owner, renewals: 0, hasEnded: false, renewalAnswered, renewalFailed }], TTL_MS);
+        }),
+    );
+    expect(await Promise.all(answers)).toEqual([true, false]);
+  });
+
   it('does not repair a lock that a majority has lost', async () => {
     await grant('x');
     models[1]!.forgetAll();
@@ -263,4 +274,32 @@ it('A RedlockStore warns once about a minHold that is longer than the quarantine
   const quarantined = new RedlockStore([node], settings, systemRuntime);
   for (const keepForMs of [1000, 2000, 3000]) await quarantined.release('a', 'owner', keepForMs);
   expect(warnings).toEqual([expect.stringContaining('a minHold of 2000 ms, which is longer than the quarantine')]);
+});
+
+it('A RedlockStore ends its subscription to releases on each node', () => {
+  const subscribed = new Set<string>();
+  const nodes = models.map((model, index): LockNode => {
+    const name = `n${index}`;
+    const onRelease = (): (() => void) => {
+      subscribed.add(name);
+      return () => void subscribed.delete(name);
+    };
+    return Object.assign(
+      promisedNode(name, async (request) => model.serve(request)),
+      { onRelease },
+    );
+  });
+  const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 0, log: () => undefined };
+  const stop = new RedlockStore(nodes, settings, systemRuntime).onRelease('a', () => undefined);
+  expect(subscribed.size).toBe(3);
+  stop();
+  expect(subscribed.size).toBe(0);
+});
+
+it('A RedlockStore names no end of a quarantine that has not begun', async () => {
+  const node = promisedNode('n', async () => ({ status: 'quarantined', remainingMs: 1000, isPending: true }));
+  const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 1000, log: () => undefined };
+  const [health] = (await new RedlockStore([node], settings, systemRuntime).checkHealth()).nodes;
+  expect(health).toMatchObject({ state: 'quarantine' });
+  expect(health).not.toHaveProperty('untilMs');
 });

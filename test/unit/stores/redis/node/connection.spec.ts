@@ -1,7 +1,13 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { EventEmitter } from 'node:events';
-import { connect, reconnectAfterFailover } from '../../../../../lib/stores/redis/node/connection.js';
+import {
+  connect,
+  findSentinelRisk,
+  followLogin,
+  reconnectAfterFailover,
+} from '../../../../../lib/stores/redis/node/connection.js';
+import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { freePort } from '../../../../support/free-port.js';
 
 describe('A connection that the lock module opens', () => {
@@ -81,6 +87,14 @@ describe('A client behind Sentinels', () => {
     expect(closed.connect).not.toHaveBeenCalled();
   });
 
+  it.each([
+    [{ failoverDetector: true }, true],
+    [{ sentinelCommandTimeout: 2000 }, true],
+    [{ failoverDetector: true, sentinelCommandTimeout: 2000 }, false],
+  ])('with the options %j causes a warning: %s', (options, warns) => {
+    expect(findSentinelRisk({ options: { ...new Client().options, ...options } }) !== undefined).toBe(warns);
+  });
+
   it('does not reconnect without Sentinels', async () => {
     const client = new Redis(await freePort(), '127.0.0.1', { retryStrategy: () => null });
     client.on('error', () => undefined);
@@ -88,4 +102,14 @@ describe('A client behind Sentinels', () => {
     await new Promise((resolve) => client.once('end', resolve));
     expect(client.status).toBe('end');
   });
+});
+
+it('The copy of a Cluster client follows a new password, except for a server with its own', () => {
+  const redisOptions = { password: 'first' };
+  const copy = new EventEmitter();
+  followLogin(copy as unknown as RedisClient, { isCluster: true, options: { redisOptions } } as RedisClient);
+  const servers = ['first', 'own'].map((password) => ({ options: { password } }));
+  for (const server of servers) copy.emit('+node', server);
+  redisOptions.password = 'second';
+  expect(servers.map(({ options }) => options.password)).toEqual(['second', 'own']);
 });

@@ -80,6 +80,25 @@ describe('HandOffs', () => {
     expect(woken).toEqual([]);
   });
 
+  it('accepts the message of an instance without a protocol version only with the secret of the attempt', () => {
+    const [secret, leaseMs] = expects('a')!.split('/');
+    publish(`p/a/${leaseMs}/other ${TOKEN} key`);
+    expect(woken).toEqual([]);
+    publish(`p/a/${leaseMs}/${secret} ${TOKEN} key`);
+    expect(woken).toEqual(['a']);
+  });
+
+  it('forgets the oldest abandoned attempt first', () => {
+    const unwanted: string[] = [];
+    handOffs.onUnwanted = (_key, owner) => void unwanted.push(owner);
+    for (let index = 0; index <= 4096; index++) {
+      expects(String(index));
+      handOffs.abandon(`p/${index}`);
+    }
+    for (const name of ['0', '1', '4096']) publish(message(name));
+    expect(unwanted).toEqual(['p/1', 'p/4096']);
+  });
+
   it('reports a hand-off as unwanted only if this process has abandoned the attempt', () => {
     const unwanted: string[] = [];
     handOffs.onUnwanted = (key, owner) => void unwanted.push(`${owner} of ${key}`);

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
@@ -116,5 +116,35 @@ describe('Subscriptions', () => {
     subscriptions.subscribe('c', listener);
     expect(connections).toEqual([]);
     expect(subscriptions.isConfirmed('c')).toBe(false);
+  });
+});
+
+describe('The connection for subscriptions', () => {
+  function setUp(isCluster: boolean) {
+    const subscriber = Object.assign(new Subscriber(), { isCluster, refreshSlotsCache: jest.fn() });
+    const client = Object.assign(new EventEmitter(), { isCluster, status: 'ready', duplicate: () => subscriber });
+    const onDenied = jest.fn();
+    const subscriptions = new Subscriptions(client as unknown as RedisClient, systemRuntime.timers, onDenied);
+    subscriptions.subscribe('c', () => undefined);
+    return { subscriber, client, onDenied, subscriptions };
+  }
+
+  it('follows the client of a Cluster away from a server, until it is closed', () => {
+    const { subscriber, client, subscriptions } = setUp(true);
+    client.emit('-node');
+    expect(subscriber.refreshSlotsCache).toHaveBeenCalledTimes(1);
+    subscriptions.close();
+    expect(client.listenerCount('-node')).toBe(0);
+  });
+
+  it.each([
+    ['WRONGPASS invalid', 'ready', 1],
+    ['WRONGPASS invalid', 'reconnecting', 0],
+    ['read ECONNRESET', 'ready', 0],
+  ])('reports "%s" while the client is %s: %i times', (error, status, reports) => {
+    const { subscriber, client, onDenied } = setUp(false);
+    client.status = status;
+    subscriber.emit('error', new Error(error));
+    expect(onDenied).toHaveBeenCalledTimes(reports);
   });
 });

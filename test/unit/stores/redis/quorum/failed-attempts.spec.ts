@@ -32,3 +32,34 @@ describe('An attempt whose token does not reach a majority', () => {
     expect(undone).toEqual(new Set([1, 2, 3]));
   });
 });
+
+describe('A grant that arrives after the timeout of its node', () => {
+  const GRANT: NodeReply = { status: 'yes', token: 1 };
+
+  /** Returns the requests that the last of three nodes gets because of its late reply. */
+  async function requestsAfter(replyOfOthers: NodeReply, lateReply: NodeReply): Promise<string[]> {
+    const verbs: string[] = [];
+    let replyLate: ((reply: NodeReply) => void) | undefined;
+    const slow = promisedNode('slow', ({ verb }, _timeoutMs, onLateReply) => {
+      verbs.push(verb);
+      replyLate ??= onLateReply;
+      return Promise.reject(new Error('no answer'));
+    });
+    const others = ['one', 'two'].map((name) => promisedNode(name, async () => replyOfOthers));
+    const settings = { nodeTimeoutMs: 1000, quarantineMs: 0, log: () => undefined };
+    await new RedlockStore([...others, slow], settings, new ManualRuntime()).acquire('a', 'me', 30_000);
+    verbs.length = 0;
+    replyLate!(lateReply);
+    return verbs;
+  }
+
+  it('is undone if the attempt was refused, unlike a late refusal', async () => {
+    const refusal: NodeReply = { status: 'no', token: 0, holder: { owner: 'x', remainingMs: 1000 } };
+    expect(await requestsAfter(refusal, GRANT)).toEqual(['undo']);
+    expect(await requestsAfter(refusal, refusal)).toEqual([]);
+  });
+
+  it('stays if the attempt has the lock', async () => {
+    expect(await requestsAfter(GRANT, GRANT)).toEqual([]);
+  });
+});

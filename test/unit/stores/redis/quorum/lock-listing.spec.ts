@@ -66,6 +66,17 @@ describe('LockListing', () => {
     await expect(page('secret:a')).rejects.toBeInstanceOf(LockOptionsError);
   });
 
+  it('refuses a cursor that is no list, or that its node refuses', async () => {
+    const scan = () => Promise.reject(new LockOptionsError('cursor', 'x', 'wrong.'));
+    const listing = new LockListing(
+      new NodeGroup([Object.assign(node('n0', HELD), { scan })], 1000, { wall: () => 0 }),
+    );
+    for (const progress of [{}, [0, 'x', [], []]]) {
+      const cursor = Buffer.from(JSON.stringify(progress)).toString('base64url');
+      await expect(listing.page({ prefix: '', limit: 10, cursor })).rejects.toBeInstanceOf(LockOptionsError);
+    }
+  });
+
   it('keeps the cursor short when a scan finds many more keys than fit into the page', async () => {
     const all = Array.from({ length: 1000 }, (_, index) => `key:${index}`);
     const scan = async (_prefix: string, cursor: string, count: number) => {

@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import type { LockNode, NodeReply, ReplyHandler } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { READERS } from '../../../../../lib/stores/redis/node/reader-lua.js';
 import { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
 
 const REPLIES = {
@@ -53,6 +54,19 @@ describe('isDone on several nodes', () => {
 });
 
 describe('inspect on several nodes', () => {
+  it.each([
+    [[3, 2, 1], { locked: true, readers: 2 }],
+    [[3, 0, 0], { locked: false, readers: 3 }],
+  ])('reports the readers %j of the nodes as %j', async (counts, expected) => {
+    const { store, answer } = openStore(3);
+    const state = store.inspect('a');
+    for (const [index, readers] of counts.entries()) {
+      const held = { ...REPLIES.marked, state: { owner: READERS, remainingMs: 1000, readers } };
+      answer(index, readers > 0 ? held : 'unmarked');
+    }
+    expect(await state).toMatchObject(expected);
+  });
+
   it('names the last completed work that most nodes have', async () => {
     const { store, answer } = openStore(3);
     const state = store.inspect('a');

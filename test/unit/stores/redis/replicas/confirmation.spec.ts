@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import type { LockNode, NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import type { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
@@ -27,5 +27,25 @@ describe('A grant with the option `replicas`', () => {
     ['fails after an unknown reply', 'OK', 'failure'],
   ])('%s', async (_, reply, vote) => {
     expect(await voteAfter(reply)).toBe(vote);
+  });
+});
+
+describe('The option `replicas`', () => {
+  it('passes on a failure, a late grant and a quarantine without waiting for replicas', () => {
+    const handler = { onReply: jest.fn(), onFailure: jest.fn(), onLateReply: jest.fn() };
+    const guarded = new ReplicaAcknowledgments({} as RedisClient, {} as Primaries, 'lock').guard(
+      ATTEMPT,
+      1000,
+      handler,
+    );
+    const node = {} as LockNode;
+    const grant: NodeReply = { status: 'yes', token: 1 };
+    const quarantine: NodeReply = { status: 'quarantined', remainingMs: 5 };
+    guarded.onFailure(node, 'no answer');
+    guarded.onLateReply(node, grant);
+    guarded.onReply(node, quarantine);
+    expect(handler.onFailure.mock.calls).toEqual([[node, 'no answer']]);
+    expect(handler.onLateReply.mock.calls).toEqual([[node, grant]]);
+    expect(handler.onReply.mock.calls).toEqual([[node, quarantine]]);
   });
 });

@@ -1,0 +1,9 @@
+import { expect, it } from '@jest/globals';
+import type { NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { LockScripts } from '../../../../../lib/stores/redis/node/lock-scripts.js';
+
+it('A batch publishes exactly the releases that ask for it', () => {
+  const release: NodeRequest = { verb: 'release', key: 'a', owner: 'me', ttlMs: 0, minToken: 0 };
+  const { args } = new LockScripts(0, 1000).buildBatchCall([release, { ...release, alwaysPublishes: true }, release]);
+  expect(args.filter((arg) => /release$/i.test(arg))).toEqual(['release', 'publishingRelease', 'release']);
+});

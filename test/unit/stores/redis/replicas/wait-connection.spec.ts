@@ -1,0 +1,124 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { EventEmitter } from 'node:events';
+import { WaitConnection } from '../../../../../lib/stores/redis/replicas/wait-connection.js';
+import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+
+const TIMEOUT_MS = 1000;
+
+/** Replies to each write with its text, except to the write `refused`. The test answers WAIT. */
+class Client extends EventEmitter {
+  readonly writes: string[] = [];
+  readonly disconnect = jest.fn();
+  answerWait!: (count: unknown) => void;
+
+  async eval(text: string): Promise<string> {
+    this.writes.push(text);
+    if (text === 'refused') throw new Error('OOM');
+    return text;
+  }
+
+  wait(): Promise<unknown> {
+    return new Promise((resolve) => (this.answerWait = resolve));
+  }
+}
+
+/** Opens a connection whose writes need two replicas. */
+async function open() {
+  const runtime = new ManualRuntime();
+  const clients: Client[] = [];
+  const onMissing = jest.fn();
+  const connection = new WaitConnection(
+    {
+      replicas: 2,
+      timeoutMs: TIMEOUT_MS,
+      duplicate: () => clients[clients.push(new Client()) - 1]!,
+      onConnected: async () => undefined,
+      onSlow: () => undefined,
+      onMissing,
+    },
+    runtime.timers,
+  );
+  const opened = connection.open();
+  const client = clients[0]!;
+  client.emit('ready');
+  await opened;
+  const outcomes: string[] = [];
+  const pass = async (ms: number): Promise<void> => {
+    await runtime.advance(ms);
+    await runtime.advance(0);
+  };
+  const write = async (text: string, timeoutMs = TIMEOUT_MS): Promise<void> => {
+    connection.replicate({ text, keyCount: 0, args: [] }, timeoutMs).then(
+      (reply) => outcomes.push(`${text} returned ${String(reply)}`),
+      () => outcomes.push(`${text} failed`),
+    );
+    await pass(0);
+  };
+  const answerWait = async (count: unknown): Promise<void> => {
+    client.answerWait(count);
+    await pass(0);
+  };
+  return { connection, clients, client, onMissing, outcomes, pass, write, answerWait };
+}
+
+describe('A write that waits for two replicas', () => {
+  it.each([2, 3, '2'])('succeeds when WAIT returns %j, and not before', async (count) => {
+    const { write, answerWait, outcomes } = await open();
+    await write('a');
+    expect(outcomes).toEqual([]);
+    await answerWait(count);
+    expect(outcomes).toEqual(['a returned a']);
+  });
+
+  it.each([
+    [1, 1],
+    ['QUEUED', 0],
+    [undefined, 0],
+  ])('fails when WAIT returns %j, and ends the connection', async (count, reports) => {
+    const { write, answerWait, outcomes, onMissing, client } = await open();
+    await write('a');
+    await answerWait(count);
+    expect(outcomes).toEqual(['a failed']);
+    expect(onMissing).toHaveBeenCalledTimes(reports);
+    expect(client.disconnect).toHaveBeenCalled();
+  });
+
+  it('needs a WAIT after it, and has its own outcome among the writes of that round', async () => {
+    const { write, answerWait, outcomes } = await open();
+    for (const text of ['a', 'refused', 'b']) await write(text);
+    await answerWait(2);
+    expect(outcomes).toEqual(['a returned a']);
+    await answerWait(2);
+    expect(outcomes).toEqual(['a returned a', 'refused failed', 'b returned b']);
+  });
+
+  it('fails after the time for two rounds, and is not sent later', async () => {
+    const { write, answerWait, pass, outcomes, client } = await open();
+    await write('a');
+    await write('b', 100);
+    await pass(199);
+    expect(outcomes).toEqual([]);
+    await pass(1);
+    expect(outcomes).toEqual(['b failed']);
+    await answerWait(2);
+    expect(client.writes).toEqual(['a']);
+  });
+
+  it('fails when its connection closes', async () => {
+    const { write, pass, outcomes, client } = await open();
+    await write('a');
+    client.emit('close');
+    await pass(0);
+    expect(outcomes).toEqual(['a failed']);
+  });
+
+  it('fails immediately after `close`, and opens no connection', async () => {
+    const { connection, write, outcomes, clients } = await open();
+    connection.close();
+    await write('a');
+    expect(outcomes).toEqual(['a failed']);
+    const opened = connection.open();
+    expect(clients).toHaveLength(1);
+    await expect(opened).rejects.toThrow();
+  });
+});
