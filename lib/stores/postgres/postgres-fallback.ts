@@ -149,10 +149,6 @@ export class PostgresFallback {
     await this.#onFailoverTable((session) => session.query(SIGN_OFF, { instance }));
   }
 
-  onStateChange(listener: () => void): void {
-    this.locks.onStateChange(listener);
-  }
-
   /** Adds the name of the server to errors. */
   async #onFailoverTable<T>(callback: (session: Session) => Promise<T>): Promise<T> {
     const { connection } = this.locks;

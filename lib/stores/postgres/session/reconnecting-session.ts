@@ -210,7 +210,6 @@ export class ReconnectingSession {
       readOnly = await isReadOnly(session);
       if (session.lostReason) throw session.lostReason;
     } catch (error) {
-      this.#opening = undefined;
       session?.abort(error as Error);
       // At startup, the caller gets this error, and may continue in the other mode.
       if (error instanceof TransactionPoolError && !this.#cancelRetry) throw error;
@@ -218,9 +217,9 @@ export class ReconnectingSession {
       if (error instanceof LockOptionsError) throw error;
       return;
     } finally {
+      this.#opening = undefined;
       this.#endReconnect();
     }
-    this.#opening = undefined;
     const openedAt = this.runtime.clock.monotonic();
     this.#session = session;
     session.onLost = (reason) => this.#onLost(reason, this.runtime.clock.monotonic() - openedAt);

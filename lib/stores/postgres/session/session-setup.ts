@@ -82,9 +82,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
       await createMissingTables(session, name, namespace).catch(() => undefined);
     }
   } catch (error) {
-    const reason = toSetupError(name, error as Error);
-    session.abort(reason);
-    throw reason;
+    throw toSetupError(name, error as Error);
   }
 }
 

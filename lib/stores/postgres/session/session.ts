@@ -99,11 +99,10 @@ export class Session {
   }
 
   /**
-   * Call it before the first query.
+   * Call it as soon as the session is created.
    * @throws Error of the server or of the network.
    */
   connect(): Promise<void> {
-    if (this.lostReason) return Promise.reject(this.lostReason);
     return new Promise((resolve, reject) => {
       const query = { limitMs: CONNECT_LIMIT_MS, answered: () => resolve(), failed: reject, sessionLost: reject };
       this.#send(query, () => runInBackground(() => this.client.connect()).then(() => []));
