@@ -1,0 +1,166 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { LockUnavailableError } from '../../../../../lib/common/errors.js';
+import { TransactionPoolError } from '../../../../../lib/stores/postgres/session/pooler-check.js';
+import { CANCELED, HEARTBEAT_MS, RECONNECT_MS, ScriptedServer, serverError } from '../scripted-server.js';
+import { SQL, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
+
+const HOUR_MS = 3_600_000;
+
+let server: ScriptedServer;
+beforeEach(() => void (server = new ScriptedServer()));
+
+describe('A new session', () => {
+  it('is replaced if its connection ends at any moment after the last check', async () => {
+    for (let steps = 0; steps < 20; steps++) {
+      server = new ScriptedServer();
+      server.once(`select (current_setting('transaction_read_only')`, (client) => {
+        let moment = Promise.resolve();
+        for (let step = 0; step < steps; step++) moment = moment.then();
+        void moment.then(() => client.emit('end'));
+        return [];
+      });
+      const store = await server.openStore();
+      await server.runtime.advance(RECONNECT_MS);
+      expect(server.connections).toHaveLength(2);
+      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+    }
+  });
+
+  it('is awaited by a failed attempt only until `timeout`', async () => {
+    const store = await server.openStore();
+    server.once('lock_acquire', async () => {
+      server.runtime.pause(TIMEOUT_MS - TTL_MS);
+      return serverError('57P01');
+    });
+    server.delay('as newer_tables');
+    const attempt = store.acquire('k', 'a', TTL_MS).catch((error: unknown) => error);
+    await server.settle();
+    await server.runtime.advance(TTL_MS);
+    expect(await attempt).toBeInstanceOf(LockUnavailableError);
+  });
+
+  it('is tried again after the server has refused the login', async () => {
+    const store = await server.openStore();
+    server.once('as newer_tables', serverError('28P01'));
+    server.connection.emit('end');
+    await server.runtime.advance(RECONNECT_MS);
+    await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    await server.runtime.advance(10_000);
+    expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it.each(['as obstacle', 'from pg_stat_replication', SQL.promotion])(
+    'grants locks without a warning if the server withholds a catalog: %s',
+    async (statement) => {
+      server.always(statement, serverError('42501'));
+      const store = await server.openStore();
+      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+      expect(server.log).toEqual([]);
+    },
+  );
+
+  it.each(['done', 'logs', 'growing', 'functions', 'tables'])('warns about the rights on %s', async (column) => {
+    server.always('with exposed', [{ [column]: 'the_object' }]);
+    await server.openStore();
+    expect(server.log).toEqual([expect.stringContaining('the_object')]);
+  });
+
+  it('warns, and counts as down, if the server would refuse every lock', async () => {
+    server.always('as obstacle', [{ obstacle: 'the obstacle' }]);
+    const store = await server.openStore();
+    expect(server.log).toEqual([expect.stringContaining('the obstacle')]);
+    expect(await store.checkHealth()).toMatchObject({ nodes: [{ state: 'down', reason: 'the obstacle' }] });
+  });
+});
+
+describe('Behind a proxy', () => {
+  /** Lets these backends answer, beginning with the first query of the session. The probe sends the second one. */
+  function answerFrom(pids: readonly string[]): void {
+    for (const pid of pids.toReversed()) server.once(SQL.backendPid, [{ pid }]);
+    server.once(SQL.ping, [{ pid: 'not the id of the connection' }]);
+  }
+
+  it.each([
+    { sign: 'one backend answers two clients', pids: ['10', '10'] },
+    { sign: 'two backends answer one client', pids: ['10', '20', '30'] },
+    { sign: 'the backend changes in a later round', pids: ['10', '20', '10', '20', '10', '30'] },
+  ])('a store refuses to open if $sign, and does not try again', async ({ pids }) => {
+    server.always(SQL.backendPid, (client) => [{ pid: client === server.connections[0] ? '10' : '20' }]);
+    answerFrom(pids);
+    await expect(server.openStore()).rejects.toThrow(TransactionPoolError);
+    expect(server.runtime.pendingTimers).toBe(0);
+  });
+
+  it('a store opens if each client keeps its backend', async () => {
+    answerFrom([]);
+    await server.openStore();
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([false, true]);
+  });
+
+  it('a running store keeps trying while its address leads to a transaction pool', async () => {
+    const store = await server.openStore();
+    answerFrom(['10', '10']);
+    server.connection.emit('end');
+    await server.runtime.advance(RECONNECT_MS);
+    await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    await server.runtime.advance(10_000);
+    expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+  });
+});
+
+describe('With a synchronous standby', () => {
+  it.each([
+    { error: serverError('42P01'), outcome: true },
+    { error: CANCELED, outcome: expect.any(LockUnavailableError) },
+  ])('a renewal needs a commit, unless its table is missing: $error', async ({ error, outcome }) => {
+    const store = await server.openStore();
+    await store.acquire('k', 'a', TTL_MS);
+    server.once(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
+    server.once('for key share skip locked', error);
+    expect(await server.outcomeOf(store.renew('k', 'a', TTL_MS))).toEqual(outcome);
+  });
+});
+
+describe('A session that is read-only from its start', () => {
+  beforeEach(() => server.always(SQL.isReadOnly, ({ pid }) => [{ pid, read_only: 't' }]));
+
+  it.each([
+    { probe: 't', session: 't', isEnded: false },
+    { probe: 'f', session: 'f', isEnded: false },
+    { probe: 'f', session: 't', isEnded: true },
+  ])('ends only if it stays so while a new one can write: %j', async ({ probe, session, isEnded }) => {
+    await server.openStore();
+    const { connection } = server;
+    server.always(SQL.isReadOnly, (client) => [{ read_only: client === connection ? session : probe }]);
+    server.always(SQL.ping, ({ pid }) => [{ pid, read_only: 't' }]);
+    await server.runtime.advance(HEARTBEAT_MS);
+    expect(server.connections.map((client) => client.isEnded)).toEqual([isEnded, true]);
+  });
+
+  it('loses its locks if it becomes writable, and then read-only again', async () => {
+    const store = await server.openStore();
+    server.once(SQL.ping, ({ pid }) => [{ pid, read_only: 'f' }]);
+    await server.runtime.advance(HEARTBEAT_MS);
+    await store.acquire('k', 'a', TTL_MS);
+    const onLoss = jest.fn();
+    store.onLoss('k', 'a', onLoss);
+    await expect(store.renew('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    expect(onLoss).toHaveBeenCalledTimes(1);
+  });
+});
+
+describe('The deletion of old rows', () => {
+  const BECOME_CLEANER = 'select pg_try_advisory_lock(';
+
+  it.each([
+    { mode: 'session', elections: 1 },
+    { mode: 'transaction', elections: 0 },
+  ])('runs each hour in $mode mode, also after a failure', async ({ mode, elections }) => {
+    await (mode === 'session' ? server.openStore() : server.openTransactionStore());
+    server.always(BECOME_CLEANER, [{ locked: 't' }]);
+    server.once('unused as materialized', CANCELED);
+    await server.runtime.advance(2 * HOUR_MS);
+    expect(server.received('unused as materialized')).toHaveLength(2);
+    expect(server.received(BECOME_CLEANER)).toHaveLength(elections);
+  });
+});
