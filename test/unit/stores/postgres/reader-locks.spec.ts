@@ -23,7 +23,7 @@ describe('A writer that waits', () => {
   it('lets readers in again if it has given up before its announcement was answered', async () => {
     const answer = server.delay('lock_announce_writer');
     await attemptInVain();
-    store.shared.withdrawWriter!('k');
+    store.shared.withdrawWriter!('k', 'writer');
     answer([{ announced: 't' }]);
     await server.settle();
     expect(server.received('lock_stop_announcing')).toEqual([[lock, true]]);

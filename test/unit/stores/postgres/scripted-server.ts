@@ -38,7 +38,7 @@ export function serverError(code: string): Error {
 type Reply = readonly Row[] | Error;
 type Responder = (client: ScriptedClient) => Reply | Promise<Reply>;
 
-export class ScriptedClient extends EventEmitter implements PgClient {
+export class ScriptedClient extends EventEmitter {
   readonly host = 'scripted';
   readonly port = 5432;
   isEnded = false;
@@ -101,7 +101,7 @@ export class ScriptedServer {
     return this.connections.at(-1)!;
   }
 
-  readonly createClient = (): ScriptedClient => new ScriptedClient(this, ++this.#lastPid);
+  readonly createClient = (): PgClient => new ScriptedClient(this, ++this.#lastPid) as unknown as PgClient;
 
   openStore(): Promise<PostgresStore> {
     return this.#open(PostgresStore, {});
