@@ -105,7 +105,6 @@ export class SlotQueue {
   }
 
   #startTimer(call: SlotCall, dueAt: number): void {
-    if (dueAt === Number.POSITIVE_INFINITY) return;
     const { clock, timers } = this.context.runtime;
     const onTimer = (): void => {
       if (clock.monotonic() < dueAt) return this.#startTimer(call, dueAt);
