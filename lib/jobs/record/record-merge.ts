@@ -1,4 +1,5 @@
 import { inRegisteredBacklog, joinRegistrations, toMissedSpans, type Gap } from './earlier-registration.js';
+import { groupBy } from './group-by.js';
 import {
   CLOCK_TOLERANCE_MS,
   findTime,
@@ -226,14 +227,4 @@ function compareFields(one: object, other: object): number {
   const [name] = differing.sort();
   if (name === undefined) return 0;
   return String(Reflect.get(one, name)) > String(Reflect.get(other, name)) ? 1 : -1;
-}
-
-function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
-  const groups = new Map<string, T[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group) group.push(item);
-    else groups.set(keyOf(item), [item]);
-  }
-  return [...groups.values()];
 }

@@ -1,6 +1,7 @@
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { isJobKind } from '../job-kind.js';
+import { groupBy } from '../record/group-by.js';
 import { emptyRecord, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
@@ -100,19 +101,13 @@ function splitByVariant(family: readonly Trace[]): Trace[][] {
   if (family.some(({ copy, expected }) => (copy ?? expected)?.label.hasChangingKey)) return [[...family]];
   const variantOf = ({ event, copy, expected }: Trace): string | undefined =>
     (event ?? copy?.label ?? expected?.label)?.variant;
-  const byVariant = new Map<string | undefined, Trace[]>();
-  for (const trace of family) {
-    const same = byVariant.get(variantOf(trace)) ?? [];
-    same.push(trace);
-    byVariant.set(variantOf(trace), same);
-  }
-  const plain = byVariant.get(undefined) ?? [];
-  byVariant.delete(undefined);
-  if (byVariant.size === 0) return [plain];
+  const plain = family.filter((trace) => variantOf(trace) === undefined);
+  const withVariant = family.filter((trace) => variantOf(trace) !== undefined);
+  if (withVariant.length === 0) return [plain];
   const earlier = plain.filter(({ event }) => event && !event.recorded);
   const keys = new Set(earlier.map(keyOf).filter(Boolean));
   const assigned = new Set<Trace>();
-  const variants = [...byVariant.values()].map((traces) => {
+  const variants = groupBy(withVariant, variantOf).map((traces) => {
     const [{ mode, schedule }] = traces as [Trace];
     const key = traces.map(keyOf).find(Boolean);
     const hasAllKeys = [...keys].every((each) => each === key);
@@ -168,9 +163,7 @@ function groupById(traces: readonly Trace[]): Trace[][] {
     }
     found.push([id ?? shortHash(name), trace]);
   }
-  const jobs = new Map<string, Trace[]>(found.map(([id]) => [firstId(id), []]));
-  for (const [id, trace] of found) jobs.get(firstId(id))!.push(trace);
-  return [...jobs.values()];
+  return groupBy(found, ([id]) => firstId(id)).map((job) => job.map(([, trace]) => trace));
 }
 
 /** Returns the ids of all records that a job has in the store, and the one that it has now. */
