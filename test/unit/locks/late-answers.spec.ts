@@ -56,4 +56,42 @@ describe('An answer that comes too late', () => {
     await runtime.advance(0);
     expect((await locks.resume(ticket)).held).toBe(true);
   });
+
+  it('frees the key of a ticket that has expired during its exchange', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    const ticket = await (await locks.acquire('a')).transfer({ within: '5s' });
+    store.fail('transfer', 'late', 1);
+    const call = watch(locks.resume(ticket, { ttl: '100s' }));
+    await runtime.advance(99_500);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockUnavailableError' } });
+    expect(await memory.inspect('a')).toMatchObject({ locked: true });
+
+    // A real store refuses a transfer with a negative ttl.
+    store.heal();
+    store.fail('transfer', 'reject');
+    await runtime.advance(0);
+    expect(await memory.inspect('a')).toMatchObject({ locked: false });
+  });
+
+  it('frees each key with its own owner, if several attempts have acquired them', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    const states = () => Promise.all([memory.inspect('a'), memory.inspect('b')]);
+    await memory.acquire('b', 'other', 600_000);
+    const call = watch(locks.acquire(['a', 'b'], { ttl: '100s', wait: '10s' }));
+    await runtime.advance(0);
+    // The call gets `b`, and keeps it while it waits for `a`.
+    await memory.acquire('a', 'other', 600_000);
+    await memory.release('b', 'other');
+    await runtime.advance(0);
+    store.fail('renew', 'late');
+    await memory.release('a', 'other');
+    await runtime.advance(99_500);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockUnavailableError' } });
+    const [first, second] = await states();
+    expect([first.locked, second.locked, first.owner === second.owner]).toEqual([true, true, false]);
+
+    store.heal();
+    await runtime.advance(0);
+    expect(await states()).toMatchObject([{ locked: false }, { locked: false }]);
+  });
 });

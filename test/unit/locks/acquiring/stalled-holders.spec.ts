@@ -66,6 +66,16 @@ describe('A holder that has stopped renewing', () => {
     ]);
   });
 
+  it('is reported again if it stops a second time, after its earlier locks have expired', async () => {
+    const { holder, crash, askFor, events } = setUp();
+    crash();
+    await holder.acquire('a');
+    await askFor(125);
+    await holder.acquire('b');
+    await askFor(60, ['b']);
+    expect(events).toMatchObject([{ key: 'a' }, { key: 'b' }]);
+  });
+
   it('is reported by a follower of an election, which only waits', async () => {
     const { holder, crash, locks, runtime, warnings } = setUp();
     const callbacks = { onLeadershipAcquired: () => undefined };

@@ -230,4 +230,19 @@ describe('Watchdog', () => {
     expect(runtime.pendingTimers).toBe(1);
     expect(staying.served).toEqual([]);
   });
+
+  it('does not call what an earlier call of the same round has unwatched', async () => {
+    const { runtime, watchdog } = setUp();
+    const both = [new Periodic(runtime, 100), new Periodic(runtime, 100)];
+    let calls = 0;
+    for (const watched of both) {
+      watched.onDue = () => {
+        calls++;
+        for (const each of both) watchdog.unwatch(each);
+      };
+      watchdog.watch(watched);
+    }
+    await runtime.advance(100);
+    expect(calls).toBe(1);
+  });
 });
