@@ -1,0 +1,59 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import type { MessageHandler } from '../../../../lib/nest/internals/microservices.js';
+import { currentDelivery } from '../../../../lib/nest/messages/delivery.js';
+import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
+import { watch } from '../../../support/manual-locks.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
+
+const HOUR_MS = 3_600_000;
+
+/** A server with the methods of Nest's one for NATS, and a handler that asks for a lock. */
+function setUp() {
+  jest.useFakeTimers({ doNotFake: ['nextTick'] });
+  onTestFinished(() => void jest.useRealTimers());
+  const handlers = new Map<unknown, MessageHandler>([['bill', () => currentDelivery()!.usesLock()]]);
+  let endDrain!: () => void;
+  const drained = new Promise<void>((resolve) => (endDrain = resolve));
+  const client = { subscribe: (_subject: string, _options: object) => ({ drain: () => drained }), flush: jest.fn() };
+  const nest = {
+    getHandlers: () => handlers,
+    createNatsClient: () => client,
+    getPublisher: () => undefined,
+    bindEvents: (connected: typeof client) => connected.subscribe('bill', { queue: 'billing' }),
+    listen: (): unknown => nest.bindEvents(client),
+    close: () => undefined,
+  };
+  const server = new MessageServer(nest, () => HOUR_MS);
+  nest.listen();
+  return { nest, server, endDrain, deliver: () => handlers.get('bill')!({}, {}) };
+}
+
+/** Lets no timer fire, so that the time limit for the broker can't end on a slow machine. */
+const settlePromises = (): Promise<void> => new Promise((resolve) => process.nextTick(resolve));
+
+describe('MessageServer', () => {
+  it('ends the pauses before a requeue when the consumer has stopped, and no earlier', async () => {
+    const { server, deliver, endDrain } = setUp();
+    await deliver();
+    const before = watch(server.pause(HOUR_MS));
+    void server.beginShutdown(Promise.resolve());
+    await settlePromises();
+    const during = watch(server.pause(1));
+    jest.advanceTimersByTime(10);
+    await settlePromises();
+    expect([before.outcome, during.outcome]).toEqual(['pending', 'pending']);
+
+    endDrain();
+    await settlePromises();
+    const after = watch(server.pause(HOUR_MS));
+    await settlePromises();
+    expect([before.outcome, during.outcome, after.outcome]).not.toContain('pending');
+  });
+
+  it('does not wrap its handlers a second time when it listens again', () => {
+    const { nest } = setUp();
+    const handler = nest.getHandlers().get('bill');
+    nest.listen();
+    expect(nest.getHandlers().get('bill')).toBe(handler);
+  });
+});
