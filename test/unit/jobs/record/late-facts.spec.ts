@@ -1,9 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
-import { findTime } from '../../../../lib/jobs/record/job-record.js';
-import { marked } from '../../../../lib/jobs/record/job-transitions.js';
-import { loopHandedOver } from '../../../../lib/jobs/record/loop-transitions.js';
+import { findGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
+import { findTime, scheduleIdOf } from '../../../../lib/jobs/record/job-record.js';
+import { marked, presumed } from '../../../../lib/jobs/record/job-transitions.js';
+import { failureRepeated, loopHandedOver } from '../../../../lib/jobs/record/loop-transitions.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import { withStoredSpelling } from '../../../../lib/jobs/record/replaced-schedules.js';
 import { requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
-import { after, DAY, entry, HOUR, OWN, T } from '../record-fixtures.js';
+import { isLostExecution } from '../../../../lib/jobs/record/time-entry.js';
+import { after, DAILY, DAY, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
 
@@ -28,5 +32,51 @@ describe('The record of a job', () => {
     const request = { time, requestedAt: T, state: 'running', at: T, token: 7 } as const;
     const job = after([], { requests: [request], abandoned: { at: time, time, state: 'failed', executions: 1 } });
     expect(requestEnded(job, request, state, NOW).abandoned?.isResolved).toBe(isResolved);
+  });
+
+  it.each([
+    ['has had the last run', { lastRun: T - 2 * DAY }, { lastRun: T - DAY, since: T - 2 * DAY }],
+    ['has had the only run', {}, { lastRun: T - DAY, since: T - 2 * DAY }],
+    ['was registered first, before any run', {}, { since: T - 20 * DAY }],
+  ])('continues the one of two spellings of a schedule that %s', (_, ownChanges, otherChanges) => {
+    const own = { ...DAILY, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: true }) };
+    const schedules = [schedule(ownChanges), schedule({ text: 'midnight', ...otherChanges })];
+    expect(withStoredSpelling(record({ schedules }), own).text).toBe('midnight');
+    expect(withStoredSpelling(record({ schedules: schedules.toReversed() }), own).text).toBe('midnight');
+  });
+
+  it('shows a missed time without any instance, also beside a schedule that is off', () => {
+    const off = schedule({ text: 'hourly', seenAt: T - 2 * DAY, nextAt: undefined, isOff: true });
+    expect(presumed(record({ schedules: [schedule(), off] }), NOW).times).toMatchObject([{ time: T, state: 'missed' }]);
+  });
+
+  it('has the same order of simultaneous requests on all instances', () => {
+    const requestFor = (time: number) =>
+      record({ requests: [{ time, requestedAt: T, state: 'waiting', at: T, token: 0 }] });
+    const [earlier, later] = [requestFor(T - 2 * DAY), requestFor(T - DAY)];
+    const expected = [...earlier.requests!, ...later.requests!];
+    expect(merge(later, [earlier], NOW).requests).toEqual(expected);
+    expect(merge(earlier, [later], NOW).requests).toEqual(expected);
+  });
+
+  it('counts a retry only for the call that has failed', () => {
+    const job = after([entry('failed', { isCall: true, key: 'a' })], {}, { kind: 'called' });
+    const repeat = (key: string) => failureRepeated(job, { own: OWN, time: T, execution: 2 }, key, NOW).times;
+    expect(repeat('a')).toMatchObject([{ key: 'a', executions: 2 }]);
+    expect(repeat('b')).toMatchObject([{ key: 'a', executions: 1 }]);
+  });
+
+  it('counts a running loop as lost unless it has a lease', () => {
+    const isLost = (aliveUntil: number | undefined) => {
+      const [loop] = after([entry('running', { aliveUntil })], {}, { kind: 'called' }).times;
+      return isLostExecution(loop!, new Set(), NOW);
+    };
+    expect([undefined, NOW, NOW + 1].map(isLost)).toEqual([true, true, false]);
+  });
+
+  it('offers no retry for a summary of runs, because it includes completed ones', () => {
+    const span = { first: T - 5 * DAY, last: T - DAY, schedule: scheduleIdOf(DAILY), executions: 1 };
+    const job = record({ ledger: { open: [{ ...span, result: 'failed', isSummary: true }], closed: [] } });
+    expect(findGivenUpRuns(job, NOW)).toMatchObject([{ range: { includesCompleted: true }, resolveOnly: true }]);
   });
 });
