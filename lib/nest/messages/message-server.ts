@@ -7,7 +7,6 @@ import type { MessageHandler, NestServer } from '../internals/microservices.js';
 import { findTransport } from '../internals/transports/find-transport.js';
 import type { Transport } from '../internals/transports/transport.js';
 import { Delivery, type DeliveryContext } from './delivery.js';
-import { UnsettledMessages } from './unsettled-messages.js';
 
 /** How long a shutdown waits for one answer of a broker, which may be down. */
 const BROKER_TIMEOUT_MS = 1000;
@@ -20,7 +19,6 @@ const logger = new Logger('WithLock');
  */
 export class MessageServer implements DeliveryContext {
   readonly droppedEvents = new DroppedEvents();
-  readonly unsettledMessages = new UnsettledMessages();
   readonly deliveriesWithLock = new Set<Delivery>();
   readonly passiveFilters = new Set<string>();
   isClosing = false;

@@ -4,7 +4,6 @@ import { NEVER, throwError, type Observable } from 'rxjs';
 import { LockBusyError, LockOptionsError } from '../../../../lib/common/errors.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
-import { UnsettledMessages } from '../../../../lib/nest/messages/unsettled-messages.js';
 
 const BUSY = new LockBusyError('order', undefined, 0);
 
@@ -39,7 +38,6 @@ function setUp(envelope: Envelope, wantsAnswer = false) {
   const open = new Set<Promise<void>>();
   const context = {
     droppedEvents: { report: jest.fn() },
-    unsettledMessages: new UnsettledMessages(),
     isClosing: false,
     hasUsedLock: false,
     deliveriesWithLock: new Set<Delivery>(),
