@@ -56,7 +56,6 @@ interface JobGauge {
  */
 export class LockMetrics {
   readonly #labels = new Set<string>();
-  readonly #removeListeners: (() => void)[] = [];
   readonly #attempts: Counter;
   readonly #losses: Counter;
   readonly #lateRenewals: Counter;
@@ -69,11 +68,6 @@ export class LockMetrics {
     private readonly locks: MetricsSource,
     meter: Meter,
   ) {
-    const on: MetricsSource['on'] = (name, listener) => {
-      const removeListener = locks.on(name, listener);
-      this.#removeListeners.push(removeListener);
-      return removeListener;
-    };
     const seconds = { unit: 's', advice: { explicitBucketBoundaries: DURATION_BUCKETS } };
     this.#attempts = meter.createCounter('lock.attempts', {
       unit: '{attempt}',
@@ -84,7 +78,7 @@ export class LockMetrics {
       description: 'Time until a lock is acquired or the attempt fails',
     });
     for (const name of ['granted', 'busy', 'unavailable'] as const) {
-      on(name, (event) => {
+      locks.on(name, (event) => {
         const outcome = 'error' in event ? outcomeOf(event.error) : name;
         this.#attempts.add(1, this.#attributes(event, { 'lock.outcome': outcome }));
         wait.record(event.waitedMs / MS_PER_SECOND, this.#attributes(event, { 'lock.outcome': outcome }));
@@ -95,7 +89,7 @@ export class LockMetrics {
       unit: '{lock}',
       description: 'Locks that are held at the moment',
     });
-    on('granted', (event) => held.add(1, this.#attributes(event)));
+    locks.on('granted', (event) => held.add(1, this.#attributes(event)));
     const hold = meter.createHistogram('lock.hold', {
       ...seconds,
       description: 'Time from the acquisition of a lock to its release or loss',
@@ -110,12 +104,12 @@ export class LockMetrics {
       hold.record(event.heldMs / MS_PER_SECOND, this.#attributes(event));
       share.record(event.heldMs / event.ttlMs, this.#attributes(event));
     };
-    on('released', onEnd);
+    locks.on('released', onEnd);
     this.#losses = meter.createCounter('lock.losses', {
       unit: '{lock}',
       description: 'Locks that were lost while they were held',
     });
-    on('lost', (event) => {
+    locks.on('lost', (event) => {
       onEnd(event);
       this.#losses.add(1, this.#attributes(event, { 'lock.reason': event.reason }));
     });
@@ -123,13 +117,13 @@ export class LockMetrics {
       unit: '{lock}',
       description: 'Locks without renewal whose work took longer than their ttl',
     });
-    on('overrun', (event) => overruns.add(1, this.#attributes(event)));
+    locks.on('overrun', (event) => overruns.add(1, this.#attributes(event)));
     const renewals = meter.createCounter('lock.renewals', { unit: '{renewal}', description: 'Renewed locks' });
     this.#lateRenewals = meter.createCounter('lock.late_renewals', {
       unit: '{renewal}',
       description: 'Renewals that came so late that the lock was nearly lost',
     });
-    on('renewed', (event) => {
+    locks.on('renewed', (event) => {
       renewals.add(1, this.#attributes(event));
       if (event.isLate) this.#lateRenewals.add(1, this.#attributes(event));
     });
@@ -138,7 +132,7 @@ export class LockMetrics {
       unit: '{process}',
       description: 'Other processes that blocked a key after they had stopped renewing its lock',
     });
-    on('holderStalled', (event) => this.#stalledHolders.add(1, this.#attributes(event)));
+    locks.on('holderStalled', (event) => this.#stalledHolders.add(1, this.#attributes(event)));
     this.#clockOffset = meter.createObservableGauge('lock.clock.offset', {
       unit: 's',
       description: 'How far the clock of this instance is ahead of the lock store, or 0 within a second',
@@ -148,7 +142,7 @@ export class LockMetrics {
       ...seconds,
       description: 'Time from a request to a node to its response',
     });
-    on('nodeAnswered', ({ manager, node, latencyMs }) =>
+    locks.on('nodeAnswered', ({ manager, node, latencyMs }) =>
       latency.record(latencyMs / MS_PER_SECOND, { 'lock.manager': manager, 'lock.node': node }),
     );
     this.#nodeOutages = meter.createCounter('lock.node.outages', {
@@ -205,13 +199,12 @@ export class LockMetrics {
       this.#nodeOutages.add(down && !wasDown ? 1 : 0, attributes);
       this.#downNodes.add(Number(down) - Number(wasDown), attributes);
     };
-    const stop = store.observe?.({
+    store.observe?.({
       nodeDown: (node) => update(node, true),
       nodeUp: (node) => update(node, false),
       failoverStateChanged: () => undefined,
       authorityChanged: () => undefined,
     });
-    if (stop) this.#removeListeners.push(stop);
     // Only to get the names of the nodes that are up.
     const addNodes = ({ nodes }: NodeList): void => {
       for (const { node } of nodes) if (!isDown.has(node)) update(node, false);
@@ -223,7 +216,7 @@ export class LockMetrics {
   observeClock(store: NodeSource, clock: Clock): void {
     if (!store.clockCorrection) return;
     let checkedAt = clock.monotonic();
-    const observe: Parameters<ObservableGauge['addCallback']>[0] = async (result) => {
+    this.#clockOffset.addCallback(async (result) => {
       // An idle instance sends nothing that compares the clocks. A scrape doesn't wait, because the store may hang.
       if (clock.monotonic() - checkedAt >= CLOCK_CHECK_INTERVAL_MS) {
         checkedAt = clock.monotonic();
@@ -231,18 +224,12 @@ export class LockMetrics {
       }
       const aheadMs = 0 - store.clockCorrection!();
       result.observe(aheadMs / MS_PER_SECOND, { 'lock.manager': this.locks.name });
-    };
-    this.#clockOffset.addCallback(observe);
-    this.#removeListeners.push(() => this.#clockOffset.removeCallback(observe));
+    });
   }
 
   /** Starts the counters of these labels, before there is a lock with them. */
   addLabels(manager: string, labels: Iterable<string>): void {
     for (const label of labels) this.#attributes({ manager, label });
-  }
-
-  stop(): void {
-    for (const removeListener of this.#removeListeners.splice(0)) removeListener();
   }
 
   #observeElections(meter: Meter): void {
@@ -252,7 +239,7 @@ export class LockMetrics {
     });
     // An election that was stopped keeps its series with 0. Otherwise the SDK would export its last value for ever.
     const series = new Map<string, { value: number; readonly attributes: Attributes }>();
-    const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
+    gauge.addCallback(async (result) => {
       for (const each of series.values()) each.value = 0;
       for (const { label, isFailing } of this.locks.elections()) {
         const attributes = this.#attributes({ manager: this.locks.name, label });
@@ -260,16 +247,14 @@ export class LockMetrics {
         if (isFailing || !series.has(id)) series.set(id, { value: Number(isFailing), attributes });
       }
       for (const { value, attributes } of series.values()) result.observe(value, attributes);
-    };
-    gauge.addCallback(observe);
-    this.#removeListeners.push(() => gauge.removeCallback(observe));
+    });
   }
 
   /** Each instance reports the jobs of all instances, also those that were removed from the application. */
   #observeJobs(meter: Meter, name: string, { valueOf, whenGone, showsCatchUp, ...options }: JobGauge): void {
     const gauge = meter.createObservableGauge(name, options);
     const series = new Map<string, { value: number; readonly attributes: Attributes }>();
-    const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
+    gauge.addCallback(async (result) => {
       const jobs = await this.locks.recentJobs();
       if (whenGone === undefined) series.clear();
       else for (const each of series.values()) each.value = whenGone;
@@ -283,9 +268,7 @@ export class LockMetrics {
         if (value !== undefined) series.set(JSON.stringify(attributes), { value, attributes });
       }
       for (const { value, attributes } of series.values()) result.observe(value, attributes);
-    };
-    gauge.addCallback(observe);
-    this.#removeListeners.push(() => gauge.removeCallback(observe));
+    });
   }
 
   #attributes({ manager, label = '' }: { manager: string; label: string | undefined }, more?: Attributes): Attributes {

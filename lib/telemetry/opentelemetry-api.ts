@@ -16,7 +16,6 @@ export interface Histogram {
 /** Calls `callback` each time the metrics are collected. */
 export interface ObservableGauge {
   addCallback(callback: GaugeCallback): void;
-  removeCallback(callback: GaugeCallback): void;
 }
 
 type GaugeCallback = (result: { observe(value: number, attributes: Attributes): void }) => Promise<void>;
@@ -38,7 +37,6 @@ export interface Span {
   setAttribute(name: string, value: string | number | boolean): unknown;
   setStatus(status: { readonly code: number; readonly message?: string }): unknown;
   addEvent(name: string, attributes?: Attributes): unknown;
-  isRecording(): boolean;
   end(): void;
 }
 

@@ -46,7 +46,7 @@ describe('The page on operations', () => {
     const instrument = (name: string) => {
       made.push(name);
       const ignore = () => undefined;
-      return { add: ignore, record: ignore, addCallback: ignore, removeCallback: ignore };
+      return { add: ignore, record: ignore, addCallback: ignore };
     };
     const meter: Meter = {
       createCounter: instrument,
@@ -54,7 +54,7 @@ describe('The page on operations', () => {
       createUpDownCounter: instrument,
       createObservableGauge: instrument,
     };
-    new LockMetrics(new LockManager(new MemoryStore()), meter).stop();
+    new LockMetrics(new LockManager(new MemoryStore()), meter);
     expect(rowsOf('metric').map(([name]) => code(name))).toEqual(expect.arrayContaining(made));
     expect(rowsOf('metric')).toHaveLength(made.length);
   });
