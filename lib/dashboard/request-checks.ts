@@ -12,8 +12,7 @@ import {
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 import { toKeys } from '../common/lock-key.js';
-import type { JobRequest } from './protocol.js';
-import { RELEASE_HEADER } from './protocol.js';
+import { RELEASE_HEADER, type JobRequest } from './protocol.js';
 
 /** The properties of a request that the dashboard reads, on Express, Fastify and `@nestjs/platform-node`. */
 export interface DashboardRequest {

@@ -47,7 +47,7 @@ interface TileProps {
 
 function Tile({ id, title, value, isAlarm = false }: TileProps) {
   return (
-    <div class="tile">
+    <div class="card tile">
       <dt>{title}</dt>
       <dd class={`value ${isAlarm ? id : ''}`} id={`tile-${id}`}>
         {value}
