@@ -1,11 +1,10 @@
 import { strict as assert } from 'node:assert';
+import { LONGEST_KEY_BYTES } from '../../common/lock-key.js';
 import { LONG_MS, type ContractCases } from './contract-context.js';
 
 const GRANTS = 20;
 const ATTEMPTS = 100;
 const COMPETITORS = 5;
-/** The longest key that the lock manager accepts, in bytes. */
-const LONGEST_KEY_BYTES = 512;
 
 /** Keys that a store confuses if it trims, folds, escapes or pads them, shortens their hashes, or matches patterns. */
 const LOOKALIKES = [

@@ -11,7 +11,7 @@ const STEP_MS = 50;
 export const sharedCases: ContractCases = {
   'shared grants a key to many readers, and to an exclusive owner only after the last one': forShared(
     async (context, shared) => {
-      const { key, store } = context;
+      const { key } = context;
       const readers = await Promise.all(Array.from({ length: READERS }, () => read(context, shared)));
       for (const reader of readers) {
         await context.expectRefused();
@@ -20,8 +20,7 @@ export const sharedCases: ContractCases = {
         assert.equal(await shared.release(key, reader), false, 'release must return false');
         assert.equal(await shared.renew(key, reader, LONG_MS), false, 'renew must return false');
       }
-      const { owner } = await context.expectGranted();
-      assert.equal(await store.release(key, owner), true, 'release must return true');
+      await context.expectFree();
     },
   ),
   'shared refuses a key that an exclusive owner holds, or that is still taken for keepForMs': forShared(
