@@ -40,7 +40,6 @@ const ServerErrorCode = {
   NO_AUTH: -102,
   BAD_VERSION: -103,
   NODE_EXISTS: -110,
-  NOT_EMPTY: -111,
   LOGIN_REQUIRED: -124,
   QUOTA_EXCEEDED: -125,
 } as const;
@@ -50,7 +49,7 @@ const ERROR_TEXTS: Readonly<Record<number, string>> = {
   [ServerErrorCode.NO_AUTH]: 'the credentials give no access to the node',
   [ServerErrorCode.BAD_VERSION]: 'the node has changed',
   [ServerErrorCode.NODE_EXISTS]: 'the node exists already',
-  [ServerErrorCode.NOT_EMPTY]: 'the node has children',
+  [-111]: 'the node has children',
   [-115]: 'the server refused the credentials',
   [-119]: 'the server is read-only',
   [ServerErrorCode.LOGIN_REQUIRED]:
@@ -69,6 +68,10 @@ export class ServerError extends Error {
 
 export function hasCode(error: unknown, ...names: readonly (keyof typeof ServerErrorCode)[]): boolean {
   return error instanceof ServerError && names.some((name) => ServerErrorCode[name] === error.code);
+}
+
+export function ignoreMissing(error: unknown): undefined {
+  if (!hasCode(error, 'NO_NODE')) throw error;
 }
 
 export const CREATE_TYPE = 1;

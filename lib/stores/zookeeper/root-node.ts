@@ -5,6 +5,7 @@ import {
   getChildren,
   getData,
   hasCode,
+  ignoreMissing,
   setData,
   transaction,
   type Access,
@@ -49,16 +50,13 @@ export class RootNode {
 
   /** Returns false if the node does not exist. */
   async #readProtocol(send: Send): Promise<boolean> {
-    try {
-      const highest = Number((await send(getData(this.path))).data);
-      const conflict = describeConflict(highest, 'this node');
-      if (conflict !== undefined) throw new LockOptionsError('node', this.path, `${conflict}.`);
-      this.#protocol = Math.max(highest, PROTOCOL_VERSION);
-      return true;
-    } catch (error) {
-      if (hasCode(error, 'NO_NODE')) return false;
-      throw error;
-    }
+    const found = await send(getData(this.path)).catch(ignoreMissing);
+    if (!found) return false;
+    const highest = Number(found.data);
+    const conflict = describeConflict(highest, 'this node');
+    if (conflict !== undefined) throw new LockOptionsError('node', this.path, `${conflict}.`);
+    this.#protocol = Math.max(highest, PROTOCOL_VERSION);
+    return true;
   }
 
   async #create(send: Send): Promise<void> {

@@ -2,7 +2,7 @@ import type { Random } from '../../common/runtime.js';
 import type { QueueEntry } from '../lock-store.js';
 import { readKey, SEQUENCE_DIGITS, waiterName, type KeyNode } from './key-node.js';
 import type { PathBudget } from './path-budget.js';
-import { create, getData, hasCode, remove, type Access } from './requests.js';
+import { create, getData, hasCode, ignoreMissing, remove, type Access } from './requests.js';
 import type { Session } from './session.js';
 
 /** The place of an attempt in the queue for a key: a node that is deleted with the session of its process. */
@@ -104,10 +104,8 @@ export class WaitQueue {
       // If an answer was lost, there can be two.
       const own = waiters.filter((name) => name.startsWith(place.name));
       for (const name of own) {
-        await this.session.request(remove(`${key}/${name}`)).catch((error: unknown) => {
-          // A late grant has deleted it.
-          if (!hasCode(error, 'NO_NODE')) throw error;
-        });
+        // A late grant can have deleted it.
+        await this.session.request(remove(`${key}/${name}`)).catch(ignoreMissing);
       }
     };
     this.session

@@ -20,7 +20,7 @@ import {
 } from './key-node.js';
 import { PathBudget, SESSION_FULL } from './path-budget.js';
 import { create, CREATE_TYPE, getChildren, getData, hasCode, nodeExists, remove, setData } from './requests.js';
-import { ServerError, sync, transaction, type Access, type NodeData, type Request } from './requests.js';
+import { ignoreMissing, ServerError, sync, transaction, type Access, type NodeData, type Request } from './requests.js';
 import { RootNode } from './root-node.js';
 import { Session } from './session.js';
 import { WaitQueue, type Place } from './wait-queue.js';
@@ -437,13 +437,8 @@ export class ZooKeeperStore implements LockStore {
     }
   }
 
-  async #find(path: string): Promise<NodeData | undefined> {
-    try {
-      return await this.#session.request(getData(path));
-    } catch (error) {
-      if (hasCode(error, 'NO_NODE')) return undefined;
-      throw error;
-    }
+  #find(path: string): Promise<NodeData | undefined> {
+    return this.#session.request(getData(path)).catch(ignoreMissing);
   }
 
   #recall<T>(found: NodeData | undefined): T | undefined {
