@@ -56,7 +56,7 @@ function bindInstance<T>(instance: T, module: NestModule): T {
   if (typeof instance !== 'object' || instance === null) return instance;
   const classPrototype = Object.getPrototypeOf(instance) as object | null;
   checkClass(classPrototype);
-  for (const locked of prototypeChain(classPrototype).flatMap(declaredLockedMethods)) {
+  for (const locked of lockedMethodsOf(classPrototype)) {
     const { manager, managerProperty } = locked;
     const value: unknown = findProvider(module, lockManagerToken(manager))?.instance;
     if (value === undefined) {
@@ -214,7 +214,7 @@ function allMethodsOf(modules: Iterable<NestModule>): LockedMethod[] {
 }
 
 /** Returns the methods of an instance with `@WithLock`: those of its class first, and then the inherited ones. */
-export function lockedMethodsOf(instance: object): LockedMethod[] {
+export function lockedMethodsOf(instance: object | null): LockedMethod[] {
   return prototypeChain(instance).flatMap(declaredLockedMethods);
 }
 
@@ -230,13 +230,11 @@ function classesOf(modules: Iterable<NestModule>): Set<Type> {
 
 /** Returns the scheduled methods with a lock of this manager, including inherited ones that are not overridden. */
 function scheduledMethods(classPrototype: object, manager: string | undefined): LockedMethod[] {
-  return prototypeChain(classPrototype)
-    .flatMap(declaredLockedMethods)
-    .filter((locked) => {
-      const method = decoratedMethod(locked.prototype, locked.name);
-      const isOverridden = (classPrototype as Record<string | symbol, unknown>)[locked.name] !== method;
-      return locked.manager === manager && !isOverridden && roleOf(locked).isScheduled;
-    });
+  return lockedMethodsOf(classPrototype).filter((locked) => {
+    const method = decoratedMethod(locked.prototype, locked.name);
+    const isOverridden = (classPrototype as Record<string | symbol, unknown>)[locked.name] !== method;
+    return locked.manager === manager && !isOverridden && roleOf(locked).isScheduled;
+  });
 }
 
 function declaredLockedMethods(prototype: object): LockedMethod[] {
