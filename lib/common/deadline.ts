@@ -45,6 +45,10 @@ export class Deadline {
   }
 }
 
+export function startDeadline(clock: Clock, durationMs: number): Deadline {
+  return new Deadline(clock, now(clock), durationMs);
+}
+
 /** The clocks of a process and a store may differ by 1 % in speed. Redis rounds both ends of a ttl to 1 ms. */
 const DRIFT_FACTOR = 0.01;
 const DRIFT_MS = 2;

@@ -1,4 +1,4 @@
-import { Deadline, now } from '../common/deadline.js';
+import { startDeadline, type Deadline } from '../common/deadline.js';
 import { systemRuntime, type Runtime } from '../common/runtime.js';
 import { addMethodAliases } from '../deprecated/store-methods.js';
 import {
@@ -208,7 +208,7 @@ export class MemoryStore implements LockStore {
   }
 
   #lease(ms: number): Deadline {
-    return new Deadline(this.runtime.clock, now(this.runtime.clock), ms);
+    return startDeadline(this.runtime.clock, ms);
   }
 
   /** Readers get a token as well, which identifies them in events. */

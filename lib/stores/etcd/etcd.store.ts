@@ -1,4 +1,4 @@
-import { Deadline, now } from '../../common/deadline.js';
+import { startDeadline, type Deadline } from '../../common/deadline.js';
 import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
@@ -94,7 +94,7 @@ export class EtcdStore implements LockStore {
   }
 
   async #attempt(key: string, owner: string, ttlMs: number, conditions: readonly Condition[]): Promise<AcquireResult> {
-    const end = this.#startDeadline(ttlMs);
+    const end = startDeadline(this.runtime.clock, ttlMs);
     const [lock, fence] = [this.names.lock(key), this.names.fence(key)];
     const conflicts = new Conflicts(key, 'etcd', this.runtime);
     for (let token = this.#tokens.propose(); ;) {
@@ -135,7 +135,7 @@ export class EtcdStore implements LockStore {
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     const own = this.#findOwned(key, owner);
     if (!own) return false;
-    const end = this.#startDeadline(ttlMs);
+    const end = startDeadline(this.runtime.clock, ttlMs);
     const lock = this.names.lock(key);
     const lease = await this.leases.lasting(ttlMs, key);
     // The revision ensures that a renewal that arrives after a later one can't shorten the lock.
@@ -162,7 +162,7 @@ export class EtcdStore implements LockStore {
     if (!own) return false;
     this.#forget(own);
     if (keepForMs <= 0) return this.#repeatOnFailure(() => this.#remove(key, own.value));
-    const end = this.#startDeadline(keepForMs);
+    const end = startDeadline(this.runtime.clock, keepForMs);
     return this.#repeatOnFailure(() => this.#keep(own, end));
   }
 
@@ -191,14 +191,14 @@ export class EtcdStore implements LockStore {
         if (!isPermanent(error)) throw error;
       });
     const outcome = send();
-    outcome.catch(() => this.#undos.add(sendAgain, this.#startDeadline(Number.POSITIVE_INFINITY)));
+    outcome.catch(() => this.#undos.add(sendAgain, startDeadline(this.runtime.clock, Number.POSITIVE_INFINITY)));
     return outcome;
   }
 
   /** The previous owner can be in another process. */
   async transfer(key: string, owner: string, newOwner: string, ttlMs: number): Promise<boolean> {
     await this.#ownLocks.get(key)?.removal;
-    const end = this.#startDeadline(ttlMs);
+    const end = startDeadline(this.runtime.clock, ttlMs);
     const lock = this.names.lock(key);
     const found = await this.#client.read(key, lock);
     if (!found) return false;
@@ -377,10 +377,6 @@ export class EtcdStore implements LockStore {
   #findOwned(key: string, owner: string): OwnLock | undefined {
     const own = this.#ownLocks.get(key);
     return own?.owner === owner && !own.isKept && own.end.remaining > 0 ? own : undefined;
-  }
-
-  #startDeadline(ms: number): Deadline {
-    return new Deadline(this.runtime.clock, now(this.runtime.clock), ms);
   }
 
   /** Whether a released key was kept for long enough. Its entry still exists if the process that released it is gone. */

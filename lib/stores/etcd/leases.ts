@@ -1,4 +1,4 @@
-import { Deadline, now, validityMs } from '../../common/deadline.js';
+import { startDeadline, validityMs, type Deadline } from '../../common/deadline.js';
 import type { Runtime } from '../../common/runtime.js';
 import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
 
@@ -57,7 +57,7 @@ export class Leases {
       return shared.id;
     }
     // Counts from before the request, so the server keeps the lease for longer.
-    const end = new Deadline(clock, now(clock), validityMs(seconds * 1000));
+    const end = startDeadline(clock, validityMs(seconds * 1000));
     // Never 0, which means "no lease".
     const id = this.client.grantLease(key, 1 + Math.floor(random.fraction() * LARGEST_ID), seconds);
     this.#leases.set(seconds, { id, end, entries: new Set([entry]) });

@@ -1,4 +1,4 @@
-import { Deadline, now } from '../../common/deadline.js';
+import { startDeadline, type Deadline } from '../../common/deadline.js';
 import { isPermanent, LockError, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { checkNamespace } from '../../common/lock-key.js';
 import { queueMicrotask, realTime, startPause, type Runtime } from '../../common/runtime.js';
@@ -111,7 +111,7 @@ export class KubernetesStore implements LockStore {
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     const held = this.#findHeld(key, owner);
     if (!held) return false;
-    const lease = this.#startLease(ttlMs);
+    const lease = startDeadline(this.#runtime.clock, ttlMs);
     if (!(await this.#change(held, { durationMs: ttlMs }, ttlMs * RENEWAL_SHARE))) return false;
     held.lease = lease;
     return true;
@@ -273,7 +273,7 @@ export class KubernetesStore implements LockStore {
         if (isWaiting && latest?.endsAt !== before?.endsAt) this.#watch.restart(); // It has missed a change.
         continue;
       }
-      const lease = this.#startLease(ttlMs);
+      const lease = startDeadline(this.#runtime.clock, ttlMs);
       const token = this.#leases.nextToken(name);
       const { version, lastDone } = this.#leases.find(name) ?? {};
       try {
@@ -302,7 +302,7 @@ export class KubernetesStore implements LockStore {
       const lease = await this.#leases.read(name);
       if (lease && isHeldBy(lease, owner)) await this.#leases.write({ ...lease, ...FREE });
     };
-    this.#undos.add(release, this.#startLease(ttlMs));
+    this.#undos.add(release, startDeadline(this.#runtime.clock, ttlMs));
   }
 
   /** Changes the object of a held key. Returns false if the lock is lost. */
@@ -366,11 +366,6 @@ export class KubernetesStore implements LockStore {
     return held?.owner === owner && held.lease.remaining > 0 ? held : undefined;
   }
 
-  #startLease(ttlMs: number): Deadline {
-    const { clock } = this.#runtime;
-    return new Deadline(clock, now(clock), ttlMs);
-  }
-
   #refuse(name: string): Extract<AcquireResult, { acquired: false }> {
     const { remainingMs, owner, released } = this.#toState(this.#leases.find(name)!);
     return {
@@ -403,7 +398,7 @@ export class KubernetesStore implements LockStore {
     const isFree = (): boolean => this.#leases.remainingMs(name) === 0;
     if (!this.#wakeCallbacks.has(name) || !isFree()) return;
     const onTimer = (): void => {
-      if (isFree()) for (const wake of [...(this.#wakeCallbacks.get(name) ?? [])]) wake();
+      if (isFree()) this.#wakeCallbacks.notify(name);
     };
     this.#runtime.timers.start(onTimer, SPREAD_MS * this.#runtime.random.fraction());
   }

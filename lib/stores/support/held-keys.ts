@@ -1,4 +1,4 @@
-import { Deadline, now } from '../../common/deadline.js';
+import { now, startDeadline, type Deadline } from '../../common/deadline.js';
 import { DeadlineTimer } from '../../common/deadline-timer.js';
 import { queueMicrotask, type Runtime } from '../../common/runtime.js';
 
@@ -44,14 +44,15 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
   }
 
   add(lock: Omit<Held, 'lease' | 'lossListeners'>, ttlMs: number): Held {
-    const held = { ...lock, lease: this.#startLease(ttlMs), lossListeners: new Set() } as unknown as Held;
+    const lease = startDeadline(this.runtime.clock, ttlMs);
+    const held = { ...lock, lease, lossListeners: new Set() } as unknown as Held;
     this.#held.set(held.id.lock, held);
     this.#schedule(held);
     return held;
   }
 
   renew(held: Held, ttlMs: number): void {
-    held.lease = this.#startLease(ttlMs);
+    held.lease = startDeadline(this.runtime.clock, ttlMs);
     this.#schedule(held);
   }
 
@@ -83,10 +84,6 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
     this.#held.clear();
     this.#timer.cancel();
     return all;
-  }
-
-  #startLease(ttlMs: number): Deadline {
-    return new Deadline(this.runtime.clock, now(this.runtime.clock), ttlMs);
   }
 
   #schedule({ lease }: HeldKey): void {
