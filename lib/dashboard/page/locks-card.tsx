@@ -5,17 +5,11 @@ import { formatCount } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { KEY_COLUMN, type LockColumn } from './lock-columns.js';
 import { selectKeys, type LockFilter, type LockSelection } from './lock-selection.js';
-import { LockTable } from './lock-table.js';
+import { LockTable, type LockTableProps } from './lock-table.js';
 
-export interface LocksCardProps {
+export interface LocksCardProps extends Omit<LockTableProps, 'keys' | 'sortedBy' | 'isDescending' | 'onSort'> {
   readonly state: DashboardState;
   readonly keys: ReadonlyMap<string, HeldKey>;
-  readonly now: number;
-  readonly seenAt: number;
-  readonly activeKey: string | undefined;
-  readonly activeRow: RefObject<HTMLDivElement | null>;
-  readonly onActivate: (key: string | undefined) => void;
-  readonly onOpen: (key: string) => void;
   /** Says a text to users of a screen reader. */
   readonly say: (text: string) => void;
 }
