@@ -2,7 +2,7 @@ import type { Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
-import { logger } from './calls/method-call.js';
+import { logger } from './calls/logger.js';
 import { observeRequests } from './calls/requested-call.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';

@@ -1,8 +1,6 @@
-import { Logger } from '@nestjs/common';
 import { LockBusyError, LockError } from '../../common/errors.js';
 import { messageOf } from '../../common/redact.js';
-
-const logger = new Logger('WithLock');
+import { logger } from './logger.js';
 
 const IF_BUSY =
   "If each event must be handled, set `wait`, or raise it. If one of the calls for a key is enough, set `onBusy: 'skip'`, which ends this warning.";

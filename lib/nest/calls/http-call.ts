@@ -6,8 +6,9 @@ import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';
+import { logger } from './logger.js';
 
-import { logger, type MethodCall } from './method-call.js';
+import type { MethodCall } from './method-call.js';
 
 /** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
 export function callForRequest(call: MethodCall, response: HttpResponse): Promise<unknown> {

@@ -2,7 +2,8 @@ import { LockBusyError, LockError, LockShutdownError } from '../../common/errors
 import { isOutcomeRead } from '../internals/listeners.js';
 import { callDirectly } from './direct-call.js';
 import { DroppedEvents } from './dropped-events.js';
-import { logger, type Caller, type MethodCall } from './method-call.js';
+import { logger } from './logger.js';
+import type { Caller, MethodCall } from './method-call.js';
 
 const droppedEvents = new WeakMap<object, DroppedEvents>();
 

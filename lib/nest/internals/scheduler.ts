@@ -1,8 +1,9 @@
-import { Inject, Injectable, Logger } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { types } from 'node:util';
 import { toVariant } from '../../jobs/job-identity.js';
 import { intervalSchedule, runScheduledCode, runWithTick, type JobTrigger, type Switch } from '../../jobs/job.js';
+import { logger } from '../calls/logger.js';
 import { describeMethod } from '../locked-method.js';
 import { instancesOf, type NestModule } from './container.js';
 import { observeCronJob, RUNS_WITHOUT_TICK, type CronJob, type CronListener } from './cron-job.js';
@@ -119,7 +120,7 @@ export class SchedulerObserver {
       if (trigger && !job.cronTime.realDate) this.addCaller(toVariant(caller), trigger);
       if (trigger || this.hasWarned) return;
       this.hasWarned = true;
-      new Logger('WithLock').warn(
+      logger.warn(
         `The scheduled times of the cron job ${JSON.stringify(name)} are unknown, because this version of \`cron\` is not supported. ` +
           'Locked jobs keep their keys for a part of the time until their next run instead (`minHold`).',
       );

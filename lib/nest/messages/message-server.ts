@@ -1,7 +1,7 @@
-import { Logger } from '@nestjs/common';
 import { waitAtMost } from '../../common/promises.js';
 import { setImmediate, systemRuntime } from '../../common/runtime.js';
 import { DroppedEvents } from '../calls/dropped-events.js';
+import { logger } from '../calls/logger.js';
 import { watchAnswers } from '../internals/answers.js';
 import type { MessageHandler, NestServer } from '../internals/microservices.js';
 import { findTransport } from '../internals/transports/find-transport.js';
@@ -10,8 +10,6 @@ import { Delivery, type DeliveryContext } from './delivery.js';
 
 /** How long a shutdown waits for one answer of a broker, which may be down. */
 const BROKER_TIMEOUT_MS = 1000;
-
-const logger = new Logger('WithLock');
 
 /**
  * The server of one microservice. Nest closes it under running calls, so that a client hears that completed work was
