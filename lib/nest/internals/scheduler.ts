@@ -14,7 +14,6 @@ import { warnOfVersion } from './unsupported-version.js';
 interface Registry {
   getCronJobs(): ReadonlyMap<string, CronJob>;
   addCronJob(name: string, job: CronJob): void;
-  getIntervals(): readonly string[];
 }
 
 interface Explorer {

@@ -22,12 +22,13 @@ describe('readSnapshot', () => {
     const list = async ({ limit = 0 }: LockQuery): Promise<LockPage> => {
       limits.push(limit);
       return {
-        locks: Array.from({ length: limit }, (_, index) => ({ key: `${index}`, locked: true })),
+        locks: Array.from({ length: Math.min(limit, 950) }, (_, index) => ({ key: `${index}`, locked: true })),
         cursor: 'more',
       };
     };
-    const { truncated } = await readSnapshot({ list }, runtime.clock, 2500);
-    expect(limits).toEqual([1000, 1000, 500]);
+    const { truncated } = await readSnapshot({ list }, runtime.clock);
+    // Ten pages have 9,500 locks, and the limit is 10,000.
+    expect(limits).toEqual([...Array(10).fill(1000), 500]);
     expect(truncated).toBe(true);
   });
 
