@@ -28,7 +28,7 @@ type PostgresUse = RedisUse | 'connected' | 'fallback';
 const LIMIT_MS = 5000;
 /** A large cache is not read to its end. */
 const MAX_SCANS = 20;
-const CHOOSE = 'Add --store redis or --store postgres, or --fallback if the application has a `fallback`';
+const CHOOSE = 'Add --fallback if the application has a `fallback`, and --store redis or --store postgres if not';
 
 /**
  * Returns the store of the application if the environment names both a Redis and a PostgreSQL, and no option decides.
