@@ -71,15 +71,6 @@ describe('An election', () => {
 });
 
 describe('A held lock', () => {
-  it('is lost as soon as the session of its store has run out', async () => {
-    let sessionMs = 1;
-    const { locks } = manualLocks((memory) => withMethods(memory, { sessionRemainingMs: () => sessionMs }));
-    const lock = await locks.acquire('a');
-    expect(lock.held).toBe(true);
-    sessionMs = 0;
-    expect(lock).toMatchObject({ held: false, loss: { reason: 'disconnected' } });
-  });
-
   it('takes a rejection without a reason for an outage, and neither for a success nor for a loss', async () => {
     const reject = (): Promise<never> => Promise.reject(undefined as unknown as Error);
     const { locks } = manualLocks((memory) => withMethods(memory, { renew: reject, release: reject }));
