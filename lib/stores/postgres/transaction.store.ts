@@ -74,17 +74,17 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
     const limits = { idleMs: idleLimitMs(settings, ttlMs), timeoutMs: settings.timeoutMs };
     const transaction = await this.#connection.runFor(key, () => this.#pool.begin(id.lock, limits));
     if (!transaction) return { acquired: false };
-    const row = await this.#connection.runFor(key, () => this.#writeToken(transaction, key, id, owner));
-    if (row['token']) this.#addHeld(transaction, key, id, owner, ttlMs);
-    return toAcquireResult(row);
+    return toAcquireResult(await this.#connection.runFor(key, () => this.#grant(transaction, key, id, owner, ttlMs)));
   }
 
-  async #writeToken(transaction: LockTransaction, key: string, id: LockId, owner: string): Promise<Row> {
+  async #grant(transaction: LockTransaction, key: string, id: LockId, owner: string, ttlMs: number): Promise<Row> {
     const { session } = transaction;
     try {
       const [row = {}] = await transaction.run(WRITE_TOKEN, { id: id.lock, key: readableKey(key), owner });
       if (!row['token']) await transaction.end();
+      // Nothing is awaited after this check, because a loss in between would not be reported.
       if (session.lostReason) throw session.lostReason;
+      if (row['token']) this.#addHeld(transaction, key, id, owner, ttlMs);
       return row;
     } catch (error) {
       session.abort(error as Error);

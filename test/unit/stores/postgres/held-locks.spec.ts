@@ -14,7 +14,6 @@ const EXCLUSIVE = {
   attempt: 'lock_acquire',
   lastOfGrant: 'lock_acquire',
   release: 'lock_release',
-  moments: 40,
 };
 const SHARED = {
   kind: 'A shared lock',
@@ -22,7 +21,6 @@ const SHARED = {
   attempt: 'lock_acquire_shared',
   lastOfGrant: 'lock_acquire_shared',
   release: 'lock_release_shared',
-  moments: 40,
 };
 const TRANSACTION = {
   kind: 'A lock that is a transaction',
@@ -30,13 +28,11 @@ const TRANSACTION = {
   attempt: SQL.begin,
   lastOfGrant: SQL.commitWithLock,
   release: 'commit',
-  // Until the store has checked the session.
-  moments: 7,
 };
 
-describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastOfGrant, release, moments }) => {
+describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastOfGrant, release }) => {
   it('is not held if the connection ends just after the server has granted it', async () => {
-    for (let steps = 0; steps < moments; steps++) {
+    for (let steps = 0; steps < 40; steps++) {
       server = new ScriptedServer();
       const locks = await open();
       const answer = server.delay(lastOfGrant);
