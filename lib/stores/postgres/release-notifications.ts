@@ -69,7 +69,7 @@ export class ReleaseNotifications {
 
   #unsubscribe(waiting: WaitingKey, wake: Wake): void {
     if (!waiting.wakeCallbacks.delete(wake) || waiting.wakeCallbacks.size > 0) return;
-    if (this.#waiting.get(waiting.id.lock) === waiting) this.#waiting.delete(waiting.id.lock);
+    this.#waiting.delete(waiting.id.lock);
     this.#stopWaiting(waiting);
   }
 
