@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
+import { PostgresStore } from '../../../../../lib/stores/postgres/postgres.store.js';
 import { TransactionPoolError } from '../../../../../lib/stores/postgres/session/pooler-check.js';
 import { CANCELED, HEARTBEAT_MS, RECONNECT_MS, ScriptedServer, serverError } from '../scripted-server.js';
 import { SQL, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
@@ -91,6 +92,30 @@ describe('Behind a proxy', () => {
     expect(server.runtime.pendingTimers).toBe(0);
   });
 
+  /** Lets the probe wait for a backend until the session has sent another query. Then it gets this one, if any. */
+  async function openWithQueuedProbe(probePid: string | undefined): Promise<unknown> {
+    let answerProbe: ((rows: [{ pid: string }]) => void) | undefined;
+    server.always(SQL.backendPid, (client) => {
+      if (client !== server.connections[0]) return new Promise((resolve) => (answerProbe ??= resolve));
+      if (probePid !== undefined) answerProbe?.([{ pid: probePid }]);
+      return [{ pid: '10' }];
+    });
+    answerFrom([]);
+    const outcome = server.openStore().catch((error: unknown) => error);
+    await server.settle();
+    // The check twice waits for the probe, and the store once for its end.
+    await server.runtime.advance(2000);
+    return outcome;
+  }
+
+  it('a store refuses to open if a client that has waited gets the backend of its session', async () => {
+    expect(await openWithQueuedProbe('10')).toBeInstanceOf(TransactionPoolError);
+  });
+
+  it('a store opens if its session overtakes a client that waits for a backend', async () => {
+    expect(await openWithQueuedProbe(undefined)).toBeInstanceOf(PostgresStore);
+  });
+
   it('a store opens if each client keeps its backend', async () => {
     answerFrom([]);
     await server.openStore();
@@ -135,6 +160,18 @@ describe('A session that is read-only from its start', () => {
     server.always(SQL.ping, ({ pid }) => [{ pid, read_only: 't' }]);
     await server.runtime.advance(HEARTBEAT_MS);
     expect(server.connections.map((client) => client.isEnded)).toEqual([isEnded, true]);
+  });
+
+  it('opens no second probe while the first one waits, and another one after it has failed', async () => {
+    await server.openStore();
+    const answer = server.delay(SQL.isReadOnly);
+    server.always(SQL.ping, ({ pid }) => [{ pid, read_only: 't' }]);
+    await server.runtime.advance(2 * HEARTBEAT_MS);
+    expect(server.connections).toHaveLength(2);
+    answer(CANCELED);
+    await server.settle();
+    await server.runtime.advance(HEARTBEAT_MS);
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([false, true, true]);
   });
 
   it('loses its locks if it becomes writable, and then read-only again', async () => {
