@@ -1,9 +1,10 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { NEVER, throwError, type Observable } from 'rxjs';
-import { LockBusyError, LockOptionsError } from '../../../../lib/common/errors.js';
+import { LockBusyError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 
 const BUSY = new LockBusyError('order', undefined, 0);
 
@@ -34,22 +35,22 @@ class RecordingAcknowledgment implements Acknowledgment {
 }
 
 /** The delivery of a message on a server whose pauses end at once. */
-function setUp(envelope: Envelope, wantsAnswer = false) {
+function setUp(envelope: Envelope, wantsAnswer = false, handlerCount = 1) {
   const open = new Set<Promise<void>>();
   const context = {
-    droppedEvents: { report: jest.fn() },
+    droppedEvents: { report: jest.fn(), reportUnsettled: jest.fn() },
     isClosing: false,
     hasUsedLock: false,
     deliveriesWithLock: new Set<Delivery>(),
     passiveFilters: new Set<string>(),
-    warnOnce: () => undefined,
+    warnOnce: jest.fn(),
     keepOpenFor: (ended: Promise<void>) => {
       open.add(ended);
       void ended.then(() => open.delete(ended));
     },
     pause: jest.fn(async () => undefined),
   };
-  const route = { pattern: 'ordered', handlerCount: 1 };
+  const route = { pattern: 'ordered', handlerCount };
   const delivery = new Delivery(context as unknown as DeliveryContext, route, [], envelope, wantsAnswer);
   /** Runs a handler that asks for a lock, and waits until the delivery has done all that it can. */
   const handle = async (handler: () => unknown): Promise<void> => {
@@ -166,5 +167,104 @@ describe('A refused event', () => {
     delivery.refused(new LockOptionsError('ttl', 0, 'give a longer one.'), 'Orders.bill');
     await handle(fail);
     expect(acknowledgment.outcomes).toEqual(['requeued']);
+  });
+});
+
+describe('A message whose handler was refused', () => {
+  it.each([
+    ['gets the lock in a second call', (delivery: Delivery) => delivery.granted('Orders.bill'), []],
+    ['is skipped in a second call', (delivery: Delivery) => delivery.skipped('Orders.bill'), ['accepted']],
+  ])('does not go back to its queue if the handler %s', async (_, callAgain, outcomes) => {
+    const acknowledgment = new RecordingAcknowledgment();
+    const { delivery, handle } = setUp({ acknowledgment });
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(() => callAgain(delivery));
+    expect(acknowledgment.outcomes).toEqual(outcomes);
+  });
+
+  it('is acknowledged at once if it is a request, because its client has got the error', async () => {
+    const acknowledgment = new RecordingAcknowledgment();
+    const { delivery, handle } = setUp({ acknowledgment }, true);
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(() => delivery.filtered('an answer'));
+    expect(acknowledgment.outcomes).toEqual(['accepted']);
+  });
+
+  it.each([
+    { refusal: 'of its only handler', handlerCount: 1, escaped: BUSY, warnings: 0 },
+    { refusal: 'of one of two handlers', handlerCount: 2, escaped: BUSY, warnings: 1 },
+    { refusal: 'inside a handler', handlerCount: 1, escaped: new LockBusyError('stock', undefined, 0), warnings: 1 },
+  ])('warns of repeated steps only if some have run: a refusal $refusal', async ({ handlerCount, ...expected }) => {
+    const { context, delivery, handle } = setUp({ acknowledgment: new RecordingAcknowledgment() }, false, handlerCount);
+    delivery.refused(BUSY, 'Orders.bill');
+    delivery.refused(expected.escaped);
+    await handle(fail);
+    expect(context.warnOnce).toHaveBeenCalledTimes(expected.warnings);
+  });
+
+  it('is reported as dropped neither to a client that gets the error, nor after a filter has taken it', async () => {
+    const [request, filtered] = [setUp({}, true), setUp({})];
+    filtered.delivery.filtered(undefined);
+    for (const { context, delivery, handle } of [request, filtered]) {
+      delivery.refused(BUSY, 'Orders.bill');
+      await handle(fail);
+      expect(context.droppedEvents.report).not.toHaveBeenCalled();
+    }
+  });
+
+  it.each([
+    { kind: 'an event', wantsAnswer: false, args: [{}], reports: 1 },
+    { kind: 'a request', wantsAnswer: true, args: [{}], reports: 0 },
+    { kind: 'a request whose handler gets the context', wantsAnswer: true, args: [{}, {}], reports: 1 },
+    { kind: 'a request that is the message itself', wantsAnswer: true, args: [{ ack: jest.fn() }], reports: 1 },
+  ])('is reported if an unknown transport may wait for it: $kind', async ({ wantsAnswer, args, reports }) => {
+    const { context, delivery, handle } = setUp({ hasUnknownProtocol: true }, wantsAnswer);
+    delivery.handlerCalled(args);
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(fail);
+    expect(context.droppedEvents.reportUnsettled).toHaveBeenCalledTimes(reports);
+  });
+});
+
+describe('A refused event that a filter has taken', () => {
+  const FILTER_TIMEOUT_MS = 120_000;
+
+  /** Returns a function that delivers a further event to the same handler. */
+  function consumer() {
+    jest.useFakeTimers({ doNotFake: ['nextTick', 'setImmediate'] });
+    onTestFinished(() => void jest.useRealTimers());
+    const passiveFilters = new Set<string>();
+    return async (error: Error, handler: () => unknown = () => undefined) => {
+      const acknowledgment = new RecordingAcknowledgment();
+      const { context, delivery, handle } = setUp({ acknowledgment });
+      onTestFinished(() => acknowledgment.accept());
+      context.passiveFilters = passiveFilters;
+      delivery.refused(error, 'Orders.bill');
+      delivery.filtered('the result of the filter');
+      await handle(handler);
+      return acknowledgment;
+    };
+  }
+
+  it('is left to the filter, which may settle it later', async () => {
+    const deliver = consumer();
+    const first = await deliver(BUSY);
+    await jest.advanceTimersByTimeAsync(FILTER_TIMEOUT_MS - 1);
+    first.accept();
+    await setImmediate();
+    expect([first.outcomes, (await deliver(BUSY)).outcomes]).toEqual([['accepted'], []]);
+  });
+
+  it('goes back to its queue at once if the filter passes an error on', async () => {
+    expect((await consumer()(BUSY, fail)).outcomes).toEqual(['requeued']);
+  });
+
+  it('goes back if the filter leaves it unsettled, and so do the next ones with that kind of error', async () => {
+    const deliver = consumer();
+    const first = await deliver(BUSY);
+    await jest.advanceTimersByTimeAsync(FILTER_TIMEOUT_MS);
+    const next = await deliver(BUSY);
+    const otherKind = await deliver(new LockUnavailableError('order', []));
+    expect([first.outcomes, next.outcomes, otherKind.outcomes]).toEqual([['requeued'], ['requeued'], []]);
   });
 });

@@ -1,0 +1,205 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockBusyError, LockOptionsError, LockReentryError, LockUnavailableError } from '../../../lib/common/errors.js';
+import { LockManager } from '../../../lib/manager/lock-manager.js';
+import { MemoryStore } from '../../../lib/stores/memory.store.js';
+import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
+
+describe('A call inside of a lock', () => {
+  it('does not re-enter the same key of another manager', async () => {
+    const { locks, runtime } = manualLocks();
+    const otherStore = new MemoryStore(runtime);
+    const other = new LockManager(otherStore, {}, runtime);
+    await otherStore.acquire('k', 'another instance', 60_000);
+    const inner = () => other.withLock('outer', {}, () => other.acquire('k', { reentrant: true }));
+    await expect(locks.withLock('k', {}, inner)).rejects.toThrow(LockBusyError);
+  });
+
+  it('does not re-enter with a key of its own beside the held one', async () => {
+    const { locks } = manualLocks();
+    const inner = () => locks.acquire(['a', 'b'], { reentrant: true });
+    await expect(locks.withLock('a', {}, inner)).rejects.toThrow(LockReentryError);
+  });
+
+  it('fails at once if it would wait for the holder that awaits it', async () => {
+    const { locks, runtime } = manualLocks();
+    const call = watch(
+      locks.withLock('k', {}, async () => {
+        await locks.withLock('k', { wait: '1m' }, () => undefined);
+      }),
+    );
+    await runtime.advance(0);
+    expect(call.outcome).toEqual({ error: expect.any(LockReentryError) });
+  });
+
+  it('fails at once if it would wait for the key of its leader', async () => {
+    const { locks, runtime } = manualLocks();
+    const calls: { readonly outcome: unknown }[] = [];
+    await locks.elect('k', { onLeadershipAcquired: () => void calls.push(watch(locks.acquire('k', { wait: '1m' }))) });
+    await runtime.advance(0);
+    expect(calls).toEqual([{ outcome: { error: expect.any(LockReentryError) } }]);
+  });
+
+  it('learns through its own handle that the re-entered lock is lost', async () => {
+    const { locks, memory, runtime } = manualLocks();
+    await locks.withLock('k', { onLost: 'ignore' }, async () => {
+      const inner = await locks.acquire('k', { reentrant: true });
+      await steal(memory, 'k');
+      await runtime.advance(30_000);
+      expect(() => inner.assertHeld()).toThrow(expect.objectContaining({ reason: 'taken' }));
+      await inner.release();
+    });
+  });
+
+  it('does not re-enter through a handle that it has released', async () => {
+    const { locks, memory } = manualLocks();
+    let proceed!: () => void;
+    let later!: Promise<unknown>;
+    await locks.withLock('k', {}, () =>
+      locks.withLock('k', { reentrant: true }, () => {
+        const afterRelease = new Promise<void>((resolve) => (proceed = resolve));
+        later = afterRelease.then(() => locks.acquire('k', { reentrant: true }));
+      }),
+    );
+    await memory.acquire('k', 'another instance', 60_000);
+    proceed();
+    await expect(later).rejects.toThrow(LockBusyError);
+  });
+});
+
+describe('The mark of `once`', () => {
+  it('is refused, and ends the lock, if the key has another owner', async () => {
+    const { locks, memory } = manualLocks();
+    const lock = await locks.acquire('k', { once: 'work' });
+    await steal(memory, 'k');
+    await expect(lock.complete()).rejects.toMatchObject({ name: 'LockLostError', reason: 'taken' });
+    expect([lock.held, lock.signal.aborted, await locks.isDone('k', 'work')]).toEqual([false, true, false]);
+  });
+
+  it('is not tried again after an error that will not pass', async () => {
+    const error = new LockUnavailableError('k', [{ node: 'store', reason: 'no permission', permanent: true }]);
+    const { locks, runtime } = manualLocks((memory) => withMethods(memory, { markDone: () => Promise.reject(error) }));
+    const marked = watch((await locks.acquire('k', { once: 'work' })).complete());
+    await runtime.advance(0);
+    expect(marked.outcome).toEqual({ error });
+  });
+
+  it('is not tried again after the release', async () => {
+    const { locks, store, runtime } = manualLocks();
+    const lock = await locks.acquire('k', { once: 'work' });
+    store.fail('markDone', 'error');
+    const marked = watch(lock.complete());
+    await lock.release();
+    await runtime.advance(1000);
+    expect(marked.outcome).toMatchObject({ error: { name: 'LockLostError' } });
+  });
+
+  it('counts as done if the store has written it, but has never confirmed it', async () => {
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, {
+        markDone: async (...args) => {
+          await memory.markDone(...args);
+          throw new Error('no replica has answered');
+        },
+      }),
+    );
+    const call = watch(locks.withLock('k', { once: 'work' }, () => 'result'));
+    await runtime.advance(60_000);
+    expect([call.outcome, await locks.isDone('k', 'work')]).toEqual([{ value: 'result' }, true]);
+  });
+
+  it('for one key keeps its time when the same work is done for several keys', async () => {
+    const { locks, runtime } = manualLocks();
+    await locks.withLock('a', { once: 'work', rememberFor: '1h' }, () => undefined);
+    await locks.withLock(['a', 'b'], { once: 'work', rememberFor: '1m' }, () => undefined);
+    await runtime.advance(120_000);
+    expect(await locks.isDone('a', 'work')).toBe(true);
+  });
+});
+
+describe('A call', () => {
+  it('with an aborted signal does not re-enter a lock', async () => {
+    const { locks } = manualLocks();
+    const signal = AbortSignal.abort();
+    const inner = () => locks.acquire('k', { reentrant: true, signal });
+    await expect(locks.withLock('k', {}, inner)).rejects.toBe(signal.reason);
+  });
+
+  it('sends no attempt if it is aborted while it looks for its mark', async () => {
+    const { locks, store } = manualLocks();
+    const controller = new AbortController();
+    const call = locks.acquire('k', { once: 'work', signal: controller.signal });
+    controller.abort();
+    await expect(call).rejects.toBe(controller.signal.reason);
+    expect(store.calls.acquire).toBe(0);
+  });
+
+  it('gets an exclusive lock from a store without shared locks, and an error for a shared one', async () => {
+    const { locks } = manualLocks((memory) => withMethods(memory, { shared: undefined }));
+    expect((await locks.acquire('a')).held).toBe(true);
+    await expect(locks.acquire('b', { mode: 'shared' })).rejects.toThrow(LockOptionsError);
+  });
+
+  it('for a shared lock frees its key despite a default `minHold`', async () => {
+    const { store, runtime } = manualLocks();
+    const locks = new LockManager(store, { defaults: { minHold: '1m' } }, runtime);
+    await locks.withLock('k', { mode: 'shared' }, () => undefined);
+    await locks.withLock('k', {}, () => undefined);
+    await expect(locks.acquire('k')).rejects.toThrow(LockBusyError);
+  });
+});
+
+describe('A call that waits for several keys', () => {
+  /** The call has got `b` after a wait, and reserves it while it waits for `a` again. */
+  async function reserving() {
+    const manual = manualLocks();
+    const { locks, memory, runtime } = manual;
+    const controller = new AbortController();
+    await memory.acquire('b', 'other', 600_000);
+    const call = watch(locks.acquire(['a', 'b'], { wait: '1m', signal: controller.signal }));
+    await runtime.advance(0);
+    await memory.acquire('a', 'other', 600_000);
+    await memory.release('b', 'other');
+    await runtime.advance(0);
+    const isReserved = async (): Promise<boolean> => (await memory.inspect('b')).locked;
+    expect(await isReserved()).toBe(true);
+    return { ...manual, controller, call, isReserved };
+  }
+
+  it('frees a reserved key at once when it gives up', async () => {
+    const { runtime, controller, isReserved } = await reserving();
+    controller.abort();
+    await runtime.advance(0);
+    expect(await isReserved()).toBe(false);
+    expect(runtime.pendingTimers).toBe(0);
+  });
+
+  it('frees a reserved key within two seconds, and takes it again when it gets the other one', async () => {
+    const { runtime, memory, call, isReserved } = await reserving();
+    await runtime.advance(2000);
+    expect(await isReserved()).toBe(false);
+    await memory.release('a', 'other');
+    await runtime.advance(0);
+    expect([call.outcome, await isReserved()]).toMatchObject([{ value: { held: true } }, true]);
+  });
+});
+
+describe('A reader that waits behind other readers', () => {
+  it('joins them together with the others, and keeps waiting if its attempt fails', async () => {
+    const { locks, memory, runtime } = manualLocks((store) => {
+      const acquire = store.shared.acquire.bind(store.shared);
+      let grants = 0;
+      store.shared.acquire = async (key, owner, ttlMs) => {
+        const isFree = (await store.inspect(key)).owner !== 'writer';
+        if (isFree && ++grants === 3) throw new Error('the connection was lost');
+        return acquire(key, owner, ttlMs);
+      };
+      return store;
+    });
+    await memory.acquire('k', 'writer', 600_000);
+    const readers = [1, 2, 3, 4].map(() => watch(locks.acquire('k', { mode: 'shared', wait: '1m' })));
+    await runtime.advance(0);
+    await memory.release('k', 'writer');
+    await runtime.advance(1000);
+    expect(readers).toMatchObject(readers.map(() => ({ outcome: { value: { held: true } } })));
+  });
+});
