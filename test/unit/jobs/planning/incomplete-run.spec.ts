@@ -4,9 +4,11 @@ import {
   findIncompleteRun,
   findRequestedRun,
   hasUnreachedCalls,
+  isOutOfAttempts,
   toIncompleteRun,
 } from '../../../../lib/jobs/planning/incomplete-run.js';
 import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
+import { findRestartingRun } from '../../../../lib/jobs/planning/restarting-run.js';
 import {
   scheduleIdOf,
   type JobRecord,
@@ -46,6 +48,26 @@ describe('The report of an owed time', () => {
     expect(findIncompleteRun(job, NOW)?.harmless).toBe(harmless);
   });
 
+  it('names a run that shutdowns keep interrupting, and no other run that waits', () => {
+    const restarting = (state: TimeEntry['state'], time: number) =>
+      entry(state, { time, executions: 10, handovers: 10 });
+    expect(findRestartingRun(after([restarting('lost', T)]), NOW)).toMatchObject({ attempts: 10, retry: 'catchUp' });
+    expect(findRestartingRun(after([restarting('done', T - DAY), entry('lost')]), NOW)).toBeUndefined();
+  });
+
+  it.each<[string, JobRecord, boolean]>([
+    ['all attempts are lost', after([entry('lost', { executions: 3 })]), true],
+    ['attempts are left', after([entry('lost')]), false],
+    ['the error is final', after([entry('failed', { executions: 3 })]), false],
+    ['the job has no `catchUp`', after([entry('lost', { executions: 3 })], WITHOUT_CATCH_UP), false],
+  ])('blames `attempts` only if more of them would help: %s', (_, job, isBlamed) => {
+    expect(isOutOfAttempts(job, job.times[0]!, NOW)).toBe(isBlamed);
+  });
+
+  it('has a lost request as lost', () => {
+    expect(findRequestedRun(after([], requests('lost')))).toMatchObject({ result: 'lost', attempts: 1 });
+  });
+
   it('has a failed request before a waiting one, and no running one', () => {
     expect(findRequestedRun(after([], requests('waiting', 'failed')))?.result).toBe('failed');
     expect(findRequestedRun(after([], requests('running')))).toBeUndefined();
@@ -64,6 +86,7 @@ describe('A retry of a loop', () => {
     ['within `catchUp`', loop([entry('failed')]), true],
     ['beside an expired time', loop([entry('done', { time: T - DAY, catchUpUntil: T }), entry('failed')]), true],
     ['after `catchUp`', loop([entry('failed', { catchUpUntil: NOW })]), false],
+    ['if only a later call is within it', loop([entry('failed', { catchUpUntil: NOW }), failedCall(1)]), false],
     ['if `catchUp` has been removed', loop([entry('failed')], WITHOUT_CATCH_UP), false],
     ['for another schedule', loop([entry('failed', { schedule: 'other' })]), false],
     ['for a date', withSchedule({ text: 'once' }), false],
@@ -95,6 +118,11 @@ describe('A retry of a loop', () => {
   it('is looked for every few seconds only if it is possible', () => {
     expect(plan(loop([entry('failed')])).checkAt).toBeLessThan(NOW + MINUTE);
     expect(plan(loop([entry('failed')], WITHOUT_CATCH_UP)).checkAt).toBeGreaterThan(NOW + MINUTE);
+  });
+
+  it('is not advised again if it has not come to the failed call', () => {
+    const job = loop([entry('done', { executions: 2 }), failedCall(1)], retryAfter(1));
+    expect(findIncompleteRun(job, NOW)?.resolveOnly).toBe(true);
   });
 
   it('is not advised for an earlier time', () => {

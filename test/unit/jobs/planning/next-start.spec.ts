@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { findRetry } from '../../../../lib/jobs/planning/incomplete-run.js';
 import { mayStart, planJob } from '../../../../lib/jobs/planning/job-planner.js';
-import type { JobRecord, RequestedRun } from '../../../../lib/jobs/record/job-record.js';
-import { after, DAILY, DAY, entry, HOUR, MINUTE, schedule, T } from '../record-fixtures.js';
+import { scheduleIdOf, type JobRecord, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
+import { nextExecution } from '../../../../lib/jobs/record/job-transitions.js';
+import { after, DAILY, DAY, entry, HOUR, JOB, MINUTE, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
 const ACTIVE = { schedule: DAILY, doneBefore: 0, lagMs: 0 };
@@ -43,6 +44,36 @@ describe('The next start', () => {
     const times = [entry('lost', { key: 'east', executions: 3 }), entry('lost', { key: 'west' })];
     const job = after(times, {}, { hasChangingKey: true });
     expect(times.map((each) => findRetry(job, each, NOW))).toEqual([undefined, 'catchUp']);
+  });
+
+  it('is no repetition for a job with a date, and the report promises none', () => {
+    const date = schedule({ text: 'once', nextAt: undefined });
+    const lost = entry('lost', { schedule: scheduleIdOf(date) });
+    expect(findRetry(after([lost], { schedules: [date] }), lost, NOW)).toBeUndefined();
+  });
+
+  it.each([
+    ['keeps its turn in a backlog', NOW, 'catchUp'],
+    ['skips the backoff', NOW + 1, 'requested'],
+  ])('for a run that an operator retries %s', (_, retryAt, reason) => {
+    const failure = entry('failed', { backlog: 1, retryAt });
+    expect(findRetry(after([failure], retryAfter(10)), failure, NOW)).toBe(reason);
+  });
+
+  it.each([
+    ['that retry', T, 'catchUp'],
+    ['no retry for another time', T - DAY, undefined],
+  ])('after a lost retry of a final error repeats %s', (_, time, reason) => {
+    const lost = entry('lost', { hasFailed: true, executions: 2, token: 11 });
+    const decision = { ...retryAfter(10).decision, time };
+    expect(findRetry(after([lost], { decision }), lost, NOW)).toBe(reason);
+  });
+
+  it('can be the rerun of a crashed execution without `catchUp`', () => {
+    const own = { job: { ...JOB, catchUpMs: undefined }, schedule: DAILY };
+    const crashed = nextExecution(after([]), own, { time: T, token: 10, key: 'billing', holder: 'a' }, T);
+    const tick = { time: T, nextTime: T + DAY, schedule: DAILY };
+    expect(mayStart(after([crashed], WITHOUT_CATCH_UP), tick, true, NOW)).toBe(true);
   });
 
   it('is not hidden by a completed run from a clock that is ahead', () => {

@@ -1,0 +1,154 @@
+import { describe, expect, it } from '@jest/globals';
+import { findGivenUpRuns, withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
+import { findWaitingSpans } from '../../../../lib/jobs/planning/waiting-runs.js';
+import { scheduleIdOf, type JobRecord, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
+import { decided, nextExecution, settled } from '../../../../lib/jobs/record/job-transitions.js';
+import { spanResolved } from '../../../../lib/jobs/record/ledger-transitions.js';
+import { contains, spanAt, type Span } from '../../../../lib/jobs/record/ledger.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
+import { after, DAILY, DAY, EAST, entry, HOUR, OWN, schedule, T } from '../record-fixtures.js';
+
+const NOW = T + HOUR;
+const ALL = schedule({ nextAt: T + DAY, seenAt: T, catchUpMs: 9 * DAY, catchesUpAll: true });
+const OFF = { text: 'daily', zone: 'UTC', since: NOW, seenAt: NOW, isOff: true };
+const OF_CANARY = { schedules: [ALL, schedule({ text: 'other', nextAt: T + DAY, lastRun: T - HOUR })] };
+const LEFT_OUT = { catchUpUntil: undefined };
+const EASTERN = { schedule: scheduleIdOf(EAST) };
+
+const day = (count: number) => T + count * DAY;
+const on = (count: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
+  entry(state, { time: day(count), backlog: ALL.since, catchUpUntil: day(count + 9), ...changes });
+const jobWith = (times: TimeEntry[], changes: Partial<JobRecord> = {}) =>
+  after(times, { schedules: [ALL], ...changes });
+const daysIn = (spans: readonly Span[] = []) =>
+  [-3, -2, -1, 0].filter((count) => spans.some((span) => contains(span, spanAt(day(count)))));
+const failedSpan = (first: number, last = first) =>
+  ({ first: day(first), last: day(last), schedule: scheduleIdOf(DAILY), result: 'failed', executions: 1 }) as const;
+const decision = (kind: 'retry' | 'resolved', count: number) => ({ kind, time: day(count), afterToken: 10, at: T });
+const request = (state: RequestedRun['state']) => ({
+  requests: [{ time: day(-3), state, requestedAt: T, at: T, token: 0 }],
+});
+const ABANDONED = { at: day(-3), time: day(-3), state: 'failed', executions: 1 } as const;
+
+describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up", () => {
+  const leftOut = [on(-3, 'failed'), on(0, 'missed', LEFT_OUT)];
+  const waiting = [on(-3, 'done'), on(0, 'missed')];
+
+  it.each<[string, JobRecord, number[], number[]]>([
+    ['a backlog', jobWith(waiting), [-2, -1, 0], []],
+    ['a backlog whose window has ended', jobWith(leftOut), [], [-3, -2, -1, 0]],
+    ['a backlog of a job that is off', jobWith(waiting, { schedules: [OFF] }), [], [-2, -1, 0]],
+    ['a backlog of a canary, which owes only its runs', jobWith(leftOut, OF_CANARY), [], [-3]],
+    ['a backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), on(0, 'missed')]), [0], []],
+    ['an expired backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), leftOut[1]!]), [], [0]],
+    ['two runs, between which nothing is owed', jobWith([on(-3, 'failed'), on(0, 'done')]), [], [-3]],
+    ['a run of another schedule', jobWith([on(-3, 'failed', EASTERN), on(0, 'missed')]), [0], [-3]],
+    ['no miss of another schedule', jobWith([on(0, 'missed', EASTERN)]), [], []],
+    ['no failure from before the option', jobWith([on(0, 'failed', { backlog: undefined })]), [], []],
+    ['no failure that a decorator still repeats', jobWith([on(0, 'failed', { aliveUntil: NOW + 1 })]), [], []],
+    ['no miss of an interval', jobWith(leftOut, { schedules: [{ ...ALL, isInterval: true }] }), [], [-3]],
+    ['nothing after the option is removed', after(leftOut), [], []],
+  ])('%s', (_, job, waitingDays, givenUpDays) => {
+    expect(daysIn(findWaitingSpans(job, NOW))).toEqual(waitingDays);
+    expect(daysIn(withGivenUpRuns(job, DAILY, NOW).ledger?.open)).toEqual(givenUpDays);
+  });
+
+  it.each([
+    [true, [-2, -1, 0]],
+    [undefined, []],
+  ])('the missed times of a previous schedule, only if that had the option (%s)', (catchesUpAll, expected) => {
+    const previous = schedule({ nextAt: day(-2), lastRun: day(-3), catchesUpAll });
+    const job = jobWith([], { schedules: [{ ...ALL, zone: 'East', since: NOW }, previous] });
+    const own = { ...EAST, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: false }) };
+    expect(daysIn(withGivenUpRuns(job, own, NOW).ledger?.open)).toEqual(expected);
+  });
+
+  it('a failure of a job without the option does neither, also when the job is turned off', () => {
+    const running = nextExecution(after([]), OWN, { time: T, token: 10, key: 'billing', holder: 'a' }, T);
+    const job = jobWith([{ ...running, state: 'failed' }], { schedules: [OFF] });
+    expect(withGivenUpRuns(job, DAILY, NOW).ledger).toBeUndefined();
+  });
+
+  it('a resolved time does neither, also after a decision about another time', () => {
+    const job = jobWith([on(-1, 'missed'), on(0, 'missed')], { decision: decision('resolved', -1) });
+    expect(daysIn(findWaitingSpans(decided(job, decision('retry', 0), NOW), NOW))).toEqual([0]);
+  });
+});
+
+describe('An entry that leaves the record is given up', () => {
+  const pause = { at: T, by: 'operator', since: day(-2) };
+
+  it.each<[string, JobRecord, number[]]>([
+    ['with the inner times of its backlog', jobWith([on(-3, 'missed'), on(0, 'missed')]), [-3, -2, -1]],
+    ['without the backlog that still waits after it', jobWith([on(-3, 'failed'), on(0, 'missed')]), [-3]],
+    ['without the times of a pause', jobWith([on(-3, 'missed', { backlog: 1 }), on(0, 'missed')]), [-3]],
+    ['if it is a run of another schedule', jobWith([on(-1, 'lost', EASTERN)]), [-1]],
+    ['unless it is a miss of a canary', jobWith([on(-1, 'missed')], OF_CANARY), []],
+    ['unless it is in a pause', jobWith([on(-1, 'missed')], { pause }), []],
+    ['unless it is from before the option', jobWith([on(-1, 'failed', { backlog: undefined })]), []],
+    ['unless the option is removed', after([on(-1, 'failed')]), []],
+  ])('%s', (_, job, expected) => {
+    expect(daysIn(settled(job, T, NOW).ledger?.open)).toEqual(expected);
+  });
+
+  it('with its result', () => {
+    const times = [on(-3, 'failed'), on(-2, 'lost'), on(-1, 'missed')];
+    const job = withGivenUpRuns(settled(jobWith(times), T, NOW), DAILY, NOW);
+    expect(findGivenUpRuns(job, NOW).map(({ result }) => result)).toEqual(['failed', 'lost', 'missed']);
+  });
+});
+
+describe('A run that was given up', () => {
+  const ledger = { open: [failedSpan(-3), failedSpan(-1)], closed: [] };
+  const reportedDays = (job: JobRecord) =>
+    findGivenUpRuns(job, NOW).map(({ scheduledAt }) => (Number(scheduledAt) - T) / DAY);
+
+  it.each<[string, Partial<JobRecord>, boolean]>([
+    ['a retry waits', request('waiting'), false],
+    ['a retry runs', request('running'), false],
+    ['a retry has failed', request('failed'), true],
+    ['it runs again', { times: [on(-3, 'running')] }, false],
+    ['`catchUp` repeats it after all', { times: [on(-3, 'lost'), on(0, 'done')] }, false],
+    [
+      'a later time has ended its retry',
+      { times: [on(-3, 'failed'), on(0, 'done')], decision: decision('retry', -3) },
+      true,
+    ],
+  ])('is reported unless an execution is under way: %s', (_, changes, isReported) => {
+    expect(reportedDays(jobWith([], { ledger, ...changes }))).toEqual(isReported ? [-3, -1] : [-1]);
+  });
+
+  it('of a loop can only be resolved', () => {
+    const job = after([], { schedules: [ALL], ledger }, { kind: 'called' });
+    expect(findGivenUpRuns(job, NOW)).toMatchObject([{ resolveOnly: true }, { resolveOnly: true }]);
+  });
+
+  it('is reported as a range while the first run of that range is retried', () => {
+    const job = jobWith([], { ledger: { open: [failedSpan(-3, -1)], closed: [] }, ...request('running') });
+    expect(findGivenUpRuns(job, NOW)).toMatchObject([{ range: { last: new Date(day(-1)) } }]);
+  });
+
+  it.each<[string, Partial<JobRecord>, boolean]>([
+    ['its run is done', { times: [on(-3, 'done'), on(0, 'failed')] }, true],
+    ['its request is resolved', request('resolved'), true],
+    ['a decision resolves it', { decision: decision('resolved', -3) }, true],
+    ['a release without a ledger resolves it', { abandoned: { ...ABANDONED, isResolved: true } }, true],
+    ['only a call is done', { times: [on(-3, 'done', { isCall: true, key: 'a' })] }, false],
+  ])('is closed only when it is completed or resolved: %s', (_, changes, isClosed) => {
+    const job = merge(jobWith([], { ledger }), [changes], NOW);
+    expect(daysIn(job.ledger?.open)).toEqual(isClosed ? [-1] : [-3, -1]);
+  });
+
+  it('is resolved for releases without a ledger only by its own span', () => {
+    const job = jobWith([], { ledger, abandoned: ABANDONED });
+    const isResolved = (span: Span) => spanResolved(job, span, NOW).abandoned!.isResolved;
+    expect(ledger.open.map(isResolved)).toEqual([true, undefined]);
+  });
+
+  it('is reported once after a change of the schedule, although it is also kept for those releases', () => {
+    const job = jobWith([], { ledger, abandoned: ABANDONED, schedules: [{ ...ALL, zone: 'East' }] });
+    expect(reportedDays(withGivenUpRuns(job, undefined, NOW))).toEqual([-3, -1]);
+  });
+});
