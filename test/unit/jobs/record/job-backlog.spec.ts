@@ -7,6 +7,7 @@ import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/a
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../../lib/jobs/record/job-transitions.js';
+import { spanAt } from '../../../../lib/jobs/record/ledger.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { findLeftTime } from '../../../../lib/jobs/record/replaced-schedules.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
@@ -59,6 +60,7 @@ describe('A backlog', () => {
     ['nor after a call', [on(-3, 'lost', { isCall: true }), on(0, 'missed')], undefined],
     ['leaves out a time at the end of its window', [on(0, 'missed', { catchUpUntil: NOW })], '(0)'],
     ['but not before', [on(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
+    ['and no run that has begun', [on(0, 'lost', { catchUpUntil: NOW })], undefined],
     ['and no time of another job', [on(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
   ])('%s', (_, times, expected) => {
     expect(list(advanceBacklog(withTimes(times), DAILY, NOW))).toBe(expected);
@@ -82,6 +84,11 @@ describe('A backlog', () => {
   ])('after a downtime with %s', (_, firstDay, catchUpMs, expected) => {
     const stored = withTimes([], { nextAt: T + firstDay * DAY, catchUpMs });
     expect(list(reached(stored, OWN, NOW, NOW))).toBe(expected);
+  });
+
+  it('keeps a waiting time after a later run of its own schedule', () => {
+    const stored = withTimes([on(-1, 'missed'), on(0, 'done')], { lastRun: T });
+    expect(list(reached(stored, OWN, NOW, NOW))).toBe('-1 0');
   });
 
   it('begins after a run that has not moved the next time on', () => {
@@ -116,6 +123,7 @@ describe('The backlog of a previous schedule', () => {
   const previous = (changes = {}) => schedule({ ...ALL, lastRun: T - DAY, ...changes });
   const changed = (changes = {}) => schedule({ zone: 'East', since: NOW, ...changes });
   const PAUSE = { at: T - 1, by: 'ops', since: T - 1 };
+  const requestFor = (time: number) => ({ time, requestedAt: NOW, state: 'done', at: NOW, token: 1 }) as const;
 
   it.each<[string, Partial<JobRecord>, number | undefined]>([
     ['begins at its next time', { schedules: [changed(), previous()] }, T],
@@ -130,6 +138,13 @@ describe('The backlog of a previous schedule', () => {
     ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
     ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
     ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
+    [
+      'nor a resolved one',
+      { schedules: [changed(), previous()], ledger: { open: [], closed: [spanAt(T)] } },
+      undefined,
+    ],
+    ['nor a requested one', { schedules: [changed(), previous()], requests: [T - DAY, T].map(requestFor) }, undefined],
+    ['nor one of an interval', { schedules: [changed(), previous({ isInterval: true })] }, undefined],
     ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],
     ['nor a run', { schedules: [changed(), previous({ lastRun: undefined })] }, T],
     [
@@ -140,6 +155,11 @@ describe('The backlog of a previous schedule', () => {
     ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
   ])('%s', (_, changes, time) => {
     expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
+  });
+
+  it('is found if the new schedule has run before the first check of its instance', () => {
+    const job = record({ schedules: [changed({ lastRun: NOW }), previous()] });
+    expect(findLeftTime(job, EAST, NOW + 1000)?.time).toBe(T);
   });
 });
 
@@ -153,6 +173,7 @@ describe('The turn in a backlog', () => {
     ['none while an earlier one runs', withTimes([on(-1, 'running'), on(0, 'missed')]), undefined, true],
     ['also while a later one runs', withTimes([on(-1, 'lost'), on(0, 'running')]), -1, true],
     ['also while one of its calls runs', withTimes([on(0, 'lost'), on(0, 'running', { isCall: true })]), 0, false],
+    ['the oldest time, also just after its tick', withTimes([on(0, 'missed', { time: NOW })]), 1 / 24, false],
     ['none if all are done', withTimes([on(0, 'done')]), undefined, false],
     ['the latest time, if the option is new', withTimes([on(-1, 'lost', NO_BACKLOG), on(0, 'missed')]), 0, false],
     ['or removed', withTimes([on(-1, 'lost'), on(0, 'missed')], { catchesUpAll: undefined }), 0, false],

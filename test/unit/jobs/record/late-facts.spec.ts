@@ -1,12 +1,19 @@
 import { describe, expect, it } from '@jest/globals';
 import { findGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
-import { findTime, scheduleIdOf } from '../../../../lib/jobs/record/job-record.js';
-import { marked, presumed } from '../../../../lib/jobs/record/job-transitions.js';
+import {
+  findTime,
+  isClosed,
+  MOST_REQUESTS,
+  scheduleIdOf,
+  type RequestedRun,
+} from '../../../../lib/jobs/record/job-record.js';
+import { delayed, marked, presumed, reached } from '../../../../lib/jobs/record/job-transitions.js';
 import { failureRepeated, loopHandedOver } from '../../../../lib/jobs/record/loop-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { withStoredSpelling } from '../../../../lib/jobs/record/replaced-schedules.js';
-import { requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
-import { isLostExecution } from '../../../../lib/jobs/record/time-entry.js';
+import { findDisplacedRequest, requested, requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
+import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
+import { isLostExecution, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -74,9 +81,79 @@ describe('The record of a job', () => {
     expect([undefined, NOW, NOW + 1].map(isLost)).toEqual([true, true, false]);
   });
 
+  it('keeps the run of one key while another key has had more attempts', () => {
+    const times = [entry('lost', { key: 'east', executions: 2 }), entry('lost', { key: 'west', at: T + 1 })];
+    expect(merge(after(times, {}, { hasChangingKey: true }), [], NOW).times).toEqual(times);
+  });
+
+  it('does not close a run that ends after the removal of the job', () => {
+    const job = after([entry('failed', { at: NOW })], {
+      forgottenAt: T + 1,
+      ledger: { open: [], closed: [{ first: 0, last: T + 1 }] },
+    });
+    expect(isClosed(job, T)).toBe(false);
+  });
+
+  it('keeps a job off that is reached by a tick after a pause', () => {
+    const pause = { at: NOW, by: 'operator', since: T - HOUR, until: NOW };
+    const job = record({ schedules: [schedule({ isOff: true, nextAt: undefined })], pause });
+    expect(reached(job, OWN, T + DAY, T + DAY).schedules).toMatchObject([{ isOff: true }]);
+  });
+
+  it('does not count an ended run as lost when its lock or its lease ends', () => {
+    const ended = [entry('failed'), ...after([entry('done')], {}, { kind: 'called' }).times];
+    expect(ended.map((each) => isLostExecution(each, new Set([10]), NOW))).toEqual([false, false]);
+  });
+
   it('offers no retry for a summary of runs, because it includes completed ones', () => {
     const span = { first: T - 5 * DAY, last: T - DAY, schedule: scheduleIdOf(DAILY), executions: 1 };
     const job = record({ ledger: { open: [{ ...span, result: 'failed', isSummary: true }], closed: [] } });
     expect(findGivenUpRuns(job, NOW)).toMatchObject([{ range: { includesCompleted: true }, resolveOnly: true }]);
+  });
+});
+
+describe('A request for an earlier time', () => {
+  const requestFor = (day: number, state: RequestedRun['state'] = 'failed') =>
+    ({ time: T - day * DAY, requestedAt: NOW - day, state, at: T, token: 0 }) as const;
+
+  it('replaces the last one for its time, also from a clock that is behind', () => {
+    const job = after([], { requests: [requestFor(5)] });
+    expect(requested(job, T - 5 * DAY, NOW - 1000).requests).toMatchObject([{ state: 'waiting' }]);
+  });
+
+  it('would displace only an open request for another time', () => {
+    const others = Array.from({ length: MOST_REQUESTS - 1 }, (_, index) => requestFor(index + 1));
+    const displaced = (oldest: RequestedRun, day: number) =>
+      findDisplacedRequest(after([], { requests: [oldest, ...others] }), T - day * DAY);
+    expect(displaced(requestFor(20), 30)).toEqual(requestFor(20));
+    expect(displaced(requestFor(20), 1)).toBeUndefined();
+    expect(displaced(requestFor(20, 'done'), 30)).toBeUndefined();
+  });
+
+  it('resolves only the abandoned run for its own time', () => {
+    const job = after([], { abandoned: { at: T - DAY, time: T - DAY, state: 'failed', executions: 1 } });
+    const isResolved = (day: number) => requestEnded(job, requestFor(day), 'resolved', NOW).abandoned!.isResolved;
+    expect([1, 2].map(isResolved)).toEqual([true, undefined]);
+  });
+
+  it('counts for how long the job has been running', () => {
+    const job = after([entry('running', { at: NOW })]);
+    expect(findRunningSince(job)).toBe(NOW);
+    expect(findRunningSince({ ...job, requests: [requestFor(1, 'running')] })).toBe(T);
+  });
+});
+
+describe('An instance that waits for the store', () => {
+  it('ends the delay when it gives up, also in the same millisecond', () => {
+    const job = delayed(after([]), OWN, T, NOW + HOUR, NOW);
+    expect(findTime(delayed(job, OWN, T, NOW, NOW), T)!.aliveUntil).toBe(NOW);
+  });
+
+  it.each<[string, TimeEntry, number | undefined]>([
+    ['a run that it has handed over before the call', entry('lost', { handovers: 1 }), NOW + 1],
+    ['no run that has begun', entry('lost'), undefined],
+    ['no run that goes on during a shutdown', entry('running', { handovers: 1 }), undefined],
+  ])('delays %s', (_, last, aliveUntil) => {
+    expect(findTime(delayed(after([last]), OWN, T, NOW + 1, NOW), T)!.aliveUntil).toBe(aliveUntil);
   });
 });

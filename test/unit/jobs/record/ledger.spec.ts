@@ -6,7 +6,7 @@ import {
   spanResolved,
   withTidyLedger,
 } from '../../../../lib/jobs/record/ledger-transitions.js';
-import { contains, spanAt } from '../../../../lib/jobs/record/ledger.js';
+import { contains, spanAt, type OpenSpan } from '../../../../lib/jobs/record/ledger.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { decodeRecord, encodeLedger } from '../../../../lib/jobs/storage/record-format.js';
 import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';
@@ -69,5 +69,59 @@ describe('The ledger', () => {
     const times = days(15).map((day) => entry('failed', { time: T + day * DAY, backlog: T }));
     const job = merge(record({ schedules: [schedule({ catchesUpAll: true })] }), [{ times }], NOW);
     expect([job.times.length, days(15).filter((day) => isOpen(job, day))]).toEqual([12, [0, 1, 2]]);
+  });
+});
+
+describe('The spans of a ledger', () => {
+  const span = (first: number, last = first, changes: Partial<OpenSpan> = {}): OpenSpan => ({
+    ...spanOf(first, last),
+    schedule: scheduleIdOf(DAILY),
+    result: 'missed',
+    executions: 0,
+    count: last - first + 1,
+    ...changes,
+  });
+  const withOpen = (...open: OpenSpan[]) => record({ ledger: { open, closed: [] } });
+  const FAILED = { result: 'failed', executions: 1 } as const;
+  const summary = span(0, 9, { isSummary: true, count: 4 });
+
+  it.each<[string, JobRecord, number[]]>([
+    ['successive misses', withOpen(span(0), span(1, 2)), [3]],
+    ['misses after a resolved run', { ...record(), ledger: { open: [span(1), span(2)], closed: [spanOf(0)] } }, [2]],
+    ['no different results', withOpen(span(0), span(1, 1, FAILED)), [1, 1]],
+    ['no short series of failures', withOpen(span(0, 0, FAILED), span(1, 1, FAILED)), [1, 1]],
+    ['no times of two schedules', withOpen(span(0), span(1, 1, { schedule: 'other' })), [1, 1]],
+    ['no summary', withOpen(summary, span(10)), [4, 1]],
+    ['not the latest time', { ...withOpen(span(0), span(1)), times: [entry('missed', { time: T + DAY })] }, [1, 1]],
+  ])('are joined: %s', (_, job, counts) => {
+    expect(tidy(job).ledger!.open.map(({ count }) => count)).toEqual(counts);
+  });
+
+  it('are counted only up to a limit, which a joined span still shows', () => {
+    const job = tidy(withOpen(span(-2000, 0, { count: undefined }), span(1)));
+    expect(job.ledger!.open).toMatchObject([{ ...spanOf(-2000, 1), count: 1001, hasMore: true }]);
+  });
+
+  it('are joined once they are resolved and settled, so that the ledger does not grow', () => {
+    const job = { ...withOpen(span(0), span(2), span(4)), settledBefore: T + 5 * DAY };
+    const resolved = job.ledger!.open.reduce((each, open) => spanResolved(each, open, NOW), job);
+    expect(resolved.ledger).toEqual({ open: [], closed: [spanOf(0, 4)] });
+  });
+
+  it('include a summary until all of it is resolved', () => {
+    const partly = spanResolved(withOpen(summary), spanOf(-1, 0), NOW);
+    expect(partly.ledger!.open).toEqual([summary]);
+    expect(spanResolved(partly, summary, NOW).ledger!.open).toEqual([]);
+  });
+
+  it.each<[string, OpenSpan, OpenSpan]>([
+    ['a summary and a run of another schedule in it', summary, span(3, 3, { schedule: 'other' })],
+    ['a summary and an older one', summary, span(0, 5, { isSummary: true })],
+    ['a summary and a range with its ends', summary, span(0, 9)],
+    ['more and fewer attempts', span(0, 0, { ...FAILED, executions: 2 }), span(0, 0, FAILED)],
+    ['a failure and a loss', span(0, 0, FAILED), span(0, 0, { ...FAILED, result: 'lost' })],
+  ])('are the same in each order of two copies: %s', (_, winner, loser) => {
+    expect(merge(withOpen(winner), [withOpen(loser)], NOW).ledger!.open).toEqual([winner]);
+    expect(merge(withOpen(loser), [withOpen(winner)], NOW).ledger!.open).toEqual([winner]);
   });
 });

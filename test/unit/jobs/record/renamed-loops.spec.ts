@@ -3,7 +3,12 @@ import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
+import type { Job } from '../../../../lib/jobs/job.js';
+import type { JobRecord, RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
+import { spanAt } from '../../../../lib/jobs/record/ledger.js';
+import { isSuperseded } from '../../../../lib/jobs/record/renamed-loops.js';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+import { DAY, entry, HOUR, record, schedule, T } from '../record-fixtures.js';
 
 const world = setUpApplications();
 const passUntil = (minute: number) => pass(Number(DUE) + minute * 60_000 - Date.now());
@@ -45,5 +50,42 @@ describe("A loop with `times: 'all'` whose cron job is renamed", () => {
     await rename(1, 6);
     const check = (name: string) => jobs(world.operator, parseArguments(['jobs', name, '--check'])!, () => undefined);
     expect([await check('old'), await check('new')]).toEqual([1, 0]);
+  });
+});
+
+describe('The record of a loop is hidden as that of a renamed one', () => {
+  const ALL = { catchesUpAll: true };
+  const loop = (variant: string, changes: Partial<RecordedSchedule>, job: Partial<Job> = {}) =>
+    record({ schedules: [schedule(changes)] }, { kind: 'called', variant, ...job });
+  const successor = (changes: Partial<RecordedSchedule> = {}, job: Partial<Job> = {}) =>
+    loop('new', { since: T, lastRun: T + DAY, knownSince: T, ...changes }, job);
+  const old = loop('old', {});
+  const failure = entry('failed', { time: T - DAY });
+  const span = (time: number) => ({ ...spanAt(time), schedule: 'daily', result: 'failed', executions: 1 }) as const;
+
+  it.each<[string, JobRecord, JobRecord]>([
+    ['if its successor has run since', old, successor()],
+    ['also after a downtime', old, successor({ knownSince: T + DAY })],
+    ['also after a failure that the later run covers', { ...old, times: [failure] }, successor()],
+  ])('%s', (_, job, other) => {
+    expect(isSuperseded(job, [job, other])).toBe(true);
+  });
+
+  it.each<[string, JobRecord, JobRecord]>([
+    ['it is no loop', loop('old', {}, { kind: 'cron' }), successor()],
+    ['it has run at its next time', { ...old, times: [failure, entry('lost')] }, successor()],
+    ['its ledger has an earlier run', { ...old, ledger: { open: [span(T - DAY), span(T)], closed: [] } }, successor()],
+    [
+      'it owes an earlier run',
+      { ...loop('old', ALL), times: [entry('done', { time: T - 2 * DAY }), failure] },
+      successor(),
+    ],
+    ['the other job calls another method', old, successor({}, { id: 'other' })],
+    ['the other job has another schedule', old, successor({ text: 'hourly' })],
+    ['both jobs have existed at once', loop('old', { seenAt: T + 1 }), successor()],
+    ['the other job was registered long before its next time', old, successor({ since: T - HOUR })],
+    ['the other job has not run', old, successor({ lastRun: undefined })],
+  ])('but not if %s', (_, job, other) => {
+    expect(isSuperseded(job, [job, other])).toBe(false);
   });
 });

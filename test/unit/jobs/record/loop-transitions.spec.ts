@@ -1,0 +1,70 @@
+import { describe, expect, it } from '@jest/globals';
+import { findTime, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
+import {
+  failuresEnded,
+  findFailedCalls,
+  loopEnded,
+  loopHandedOver,
+  loopRenewed,
+} from '../../../../lib/jobs/record/loop-transitions.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import { findRunningSince, longestDurationOf } from '../../../../lib/jobs/record/run-durations.js';
+import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import { after, DAILY, DAY, entry, HOUR, JOB, SECOND, T } from '../record-fixtures.js';
+
+const NOW = T + HOUR;
+const OWN = { job: { ...JOB, kind: 'called' }, schedule: DAILY } as const;
+const loop = (...times: TimeEntry[]) => after(times, {}, { kind: 'called' });
+const execution = (number: number) => ({ own: OWN, time: T, execution: number });
+const renew = (job: JobRecord, number: number, now: number) => loopRenewed(job, execution(number), 5 * SECOND, now);
+
+describe('The entry of a loop', () => {
+  const running = renew(loop(), 1, T);
+
+  it('is not written again if another instance has just renewed it', () => {
+    expect(renew(running, 1, T + SECOND)).toBe(running);
+  });
+
+  it('has the next execution at once, with its own start', () => {
+    const next = renew(running, 2, T + SECOND);
+    expect([findTime(next, T)!.executions, findRunningSince(next)]).toEqual([2, T + SECOND]);
+  });
+
+  it('keeps its backlog and its hand-overs in the next execution', () => {
+    const kept = { backlog: 1, handovers: 1 };
+    expect(renew(loop(entry('lost', kept)), 2, NOW).times).toMatchObject([{ executions: 2, ...kept }]);
+  });
+
+  it('gets one further attempt if two instances hand over its first execution', () => {
+    const handOver = (job: JobRecord) => loopHandedOver(job, execution(1), NOW);
+    expect(handOver(handOver(running)).times).toMatchObject([{ handovers: 1 }]);
+  });
+
+  it.each([
+    ['done', HOUR],
+    ['failed', undefined],
+  ] as const)('gives the usual duration only after a success (%s)', (state, durationMs) => {
+    expect(longestDurationOf(loopEnded(running, execution(1), { state }, NOW))).toBe(durationMs);
+  });
+
+  it.each([
+    ['a success replaces the failure of another instance', entry('failed'), entry('done')],
+    ['the next execution replaces a success', entry('done'), entry('running', { executions: 2 })],
+  ])('is the same in each order of two copies: %s', (_, loser, winner) => {
+    expect(merge(loop(loser), [loop(winner)], NOW).times).toEqual(loop(winner).times);
+    expect(merge(loop(winner), [loop(loser)], NOW).times).toEqual(loop(winner).times);
+  });
+});
+
+describe('A failed call without a key', () => {
+  const earlier = entry('failed', { isCall: true, key: 'removed', time: T - DAY });
+  const job = loop(earlier, entry('done'), entry('failed', { isCall: true }));
+
+  it.each<[string, Record<string, boolean>, number]>([
+    ['ends if a retry has completed all calls, whatever has failed at other times', { a: true }, 0],
+    ['stays if the retry has made no call', {}, 1],
+  ])('%s', (_, completed, failures) => {
+    const next = failuresEnded(job, execution(2), new Map(Object.entries(completed)), NOW);
+    expect(findFailedCalls(next, T)).toHaveLength(failures);
+  });
+});
