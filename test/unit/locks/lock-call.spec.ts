@@ -50,6 +50,13 @@ describe('A call inside of a lock', () => {
     });
   });
 
+  it('does not abort the signal if it outlives an outer call that has succeeded', async () => {
+    const { locks } = manualLocks();
+    const inner = await locks.withLock('k', {}, () => locks.acquire('k', { reentrant: true }));
+    await inner!.release();
+    expect(inner!.signal.aborted).toBe(false);
+  });
+
   it('does not re-enter through a handle that it has released', async () => {
     const { locks, memory } = manualLocks();
     let proceed!: () => void;
@@ -86,7 +93,7 @@ describe('The mark of `once`', () => {
   it('is not tried again after the release', async () => {
     const { locks, store, runtime } = manualLocks();
     const lock = await locks.acquire('k', { once: 'work' });
-    store.fail('markDone', 'error');
+    store.fail('markDone', 'reject');
     const marked = watch(lock.complete());
     await lock.release();
     await runtime.advance(1000);
@@ -180,6 +187,21 @@ describe('A call that waits for several keys', () => {
     await memory.release('a', 'other');
     await runtime.advance(0);
     expect([call.outcome, await isReserved()]).toMatchObject([{ value: { held: true } }, true]);
+  });
+});
+
+describe('A writer that gives up while its attempt is under way', () => {
+  it('no longer keeps readers away when the refusal arrives', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    await memory.shared.acquire('k', 'first reader', 600_000);
+    const controller = new AbortController();
+    store.fail('acquire', 'late');
+    watch(locks.acquire('k', { wait: '1m', signal: controller.signal }));
+    await runtime.advance(0);
+    controller.abort();
+    store.heal();
+    await runtime.advance(0);
+    expect(await memory.shared.acquire('k', 'second reader', 1000)).toMatchObject({ acquired: true });
   });
 });
 

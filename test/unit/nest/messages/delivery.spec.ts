@@ -97,6 +97,16 @@ describe('The server stays open for a message', () => {
     expect(keepsServerOpen()).toBe(false);
   });
 
+  it('until its answer has been sent', async () => {
+    let onAnswered!: () => void;
+    const { handle, keepsServerOpen } = setUp({ answered: new Promise((resolve) => (onAnswered = resolve)) }, true);
+    await handle(() => 'an answer');
+    expect(keepsServerOpen()).toBe(true);
+    onAnswered();
+    await setImmediate();
+    expect(keepsServerOpen()).toBe(false);
+  });
+
   it('no longer if its handler has failed', async () => {
     const acknowledgment = new RecordingAcknowledgment();
     const { handle, keepsServerOpen } = setUp({ acknowledgment });
@@ -180,6 +190,14 @@ describe('A message whose handler was refused', () => {
     delivery.refused(BUSY, 'Orders.bill');
     await handle(() => callAgain(delivery));
     expect(acknowledgment.outcomes).toEqual(outcomes);
+  });
+
+  it('is not settled a second time after a filter has done so', async () => {
+    const acknowledgment = new RecordingAcknowledgment();
+    const { delivery, handle } = setUp({ acknowledgment }, true);
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(() => acknowledgment.requeue());
+    expect(acknowledgment.outcomes).toEqual(['requeued']);
   });
 
   it('is acknowledged at once if it is a request, because its client has got the error', async () => {

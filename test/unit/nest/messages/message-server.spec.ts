@@ -1,4 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { setImmediate } from 'node:timers/promises';
 import type { MessageHandler } from '../../../../lib/nest/internals/microservices.js';
 import { currentDelivery } from '../../../../lib/nest/messages/delivery.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
@@ -55,5 +56,73 @@ describe('MessageServer', () => {
     const handler = nest.getHandlers().get('bill');
     nest.listen();
     expect(nest.getHandlers().get('bill')).toBe(handler);
+  });
+});
+
+describe('A server without a broker', () => {
+  /** Its handler ends when the test says so. */
+  function withHandler(asksForLock: boolean) {
+    let endHandler!: () => void;
+    const ended = new Promise<void>((resolve) => (endHandler = resolve));
+    const tooLate: boolean[] = [];
+    const handler = (): Promise<void> => {
+      if (asksForLock) currentDelivery()!.usesLock();
+      tooLate.push(currentDelivery()!.isTooLate);
+      return ended;
+    };
+    const handlers = new Map<unknown, MessageHandler>([['bill', handler]]);
+    const deliver = (context: object = {}): unknown => handlers.get('bill')!({}, context);
+    const nest = {
+      getHandlers: () => handlers,
+      listen: () => undefined,
+      close: async () => undefined,
+      handleEvent: (...args: unknown[]) => deliver(args[2] as object),
+    };
+    const server = new MessageServer(nest, () => HOUR_MS);
+    nest.listen();
+    onTestFinished(endHandler);
+    return { nest, server, deliver, endHandler, tooLate };
+  }
+
+  /** A closing server waits for one turn of the event loop after its last delivery. */
+  async function settle(): Promise<void> {
+    for (let turn = 0; turn < 3; turn++) await setImmediate();
+  }
+
+  it('closes, and lets the shutdown go on, only when its locked request has ended', async () => {
+    const { nest, server, deliver, endHandler } = withHandler(true);
+    deliver();
+    const waits = [watch(server.beginShutdown(new Promise(() => undefined))), watch(nest.close())];
+    await settle();
+    expect(waits).toEqual([{ outcome: 'pending' }, { outcome: 'pending' }]);
+    endHandler();
+    await settle();
+    expect(waits).toEqual([{ outcome: { value: true } }, { outcome: { value: undefined } }]);
+  });
+
+  it('keeps taking requests in a shutdown if its locked ones have ended', async () => {
+    const { server, deliver, endHandler } = withHandler(true);
+    deliver();
+    endHandler();
+    await settle();
+    expect(await server.beginShutdown(Promise.resolve())).toBe(false);
+  });
+
+  it.each(['a request without a lock', 'an event'])('closes without waiting for %s', async (kind) => {
+    const { nest, deliver } = withHandler(kind === 'an event');
+    if (kind === 'an event') nest.handleEvent('bill', {}, {});
+    else deliver();
+    const closed = watch(nest.close());
+    await settle();
+    expect(closed.outcome).toEqual({ value: undefined });
+  });
+
+  it('refuses locks to new requests from its close until it listens again', async () => {
+    const { nest, deliver, tooLate } = withHandler(true);
+    await nest.close();
+    deliver();
+    nest.listen();
+    deliver();
+    expect(tooLate).toEqual([true, false]);
   });
 });
