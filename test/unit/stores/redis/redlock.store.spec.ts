@@ -1,9 +1,13 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
-import { LockUnavailableError } from '../../../../lib/common/errors.js';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { QueueEntry } from '../../../../lib/stores/lock-store.js';
+import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { LockNode, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
+import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
+import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
+import { TurnTaking } from '../../../../lib/stores/support/turn-taking.js';
 import { promisedNode } from './promised.js';
 import { ModelNode } from '../../../verification/simulation/tokens/model-node.js';
 
@@ -75,6 +79,65 @@ describe('RedlockStore', () => {
     expect(models[2]!.fence('a')).toBe(token);
   });
 
+  it('repairs a fence with the highest one of the other nodes', async () => {
+    const token = await grant('x');
+    models[0]!.serve({ verb: 'raiseFence', key: 'a', owner: 'x', ttlMs: 0, minToken: token + 5 });
+    models[2]!.forgetAll();
+    await store.renew('a', 'x', TTL_MS);
+    await allReplies();
+    expect(models[2]!.fence('a')).toBe(token + 5);
+  });
+
+  it('repairs a shared lock so that other readers can join it', async () => {
+    await store.shared.acquire('a', 'x', TTL_MS);
+    await allReplies();
+    models[2]!.forgetAll();
+    await store.shared.renew('a', 'x', TTL_MS);
+    await allReplies();
+    expect(holders()).toEqual([READERS, READERS, READERS]);
+  });
+
+  it('keeps new readers away while a writer waits for readers', async () => {
+    await store.shared.acquire('a', 'p/1', TTL_MS);
+    expect(await store.acquire('a', 'writer/1', TTL_MS, {})).toMatchObject({ acquired: false, shared: true });
+    expect(await store.shared.acquire('a', 'p/2', TTL_MS)).toMatchObject({ acquired: false });
+    store.shared.withdrawWriter!('a', 'writer/1');
+    expect(await store.shared.acquire('a', 'p/3', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it('counts only the releases of nodes that are in doubt, and reports these nodes as down', async () => {
+    await grant('x');
+    store.screenReplies(({ name }) => (name === 'n0' ? undefined : 'replaced'));
+    await expect(store.acquire('b', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
+    await expect(store.renew('a', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
+    await expect(store.release('a', 'y')).rejects.toBeInstanceOf(LockUnavailableError);
+    expect(await store.release('a', 'x')).toBe(true);
+    expect((await store.checkHealth()).nodes.map(({ state }) => state)).toEqual(['up', 'down', 'down']);
+  });
+
+  it('reports at the end of a turn that the lock was lost', async () => {
+    expect(await new TurnTaking(store).endTurn('a', 'x', { othersWait: () => undefined })).toBe(false);
+  });
+
+  it('passes a key on to the next call of its process', async () => {
+    await grant('x');
+    await new TurnTaking(store).passOn('a', 'x', () => void store.acquire('a', 'y', TTL_MS));
+    await allReplies();
+    expect(holders()).toEqual(['y', 'y', 'y']);
+  });
+
+  it.each(['inspect', 'release'])(
+    'does not know the outcome of a forced release without a majority for `%s`',
+    async (failing) => {
+      await grant('x');
+      models[0]!.forgetAll();
+      beforeRequest = ({ verb }, node) => {
+        if (verb === failing && node > 0) throw new Error('refused');
+      };
+      await expect(store.forceRelease('a')).rejects.toBeInstanceOf(LockUnavailableError);
+    },
+  );
+
   it('confirms completed work only if a majority has marked it, and then finds the mark of a single node', async () => {
     await grant('x');
     beforeRequest = ({ verb }, node) => {
@@ -125,6 +188,21 @@ describe('RedlockStore', () => {
     expect(await store.renew('a', 'x', TTL_MS)).toBe(true);
     expect(await store.release('a', 'x')).toBe(true);
     replyLast();
+    await allReplies();
+    expect(holders()).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('does not repair a released lock if an earlier renewal has ended during the last one', async () => {
+    await grant('x');
+    models[2]!.forgetAll();
+    const replies: (() => void)[] = [];
+    beforeRequest = ({ verb }, node) =>
+      verb === 'renew' && node === 2 ? new Promise((resolve) => replies.push(resolve)) : undefined;
+    await Promise.all([store.renew('a', 'x', TTL_MS), store.renew('a', 'x', TTL_MS)]);
+    replies[0]!();
+    await allReplies();
+    await store.release('a', 'x');
+    replies[1]!();
     await allReplies();
     expect(holders()).toEqual([undefined, undefined, undefined]);
   });
@@ -276,6 +354,36 @@ it('A RedlockStore warns once about a minHold that is longer than the quarantine
   expect(warnings).toEqual([expect.stringContaining('a minHold of 2000 ms, which is longer than the quarantine')]);
 });
 
+it.each([
+  [1000, 1],
+  [0, 0],
+])('A RedlockStore with a quarantine of %i ms warns %i times about a longer ttl', async (quarantineMs, warnings) => {
+  const node = promisedNode('n', async () => ({ status: 'yes', token: 1 }));
+  for (const isShared of [false, true]) {
+    const log = jest.fn();
+    const single = new RedlockStore([node], { nodeTimeoutMs: TTL_MS, quarantineMs, log }, systemRuntime);
+    await (isShared ? single.shared : single).acquire('a', 'x', 2000);
+    expect(log).toHaveBeenCalledTimes(warnings);
+  }
+});
+
+it.each([
+  ['only this process', 1, []],
+  ['two other processes', 3, [[2]]],
+])('A RedlockStore counts who else waits if the end of a turn notifies %s', async (_, subscribers, calls) => {
+  const nodes = [subscribers, 0, subscribers].map((token, index) =>
+    Object.assign(
+      promisedNode(`n${index}`, async () => ({ status: 'yes', token })),
+      { isSubscribed: () => true },
+    ),
+  );
+  const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 0, log: () => undefined };
+  const othersWait = jest.fn();
+  await new TurnTaking(new RedlockStore(nodes, settings, systemRuntime)).endTurn('a', 'x', { othersWait });
+  await allReplies();
+  expect(othersWait.mock.calls).toEqual(calls);
+});
+
 it('A RedlockStore ends its subscription to releases on each node', () => {
   const subscribed = new Set<string>();
   const nodes = models.map((model, index): LockNode => {
@@ -302,4 +410,11 @@ it('A RedlockStore names no end of a quarantine that has not begun', async () =>
   const [health] = (await new RedlockStore([node], settings, systemRuntime).checkHealth()).nodes;
   expect(health).toMatchObject({ state: 'quarantine' });
   expect(health).not.toHaveProperty('untilMs');
+});
+
+it('A RedlockStore with the option `replicas` refuses a client that cannot open a second connection', async () => {
+  const client = { evalsha: async () => 0 } as unknown as RedisClient;
+  const opened = connectRedis({ nodes: [client], replicas: 1, ttlMs: TTL_MS });
+  await expect(opened).rejects.toBeInstanceOf(LockOptionsError);
+  await expect(opened).rejects.toHaveProperty('value', 'replicas');
 });

@@ -7,6 +7,7 @@ import {
   followLogin,
   reconnectAfterFailover,
 } from '../../../../../lib/stores/redis/node/connection.js';
+import { ignoreFurtherSocketErrors } from '../../../../../lib/stores/redis/node/socket-errors.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { freePort } from '../../../../support/free-port.js';
 
@@ -113,3 +114,14 @@ it('The copy of a Cluster client follows a new password, except for a server wit
   redisOptions.password = 'second';
   expect(servers.map(({ options }) => options.password)).toEqual(['second', 'own']);
 });
+
+it.each(['connecting', 'connect'])(
+  'A further error of a socket ends no process after the event `%s`',
+  async (event) => {
+    const client = Object.assign(new EventEmitter(), { stream: new EventEmitter() });
+    ignoreFurtherSocketErrors(client);
+    client.emit(event);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(() => client.stream.emit('error', new Error('write EPROTO'))).not.toThrow();
+  },
+);

@@ -7,3 +7,9 @@ it('A batch publishes exactly the releases that ask for it', () => {
   const { args } = new LockScripts(0, 1000).buildBatchCall([release, { ...release, alwaysPublishes: true }, release]);
   expect(args.filter((arg) => /release$/i.test(arg))).toEqual(['release', 'publishingRelease', 'release']);
 });
+
+it('A batch gives each request its own ttl, also if their fences expire at the same time', () => {
+  const long: NodeRequest = { verb: 'acquire', key: 'a', owner: 'me', ttlMs: 30_001, minToken: 1000 };
+  const { args } = new LockScripts(0, 1000).buildBatchCall([{ ...long, ttlMs: 30_000, minToken: 2000 }, long]);
+  expect(args).toEqual(expect.arrayContaining(['30000', '30001']));
+});

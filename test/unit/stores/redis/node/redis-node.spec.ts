@@ -1,6 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
+import { dataIdName } from '../../../../../lib/stores/redis/node/key-names.js';
 import {
+  IGNORE_REPLY,
   PING,
   type NodeReply,
   type NodeRequest,
@@ -8,6 +10,8 @@ import {
 } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { RedisNode } from '../../../../../lib/stores/redis/node/redis-node.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
+import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
+import type { PrimariesListener } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 import { ask } from '../promised.js';
 
@@ -41,11 +45,11 @@ class Client extends EventEmitter {
   }
 }
 
-function setUp(clientMembers: object = {}) {
+function setUp(clientMembers: object = {}, parts: object = {}) {
   const runtime = new ManualRuntime();
   const client = Object.assign(new Client(), clientMembers);
   const settings = { name: 'n', own: false, retentionMs: 1000, quarantineMs: 0, log: () => undefined };
-  const node = new RedisNode(client as unknown as RedisClient, settings, runtime.timers);
+  const node = new RedisNode(client as unknown as RedisClient, { ...settings, ...parts }, runtime.timers);
   const outcomes: string[] = [];
   const handlerFor = (name: string) => ({
     onReply: (_: unknown, { status }: NodeReply) => void outcomes.push(`${name} ${status}`),
@@ -63,6 +67,7 @@ function setUp(clientMembers: object = {}) {
     await runtime.advance(0);
   };
   return {
+    runtime,
     client,
     node,
     outcomes,
@@ -95,6 +100,7 @@ describe('The renewal of many locks on a node', () => {
     ['names the refused ones', [1], 'renewal except [1]'],
     ['fails after an unknown reply', 'OK', 'renewal failed'],
     ['fails after an error', new Error('BUSY'), 'renewal failed'],
+    ['fails if the connection breaks', CLOSED, 'renewal failed'],
   ])('%s', async (_, reply, outcome) => {
     const { renewTwo, answer, outcomes } = setUp();
     renewTwo();
@@ -170,6 +176,67 @@ describe('A script with several requests', () => {
   });
 });
 
+describe('A node', () => {
+  it.each<[NodeVerb, number]>([
+    ['acquire', 0],
+    ['queue', 0],
+    ['share', 0],
+    ['renew', 1],
+    ['release', 1],
+  ])('with a wrong configuration gets a `%s` %i times', async (verb, scripts) => {
+    const { send, pass, scriptsFor } = setUp({}, { preflight: { error: 'it is sharded', recheck: () => undefined } });
+    send(verb, 'a');
+    await pass(0);
+    expect(scriptsFor('a')).toHaveLength(scripts);
+  });
+
+  it('holds back the replies of a new connection until it knows which server sends them', async () => {
+    const { client, node, send, answer, pass, outcomes } = setUp();
+    void node.identity!.watch(() => outcomes.push(`server ${node.identity!.present?.dataId}`));
+    const identify = async (dataId: string): Promise<void> => {
+      client.scripts.findLast(({ args }) => args[0] === dataIdName('lock:'))!.answer(dataId);
+      await pass(0);
+    };
+    await identify('first');
+    client.become('reconnecting', 'close');
+    client.become('ready');
+    send('acquire', 'a');
+    await answer('a', 1);
+    await identify('second');
+    expect(outcomes).toEqual(['server first', 'server second', 'a yes']);
+  });
+
+  it('repeats a release that the server refuses for a while, until it is closed', async () => {
+    const { runtime, node, send, answer, pass, scriptsFor } = setUp();
+    const demoted = new Error('READONLY You cannot write against a read only replica.');
+    send('release', 'a');
+    await answer('a', demoted);
+    await pass(1000);
+    expect(scriptsFor('a')).toHaveLength(2);
+    send('renew', 'b');
+    await pass(TIMEOUT_MS);
+    await answer('a', demoted);
+    await node.close();
+    expect(runtime.pendingTimers).toBe(0);
+  });
+
+  it('has its replicas checked with each connection, renewal of many locks and release', () => {
+    const calls: string[] = [];
+    const record = (name: string) => () => void calls.push(name);
+    const primaries = {
+      observe: () => undefined,
+      clientConnected: record('connection'),
+      renewalSent: record('renewal'),
+      releaseSent: record('release'),
+    };
+    const { send, renewTwo } = setUp({}, { primaries });
+    renewTwo();
+    send('acquire', 'a');
+    send('release', 'a');
+    expect(calls).toEqual(['connection', 'renewal', 'release']);
+  });
+});
+
 describe('A script that the server does not know', () => {
   it.each([
     [1, 'a yes'],
@@ -233,8 +300,34 @@ describe('When the connection of a node breaks', () => {
     expect(scriptsFor('a')).toHaveLength(2);
   });
 
+  it('a new attempt waits for the next one, and a new release fails and is sent there', async () => {
+    const { client, send, answer, pass, scriptsFor, outcomes } = setUp();
+    client.become('reconnecting', 'close');
+    send('acquire', 'a');
+    send('release', 'b');
+    await pass(0);
+    expect([...scriptsFor('a'), ...scriptsFor('b')]).toEqual([]);
+    client.become('ready');
+    await answer('a', 1);
+    expect(outcomes).toEqual(['b failed', 'a yes']);
+    expect(scriptsFor('b')).toHaveLength(1);
+  });
+
+  it('a script with an attempt and a transfer fails, because a second transfer would look like a loss', async () => {
+    const { node, send, answer, outcomes } = setUp();
+    node.cork();
+    send('acquire', 'a');
+    send('transfer', 'b');
+    node.uncork();
+    await answer('a', CLOSED);
+    expect(outcomes).toEqual(['a failed', 'b failed']);
+  });
+
   it.each<[NodeVerb, unknown, string]>([
     ['release', REFUSAL, 'a failed'],
+    ['undo', REFUSAL, 'a failed'],
+    ['unshare', REFUSAL, 'a failed'],
+    ['release', 0, 'a yes'],
     ['acquire', [0, ['me', 5]], 'a failed'],
     ['acquire', [0, ['other', 5]], 'a no'],
     ['renew', REFUSAL, 'a no'],
@@ -259,6 +352,29 @@ describe('A request to a Cluster', () => {
     send('acquire', 'a');
     await answer('a', CLOSED);
     expect(outcomes).toEqual(['a failed']);
+  });
+
+  it('skips only the shard that does not answer', async () => {
+    const primaryAddressOf = (slot: number): string => (slot === slotOf('a') ? 'silent:1' : 'other:1');
+    const { node, send, pass, scriptsFor } = setUp({ isCluster: true, primaryAddressOf });
+    send('acquire', 'a');
+    await pass(TIMEOUT_MS);
+    for (const key of ['a', 'b']) node.send({ ...PING, verb: 'inspect', key }, TIMEOUT_MS, IGNORE_REPLY, true);
+    await pass(0);
+    expect([scriptsFor('a').length, scriptsFor('b').length]).toEqual([1, 1]);
+  });
+
+  it('is repeated for a new primary only after its reply, so that a release does not look like a loss', async () => {
+    let listener!: PrimariesListener;
+    const observe = (given: PrimariesListener): void => void (listener = given);
+    const primaries = { observe, clientConnected: () => undefined, releaseSent: () => undefined };
+    const { send, answer, pass, scriptsFor } = setUp({ isCluster: true }, { primaries });
+    send('release', 'a');
+    listener.primaryChanged();
+    await pass(0);
+    expect(scriptsFor('a')).toHaveLength(1);
+    await answer('a', 0);
+    expect(scriptsFor('a')).toHaveLength(2);
   });
 
   it('names a permanent error of a server, also after a temporary one of the next server', async () => {

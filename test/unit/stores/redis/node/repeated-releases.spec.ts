@@ -131,15 +131,18 @@ describe('Releases that a primary has got', () => {
     expect([sentBy('primaryChanged'), sentBy('primaryChanged')]).toEqual([expected, expected]);
   });
 
-  it.each([request('acquire'), request('share'), { ...request('transfer', 'other'), newOwner: 'o' }])(
-    'are not repeated if the owner has got the key again by $verb',
-    (again) => {
-      const { releases, sentBy } = setUp();
-      releases.requestSent(request('release'));
-      releases.requestSent(again);
-      expect(sentBy('primaryChanged')).toEqual([]);
-    },
-  );
+  it.each([
+    request('acquire'),
+    request('queue'),
+    request('share'),
+    request('repair'),
+    { ...request('transfer', 'other'), newOwner: 'o' },
+  ])('are not repeated if the owner has got the key again by $verb', (again) => {
+    const { releases, sentBy } = setUp();
+    releases.requestSent(request('release'));
+    releases.requestSent(again);
+    expect(sentBy('primaryChanged')).toEqual([]);
+  });
 
   it('are repeated only after their reply, if the repetition could overtake them', () => {
     const { releases, sent, sentBy } = setUp();

@@ -3,6 +3,7 @@ import { EventEmitter } from 'node:events';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
+import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
 /** A fake connection for subscriptions. */
 class Subscriber extends EventEmitter {
@@ -111,6 +112,12 @@ describe('Subscriptions', () => {
     expect(subscriber.commands).toEqual(['c', 'd', 'not d']);
   });
 
+  it('are no longer confirmed after they were ended', async () => {
+    await opened();
+    subscriptions.unsubscribe(['c']);
+    expect(subscriptions.isConfirmed('c')).toBe(false);
+  });
+
   it('open no connection after `close`', async () => {
     subscriptions.close();
     subscriptions.subscribe('c', listener);
@@ -135,6 +142,18 @@ describe('The connection for subscriptions', () => {
     expect(subscriber.refreshSlotsCache).toHaveBeenCalledTimes(1);
     subscriptions.close();
     expect(client.listenerCount('-node')).toBe(0);
+  });
+
+  it('leaves no timer behind if it is closed while its server hangs', () => {
+    const runtime = new ManualRuntime();
+    const subscriber = Object.assign(new Subscriber(), { disconnect: jest.fn() });
+    const subscriptions = new Subscriptions({ duplicate: () => subscriber } as unknown as RedisClient, runtime.timers);
+    subscriptions.subscribe('c', () => undefined);
+    subscriber.become('connect');
+    expect(runtime.pendingTimers).toBeGreaterThan(0);
+    subscriptions.close();
+    expect(subscriber.disconnect).toHaveBeenCalled();
+    expect(runtime.pendingTimers).toBe(0);
   });
 
   it.each([

@@ -39,6 +39,19 @@ describe('LockListing', () => {
     expect((await listLocks(HELD, HELD, undefined)).keys).toMatchObject([{ key: 'a', locked: true }]);
   });
 
+  it('rejects instead of listing nothing if a majority of the nodes is in doubt', async () => {
+    const group = new NodeGroup([node('n0', HELD), node('n1', HELD), node('n2', HELD)], 1000, { wall: () => 0 });
+    for (const each of group.nodes) each.scan = async () => ({ keys: [], cursor: '' });
+    group.screenReplies(({ name }) => (name === 'n2' ? undefined : 'replaced'));
+    await expect(new LockListing(group).page({ prefix: '', limit: 10 })).rejects.toBeInstanceOf(LockUnavailableError);
+  });
+
+  it('lists the keys of a node whose scan fails from the next node', async () => {
+    const failing = Object.assign(node('n0', HELD), { scan: () => Promise.reject(new Error('no answer')) });
+    const group = new NodeGroup([failing, node('n1', HELD), node('n2', HELD)], 1000, { wall: () => 0 });
+    expect((await new LockListing(group).page({ prefix: '', limit: 10 })).keys).toMatchObject([{ key: 'a' }]);
+  });
+
   it('lists every key when Redis returns more keys for the same cursor', async () => {
     // Like a hash table that shrinks after its first reply: `a` moves from the second bucket to the first.
     let firstScans = 0;

@@ -71,13 +71,14 @@ beforeEach(() => {
   renewOne = async () => true;
 });
 
-function send(requests: readonly RenewalRequest[] = locks): void {
+function send(requests: readonly RenewalRequest[] = locks): NodeGroup {
   const renew = ({ key }: RenewalRequest): Promise<boolean> => {
     renewedSingly.push(key);
     return renewOne();
   };
   const group = new NodeGroup(nodes, 50, { wall: () => 0 });
   new BatchRenewal(requests, group, renew).send(TTL_MS);
+  return group;
 }
 
 /** Waits until the callbacks of all settled promises have run. */
@@ -172,6 +173,12 @@ describe('BatchRenewal', () => {
         ],
       });
     }
+  });
+
+  it('does not count the replies of nodes that are in doubt', () => {
+    send().screenReplies(({ name }) => (name === 'a' ? undefined : 'replaced'));
+    for (const node of nodes) node.reply([]);
+    expect(locks[0].results).toEqual([expect.any(LockUnavailableError)]);
   });
 
   it('renews all locks while one node is down', async () => {

@@ -49,6 +49,13 @@ describe('An attempt whose fastest nodes disagree', () => {
     expect(undoneOn).toEqual([]);
   });
 
+  it('does not wait for a slow node once a majority has named the same holder', async () => {
+    const { runtime, store } = storeWith([TAKEN, 1], [TAKEN, 1], [FREE, 900]);
+    const attempt = watch(store.acquire('a', 'me', 30_000));
+    await runtime.advance(20);
+    expect(attempt.outcome).toMatchObject({ value: { acquired: false, owner: 'rival' } });
+  });
+
   it.each([50, 300, 900])('is repeated until a node that needs %i ms has outvoted a leftover', async (slowMs) => {
     const { runtime, store } = storeWith([FREE, 1], [TAKEN, 1], [FREE, slowMs]);
     const call = watch(new LockManager(store, {}, runtime).acquire('a').then((lock) => lock.held));

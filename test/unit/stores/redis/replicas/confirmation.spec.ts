@@ -1,4 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { IGNORE_REPLY } from '../../../../../lib/stores/redis/node/lock-node.js';
 import type { LockNode, NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import type { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
@@ -7,11 +8,11 @@ import { ReplicaAcknowledgments } from '../../../../../lib/stores/redis/replicas
 const ATTEMPT: NodeRequest = { verb: 'acquire', key: 'a', owner: 'me', ttlMs: 30_000, minToken: 1 };
 
 /** Returns what counts as the vote of a node that has granted the key, and then gives this reply to the repeated write. */
-function voteAfter(repeatedReply: unknown): Promise<NodeReply['status'] | 'failure'> {
+function voteAfter(repeatedReply: unknown, request = ATTEMPT): Promise<NodeReply['status'] | 'failure'> {
   const primaries = { primaryOf: () => ({ replicate: async () => repeatedReply }) } as unknown as Primaries;
   const acknowledgments = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock');
   return new Promise((resolve) => {
-    const handler = acknowledgments.guard(ATTEMPT, 1000, {
+    const handler = acknowledgments.guard(request, 1000, {
       onReply: (_, { status }) => resolve(status),
       onFailure: () => resolve('failure'),
       onLateReply: () => undefined,
@@ -28,9 +29,32 @@ describe('A grant with the option `replicas`', () => {
   ])('%s', async (_, reply, vote) => {
     expect(await voteAfter(reply)).toBe(vote);
   });
+
+  it.each(['queue', 'share'] as const)('also needs the replicas for a `%s`', async (verb) => {
+    expect(await voteAfter([0, 0], { ...ATTEMPT, verb })).toBe('failure');
+  });
 });
 
 describe('The option `replicas`', () => {
+  it('holds back requests that give a key to an owner while replicas are missing, but no renewal or release', () => {
+    const primaries = { missingReasonFor: () => 'no replica' } as unknown as Primaries;
+    const acknowledgments = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock');
+    const verbs = ['acquire', 'queue', 'share', 'transfer', 'renew', 'repair', 'release', 'markDone'] as const;
+    const heldBack = verbs.filter((verb) => acknowledgments.obstacleFor({ ...ATTEMPT, verb }));
+    expect(heldBack).toEqual(['acquire', 'queue', 'share', 'transfer']);
+  });
+
+  it.each(['renew', 'renewShared'] as const)('looks for a replaced primary with each `%s`', (verb) => {
+    const renewalSent = jest.fn();
+    const acknowledgments = new ReplicaAcknowledgments(
+      {} as RedisClient,
+      { renewalSent } as unknown as Primaries,
+      'lock',
+    );
+    acknowledgments.guard({ ...ATTEMPT, verb }, 1000, IGNORE_REPLY);
+    expect(renewalSent).toHaveBeenCalled();
+  });
+
   it('passes on a failure, a late grant and a quarantine without waiting for replicas', () => {
     const handler = { onReply: jest.fn(), onFailure: jest.fn(), onLateReply: jest.fn() };
     const guarded = new ReplicaAcknowledgments({} as RedisClient, {} as Primaries, 'lock').guard(

@@ -14,11 +14,12 @@ const MINUTE_MS = 60_000;
 /** A primary with one replica. */
 class Server {
   acknowledgments = 1;
+  role = 'master';
   replicationId = 'first';
   writeError: Error | undefined;
   openConnections = 0;
   readonly options;
-  readonly info = jest.fn(async () => `role:master\nconnected_slaves:1\nmaster_replid:${this.replicationId}`);
+  readonly info = jest.fn(async () => `role:${this.role}\nconnected_slaves:1\nmaster_replid:${this.replicationId}`);
 
   constructor(host: string) {
     this.options = { host, port: 1 };
@@ -138,6 +139,33 @@ describe('The primaries of a Cluster', () => {
     await runtime.advance(2 * MINUTE_MS);
     expect(events).toEqual(['replaced']);
     expect(runtime.pendingTimers).toBe(0);
+  });
+
+  it('notice the successor of a demoted primary only when the client has followed it', async () => {
+    const { odd, primaries, events } = await open(0);
+    Object.assign(odd, { role: 'slave', replicationId: 'second' });
+    await primaries.check(TIMEOUT_MS);
+    expect(events).toEqual([]);
+    odd.role = 'master';
+    await primaries.check(TIMEOUT_MS);
+    expect(events).toEqual(['replaced']);
+  });
+
+  it('keep looking for a replaced primary while releases follow each other', async () => {
+    const { runtime, odd, primaries, events } = await open(0);
+    odd.replicationId = 'second';
+    for (let count = 0; count < 10; count++) {
+      primaries.releaseSent();
+      await runtime.advance(500);
+    }
+    expect(events).toEqual(['replaced']);
+  });
+
+  it('wait for no replica without the option', async () => {
+    const { even, odd, primaries } = await open(0);
+    odd.acknowledgments = 0;
+    expect(await primaries.check(TIMEOUT_MS)).toBeUndefined();
+    expect([even.openConnections, odd.openConnections]).toEqual([0, 0]);
   });
 
   it('open no connection and ask no server after they are closed', async () => {

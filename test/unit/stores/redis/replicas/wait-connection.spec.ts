@@ -104,12 +104,30 @@ describe('A write that waits for two replicas', () => {
     expect(client.writes).toEqual(['a']);
   });
 
-  it('fails when its connection closes', async () => {
+  it.each(['close', 'end', 'error'])('fails after the event `%s` of its connection', async (event) => {
     const { write, pass, outcomes, client } = await open();
+    await write('a');
+    client.emit(event, new Error('read ECONNRESET'));
+    await pass(0);
+    expect(outcomes).toEqual(['a failed']);
+  });
+
+  it('is not affected by the end of an earlier connection', async () => {
+    const { connection, clients, client, write, pass, outcomes } = await open();
+    connection.disconnect();
     await write('a');
     client.emit('close');
     await pass(0);
-    expect(outcomes).toEqual(['a failed']);
+    expect(outcomes).toEqual([]);
+    expect(clients[1]!.disconnect).not.toHaveBeenCalled();
+  });
+
+  it('fails with the writes of the next round when the replicas are known to be missing', async () => {
+    const { connection, write, pass, outcomes } = await open();
+    for (const text of ['a', 'b']) await write(text);
+    connection.fail(new Error('no replica'));
+    await pass(0);
+    expect(outcomes.sort()).toEqual(['a failed', 'b failed']);
   });
 
   it('fails immediately after `close`, and opens no connection', async () => {

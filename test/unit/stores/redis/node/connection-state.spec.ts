@@ -1,0 +1,135 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { EventEmitter } from 'node:events';
+import { ConnectionState } from '../../../../../lib/stores/redis/node/connection-state.js';
+import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
+import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+
+class Client extends EventEmitter {
+  status = 'ready';
+  isCluster = false;
+  /** With a path, nothing opens a socket to ask why a connection was closed. */
+  readonly options = { path: 'unused' };
+  readonly copies: Client[] = [];
+  readonly disconnect = jest.fn();
+  readonly quit = async (): Promise<void> => undefined;
+  readonly nodes = (): Client[] => [this];
+  readonly duplicate = (): Client => this.copies[this.copies.push(new Client()) - 1]!;
+
+  become(status: string, event = status): void {
+    this.status = status;
+    this.emit(event);
+  }
+}
+
+function setUp(own: boolean, clientMembers: Partial<Client> = {}) {
+  const runtime = new ManualRuntime();
+  const client = Object.assign(new Client(), clientMembers);
+  const log = jest.fn();
+  const state: ConnectionState = new ConnectionState(
+    'n',
+    client as unknown as RedisClient,
+    own,
+    runtime.timers,
+    log,
+    () => state.recovered(),
+  );
+  state.connect();
+  const events: string[] = [];
+  state.reachability.observe({ nodeDown: () => events.push('down'), nodeUp: () => events.push('up') });
+  return { runtime, client, log, state, events };
+}
+
+describe('A connection', () => {
+  it('is down while replicas are missing or the server hangs, and up when both are over', () => {
+    const { state, events } = setUp(false);
+    state.setObstacle('no replica');
+    state.recovered();
+    expect(events).toEqual(['down']);
+    state.requestTimedOut();
+    state.setObstacle(undefined);
+    expect(events).toEqual(['down']);
+    state.recovered();
+    expect(events).toEqual(['down', 'up']);
+  });
+
+  it('is logged once for each outage and its end, but not for an idle connection that the server closes', () => {
+    const { client, log } = setUp(false);
+    const reconnectAfter = (closes: number): void => {
+      for (let count = 0; count < closes; count++) client.become('reconnecting', 'close');
+      client.become('ready');
+    };
+    reconnectAfter(1);
+    expect(log).not.toHaveBeenCalled();
+    reconnectAfter(3);
+    reconnectAfter(3);
+    expect(log).toHaveBeenCalledTimes(4);
+  });
+
+  it('does not name the error of an earlier outage', () => {
+    const { client, state } = setUp(false, { status: 'connecting' });
+    client.emit('error', new Error('WRONGPASS invalid'));
+    client.become('ready');
+    client.become('reconnecting', 'close');
+    expect(state.disconnectReason).not.toContain('WRONGPASS');
+  });
+
+  it.each([
+    ['is replaced soon if the module has opened it', true, [[true]]],
+    ['stays if the application has opened it', false, []],
+  ])('that is silent while another one gets answers %s', async (_, own, disconnects) => {
+    const { runtime, client, state } = setUp(own);
+    state.requestTimedOut();
+    await runtime.advance(200);
+    client.copies[0]?.emit('ready');
+    await runtime.advance(200);
+    expect(client.disconnect.mock.calls).toEqual(disconnects);
+  });
+
+  it('stays after a late reply, and is replaced after a later timeout without one', async () => {
+    const { runtime, client, state } = setUp(true);
+    state.requestTimedOut();
+    state.lateReplyArrived();
+    await runtime.advance(5000);
+    expect(client.disconnect).not.toHaveBeenCalled();
+    state.requestTimedOut();
+    await runtime.advance(200);
+    client.copies[0]!.emit('error', new Error('connect ECONNREFUSED'));
+    await runtime.advance(5000);
+    expect(client.disconnect.mock.calls).toEqual([[true]]);
+    expect(client.copies.map(({ disconnect }) => disconnect.mock.calls.length)).toEqual([1, 1]);
+  });
+});
+
+describe('A Cluster whose client only says that its connection is closed', () => {
+  function setUpCluster() {
+    const parts = setUp(false, { isCluster: true, status: 'connecting' });
+    const failToConnect = (): void => void parts.client.emit('error', new Error('Connection is closed.'));
+    failToConnect();
+    return { ...parts, failToConnect, probes: parts.client.copies };
+  }
+
+  it('gets the cause from one probe at a time', () => {
+    const { state, failToConnect, probes } = setUpCluster();
+    failToConnect();
+    expect(probes).toHaveLength(1);
+    probes[0]!.emit('error', new Error('certificate has expired'));
+    failToConnect();
+    probes[0]!.emit('error', new Error('read ECONNRESET'));
+    expect(state.disconnectReason).toContain('certificate has expired');
+    expect(probes.map(({ disconnect }) => disconnect.mock.calls.length)).toEqual([1, 0]);
+  });
+
+  it.each(['ready', 'end'])('is probed again after the event `%s` of the probe', (status) => {
+    const { failToConnect, probes } = setUpCluster();
+    probes[0]!.become(status);
+    failToConnect();
+    expect(probes).toHaveLength(2);
+  });
+
+  it('keeps no probe open when the client is ready, or the node is closed', async () => {
+    const [connected, closed] = [setUpCluster(), setUpCluster()];
+    connected.client.become('ready');
+    await closed.state.close();
+    for (const { probes } of [connected, closed]) expect(probes[0]!.disconnect).toHaveBeenCalled();
+  });
+});
