@@ -107,7 +107,7 @@ describe('RedlockStore', () => {
 
   it('counts only the releases of nodes that are in doubt, and reports these nodes as down', async () => {
     await grant('x');
-    store.screenReplies(({ name }) => (name === 'n0' ? undefined : 'replaced'));
+    store.screenReplies((node) => ((node as LockNode).name === 'n0' ? undefined : 'replaced'));
     await expect(store.acquire('b', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
     await expect(store.renew('a', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
     await expect(store.release('a', 'y')).rejects.toBeInstanceOf(LockUnavailableError);
@@ -345,6 +345,41 @@ describe('RedlockStore on a single node with a queue', () => {
   });
 });
 
+describe('The hand-offs of a RedlockStore', () => {
+  function setUp(nodeCount: number) {
+    const handOffs = {
+      listen: () => () => undefined,
+      expect: () => 'secret',
+      attemptAnswered: jest.fn(),
+      abandon: jest.fn(),
+      forget: jest.fn(),
+    };
+    const nodes = models.slice(0, nodeCount).map((model) =>
+      Object.assign(
+        promisedNode('n', async (request) => model.serve(request)),
+        { handOffs },
+      ),
+    );
+    const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 0, log: () => undefined };
+    return { handOffs, queueing: new RedlockStore(nodes, settings, systemRuntime) };
+  }
+
+  it('are no longer expected for an attempt that has got the key, or has left the queue', async () => {
+    const { handOffs, queueing } = setUp(1);
+    await queueing.acquire('a', 'p/x', TTL_MS, { joinsQueue: true });
+    expect(handOffs.forget.mock.calls).toEqual([['p/x']]);
+    expect(await queueing.shared.acquire('a', 'p/y', TTL_MS, { joinsQueue: true })).toMatchObject({ queued: true });
+    queueing.leaveQueue!('a', 'p/y');
+    expect(handOffs.abandon.mock.calls).toEqual([['p/y']]);
+  });
+
+  it('are not used on several nodes, which would each choose another waiter', async () => {
+    await grant('x');
+    const { queueing } = setUp(3);
+    expect(await queueing.acquire('a', 'p/y', TTL_MS, { joinsQueue: true })).not.toHaveProperty('queued');
+  });
+});
+
 it('A RedlockStore warns once about a minHold that is longer than the quarantine', async () => {
   const warnings: string[] = [];
   const node = promisedNode('n', async (request) => models[0]!.serve(request));
@@ -382,6 +417,20 @@ it.each([
   await new TurnTaking(new RedlockStore(nodes, settings, systemRuntime)).endTurn('a', 'x', { othersWait });
   await allReplies();
   expect(othersWait.mock.calls).toEqual(calls);
+});
+
+it('A RedlockStore renews locks one by one if only some nodes can renew them together', async () => {
+  const nodes = models.map((_, index) => promisedNode(`n${index}`, async () => ({ status: 'yes', token: 1 })));
+  nodes[0]!.renewMany = () => undefined;
+  const mixed = new RedlockStore(
+    nodes,
+    { nodeTimeoutMs: TTL_MS, quarantineMs: 0, log: () => undefined },
+    systemRuntime,
+  );
+  const renewed = new Promise((renewalAnswered, renewalFailed) => {
+    mixed.renewMany([{ key: 'a', owner: 'x', renewals: 0, hasEnded: false, renewalAnswered, renewalFailed }], TTL_MS);
+  });
+  expect(await renewed).toBe(true);
 });
 
 it('A RedlockStore ends its subscription to releases on each node', () => {

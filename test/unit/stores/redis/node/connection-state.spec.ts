@@ -6,7 +6,6 @@ import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
 class Client extends EventEmitter {
   status = 'ready';
-  isCluster = false;
   /** With a path, nothing opens a socket to ask why a connection was closed. */
   readonly options = { path: 'unused' };
   readonly copies: Client[] = [];
@@ -21,7 +20,7 @@ class Client extends EventEmitter {
   }
 }
 
-function setUp(own: boolean, clientMembers: Partial<Client> = {}) {
+function setUp(own: boolean, clientMembers: object = {}) {
   const runtime = new ManualRuntime();
   const client = Object.assign(new Client(), clientMembers);
   const log = jest.fn();
@@ -83,6 +82,17 @@ describe('A connection', () => {
     client.copies[0]?.emit('ready');
     await runtime.advance(200);
     expect(client.disconnect.mock.calls).toEqual(disconnects);
+  });
+
+  it('behind Sentinels is not opened again after the node is closed', async () => {
+    const connect = jest.fn(async () => undefined);
+    const { runtime, client, state } = setUp(true, { connect, options: { path: 'unused', sentinels: [] } });
+    state.requestTimedOut();
+    await state.close();
+    client.become('end');
+    expect(client.disconnect).toHaveBeenCalled();
+    expect(connect).not.toHaveBeenCalled();
+    expect(runtime.pendingTimers).toBe(0);
   });
 
   it('stays after a late reply, and is replaced after a later timeout without one', async () => {

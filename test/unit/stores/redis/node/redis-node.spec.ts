@@ -220,6 +220,28 @@ describe('A node', () => {
     expect(runtime.pendingTimers).toBe(0);
   });
 
+  it('fails a request after a reply that no script returns', async () => {
+    const { send, answer, outcomes } = setUp();
+    send('acquire', 'a');
+    await answer('a', 'QUEUED');
+    expect(outcomes).toEqual(['a failed']);
+  });
+
+  it('keeps its own connection after a late reply, and stays down while another reply is overdue', async () => {
+    const disconnect = jest.fn();
+    const { node, send, answer, pass } = setUp({ disconnect }, { own: true });
+    for (const key of ['a', 'b']) {
+      send('acquire', key);
+      await pass(TIMEOUT_MS);
+    }
+    await answer('a', 1);
+    send('acquire', 'c');
+    await answer('c', 1);
+    expect(node.isDown).toBe(true);
+    await pass(5000);
+    expect(disconnect).not.toHaveBeenCalled();
+  });
+
   it('has its replicas checked with each connection, renewal of many locks and release', () => {
     const calls: string[] = [];
     const record = (name: string) => () => void calls.push(name);

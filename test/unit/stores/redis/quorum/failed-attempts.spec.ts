@@ -6,9 +6,9 @@ import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 import { promisedNode } from '../promised.js';
 
 /** Three nodes grant the key with different tokens, so that a second round has to write the highest one. */
-function attemptWithSecondRound(raiseFence: () => Promise<NodeReply>) {
+function attemptWithSecondRound(raiseFence: () => Promise<NodeReply>, tokens = [1, 2, 3]) {
   const undone = new Set<number>();
-  const nodes = [1, 2, 3].map((token) =>
+  const nodes = tokens.map((token) =>
     promisedNode(`node ${token}`, async ({ verb }) => {
       if (verb === 'raiseFence') return raiseFence();
       if (verb !== 'acquire') undone.add(token);
@@ -31,6 +31,13 @@ describe('An attempt whose token does not reach a majority', () => {
     await expect(result).rejects.toThrow(LockUnavailableError);
     expect(undone).toEqual(new Set([1, 2, 3]));
   });
+});
+
+it('A lock is not undone because the last node grants it with a higher token', async () => {
+  const { result, undone } = attemptWithSecondRound(() => Promise.reject(new Error('no answer')), [1, 1, 5]);
+  expect(await result).toEqual({ acquired: true, fencingToken: 1 });
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(undone.size).toBe(0);
 });
 
 describe('A grant that arrives after the timeout of its node', () => {

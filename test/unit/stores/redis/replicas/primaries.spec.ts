@@ -11,15 +11,18 @@ const TIMEOUT_MS = 1000;
 const ROOT = 'locks';
 const MINUTE_MS = 60_000;
 
-/** A primary with one replica. */
+/** A primary that has one replica at first. */
 class Server {
   acknowledgments = 1;
   role = 'master';
+  replicas = 1;
   replicationId = 'first';
   writeError: Error | undefined;
   openConnections = 0;
   readonly options;
-  readonly info = jest.fn(async () => `role:${this.role}\nconnected_slaves:1\nmaster_replid:${this.replicationId}`);
+  readonly info = jest.fn(
+    async () => `role:${this.role}\nconnected_slaves:${this.replicas}\nmaster_replid:${this.replicationId}`,
+  );
 
   constructor(host: string) {
     this.options = { host, port: 1 };
@@ -45,9 +48,10 @@ const [KEY_ON_EVEN, KEY_ON_ODD] = [0, 1].map((rest) => KEYS.find((key) => slotOf
 ];
 
 /** Opens the primaries of a Cluster in which one has the even slots, and one the odd ones. */
-async function open(replicas = 1) {
+async function open(replicas = 1, replicasOfEven = 1) {
   const runtime = new ManualRuntime();
   const [even, odd] = [new Server('even'), new Server('odd')];
+  even.replicas = replicasOfEven;
   const client = {
     isCluster: true,
     status: 'ready',
@@ -132,7 +136,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('notice a replaced primary after a release, and stop looking after about a minute', async () => {
-    const { runtime, odd, primaries, events } = await open(0);
+    const { runtime, odd, primaries, events } = await open(0, 0);
     primaries.releaseSent();
     await runtime.advance(MINUTE_MS / 4);
     odd.replicationId = 'second';
