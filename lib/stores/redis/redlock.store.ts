@@ -61,8 +61,8 @@ export class RedlockStore implements PrimaryStore {
   /** Private, because the clients contain passwords, and loggers print the public fields of a store. */
   readonly #group: NodeGroup;
   readonly #writers: WaitingWriters;
-  /** Renewals that wait for replies, by owner. */
-  readonly #renewals = new Map<string, RenewRequest>();
+  /** Renewals that wait for replies, by owner. A lock on several keys has one for each key. */
+  readonly #renewals = new Map<string, Set<RenewRequest>>();
   readonly #tokens: TokenProposer;
   #hasWarnedAboutLongLock = false;
   /** Only for a single node. Several would each hand the key to another waiter, and none would get a majority. */
@@ -158,10 +158,12 @@ export class RedlockStore implements PrimaryStore {
 
   #renew(request: NodeRequest): Promise<boolean> {
     const { owner } = request;
+    const open = this.#renewals.get(owner) ?? new Set();
     const renewal = new RenewRequest(this.#group, request, () => {
-      if (this.#renewals.get(owner) === renewal) this.#renewals.delete(owner);
+      open.delete(renewal);
+      if (open.size === 0) this.#renewals.delete(owner);
     });
-    this.#renewals.set(owner, renewal);
+    this.#renewals.set(owner, open.add(renewal));
     return renewal.send();
   }
 
@@ -201,8 +203,8 @@ export class RedlockStore implements PrimaryStore {
   /** Ends the lock of the owner that sends the request. */
   #release(request: NodeRequest, othersWait?: (processes: number) => void): Promise<boolean> {
     // A look-up would hash the owner, even in an empty map.
-    const renewal = this.#renewals.size > 0 ? this.#renewals.get(request.owner) : undefined;
-    if (renewal) renewal.mayRepair = false;
+    const open = this.#renewals.size > 0 ? this.#renewals.get(request.owner) : undefined;
+    if (open) for (const renewal of open) renewal.mayRepair = false;
     return (
       othersWait ? new LastRelease(this.#group, request, othersWait) : new MajorityVote(this.#group, request)
     ).send();

@@ -192,19 +192,36 @@ describe('RedlockStore', () => {
     expect(holders()).toEqual([undefined, undefined, undefined]);
   });
 
-  it('does not repair a released lock if an earlier renewal has ended during the last one', async () => {
-    await grant('x');
+  /** The last node has lost both keys of the owner, and answers these renewals only when the test says so. */
+  async function renewWithSlowNode(keys: readonly string[]): Promise<(() => void)[]> {
+    for (const key of ['a', 'b']) await store.acquire(key, 'x', TTL_MS);
+    await allReplies();
     models[2]!.forgetAll();
     const replies: (() => void)[] = [];
     beforeRequest = ({ verb }, node) =>
       verb === 'renew' && node === 2 ? new Promise((resolve) => replies.push(resolve)) : undefined;
-    await Promise.all([store.renew('a', 'x', TTL_MS), store.renew('a', 'x', TTL_MS)]);
-    replies[0]!();
+    await Promise.all(keys.map((key) => store.renew(key, 'x', TTL_MS)));
+    return replies;
+  }
+
+  it.each([
+    { keys: ['a', 'b'], repliesBefore: 0 },
+    { keys: ['a', 'a'], repliesBefore: 0 },
+    { keys: ['a', 'a'], repliesBefore: 1 },
+  ])('does not repair a lock that is released during several renewals: %j', async ({ keys, repliesBefore }) => {
+    const replies = await renewWithSlowNode(keys);
+    for (const reply of replies.splice(0, repliesBefore)) reply();
     await allReplies();
-    await store.release('a', 'x');
-    replies[1]!();
+    await Promise.all(['a', 'b'].map((key) => store.release(key, 'x')));
+    for (const reply of replies) reply();
     await allReplies();
-    expect(holders()).toEqual([undefined, undefined, undefined]);
+    expect(['a', 'b'].map((key) => models[2]!.holder(key))).toEqual([undefined, undefined]);
+  });
+
+  it('repairs each key of a lock on several keys', async () => {
+    for (const reply of await renewWithSlowNode(['a', 'b'])) reply();
+    await allReplies();
+    expect(['a', 'b'].map((key) => models[2]!.holder(key))).toEqual(['x', 'x']);
   });
 
   it('transfers a lock with a majority, and does not repair it for the previous owner', async () => {
