@@ -143,6 +143,7 @@ export class LockTransaction {
   /** Called once if the connection is lost, and the lock with it. */
   onLost: (() => void) | undefined;
   #lastStep: Promise<unknown> = Promise.resolve();
+  #hasEnded = false;
 
   constructor(
     readonly session: Session,
@@ -151,7 +152,7 @@ export class LockTransaction {
     private limits: Limits,
     private readonly returnToPool: () => void,
   ) {
-    requirePrimary(session, (statement) => this.run(statement, {}));
+    requirePrimary(session, async (statement) => (this.#hasEnded ? [] : this.run(statement, {})));
   }
 
   /** Makes the server keep the idle transaction for at least this long. */
@@ -187,7 +188,8 @@ export class LockTransaction {
 
   /** Commits, which releases the lock, and returns the connection to the pool. */
   end(): Promise<void> {
-    // A ping must not commit after this, because that would take the lock again.
+    // A ping must not commit after this, because that would take the lock again, and release the next one.
+    this.#hasEnded = true;
     this.session.heartbeat.checkEachPing(undefined);
     return this.#inOrder(async () => {
       await this.session.query(COMMIT);

@@ -1,7 +1,8 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { TransactionStore } from '../../../../lib/stores/postgres/transaction.store.js';
-import { CANCELED, HEARTBEAT_MS, LONG_TTL_MS, ScriptedServer, SQL, TIMEOUT_MS, TTL_MS } from './scripted-server.js';
+import { CANCELED, HEARTBEAT_MS, LOCK_TIMEOUT, LONG_TTL_MS, ScriptedServer } from './scripted-server.js';
+import { SQL, TIMEOUT_MS, TTL_MS } from './scripted-server.js';
 
 let server: ScriptedServer;
 let store: TransactionStore;
@@ -93,5 +94,20 @@ describe('A renewal with a longer ttl', () => {
     server.once(idleLimitFor(LONG_TTL_MS), CANCELED);
     await expect(store.renew('k', 'a', LONG_TTL_MS)).rejects.toThrow(LockUnavailableError);
     expect(onLoss).toHaveBeenCalledTimes(1);
+  });
+});
+
+describe('A renewal that a synchronous standby has to confirm', () => {
+  it('does not take its lock again if that is released during its write to a locked table', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    server.always(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
+    const answer = server.delay('for key share skip locked');
+    const renewed = store.renew('k', 'a', TTL_MS);
+    await server.settle();
+    const commits = server.received(SQL.commitWithLock).length;
+    const released = store.release('k', 'a');
+    answer(LOCK_TIMEOUT);
+    expect(await Promise.all([renewed, released])).toEqual([false, true]);
+    expect(server.received(SQL.commitWithLock)).toHaveLength(commits);
   });
 });
