@@ -73,9 +73,7 @@ export class ReleaseNotifications {
     this.#stopWaiting(waiting);
   }
 
-  #stopWaiting(waiting: WaitingKey): void {
-    const { session } = waiting;
-    waiting.session = undefined;
-    session?.query(STOP_WAITING, { id: waiting.id.waiters }).catch(() => undefined); // a lost session waits no more
+  #stopWaiting({ id, session }: WaitingKey): void {
+    session?.query(STOP_WAITING, { id: id.waiters }).catch(() => undefined); // a lost session waits no more
   }
 }
