@@ -37,6 +37,26 @@ describe('The table with the failover state', () => {
     expect(server.received(join)).toHaveLength(2);
   });
 
+  it.each([{ epoch: '4' }, { token_ceiling: '99' }])(
+    'gives no state that is behind the last one: %j',
+    async (lower) => {
+      const row = {
+        ...ROW,
+        epoch: '5',
+        token_ceiling: '100',
+        lease_ms: '1',
+        ttl_ms: '1',
+        token_floor: '0',
+        token_lead: '0',
+      };
+      server.always('lock_send_report', [row]);
+      const last = await store.sendReport(REPORT);
+      server.once('lock_send_report', [{ ...row, ...lower }]);
+      expect(await store.sendReport({ ...REPORT, last })).toEqual(last);
+      expect(server.received('restored as')).toHaveLength(1);
+    },
+  );
+
   it('answers a report also while the grace periods of silent instances are in a locked table', async () => {
     const silent = [{ instance: 'b', seenAt: '2030-01-01', silentForMs: 5 }];
     server.always('lock_send_report', [{ ...ROW, silent: JSON.stringify(silent) }]);

@@ -72,6 +72,18 @@ describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastO
     expect(server.connection.isEnded).toBe(true);
   });
 
+  it('lasts for the ttl of its last renewal', async () => {
+    const locks = await open();
+    await locks.acquire('k', 'a', TTL_MS);
+    const onLoss = jest.fn();
+    locks.onLoss('k', 'a', onLoss);
+    await locks.renew('k', 'a', 2 * TTL_MS);
+    await server.runtime.advance(2 * TTL_MS - 1);
+    expect(onLoss).not.toHaveBeenCalled();
+    await server.runtime.advance(1);
+    expect(onLoss).toHaveBeenCalledTimes(1);
+  });
+
   it('is not renewed by an answer that arrives after its lease', async () => {
     const locks = await open();
     await locks.acquire('k', 'a', TTL_MS);

@@ -38,6 +38,45 @@ describe('A writer that waits', () => {
     expect(server.received('lock_stop_announcing')).toEqual([]);
   });
 
+  it('keeps readers away for its whole time after each attempt, with one lock on the server', async () => {
+    server.always('lock_announce_writer', [{ announced: 't' }]);
+    for (let attempts = 0; attempts < 3; attempts++) {
+      await attemptInVain();
+      await server.runtime.advance(WAITING_WRITER_MS - 1);
+      expect(await store.shared.acquire('k', 'reader', TTL_MS)).toMatchObject({ acquired: false });
+    }
+    expect(server.received('lock_announce_writer')).toHaveLength(1);
+  });
+
+  it.each<{ event: string; end: () => unknown; stops: number }>([
+    { event: 'gets the key', end: () => store.acquire('k', 'writer', TTL_MS, {} as QueueEntry), stops: 1 },
+    { event: 'gives up', end: () => store.shared.withdrawWriter!('k', 'writer'), stops: 1 },
+    { event: 'loses its session', end: () => server.connection.emit('end'), stops: 0 },
+  ])('lets readers in at once, and only once, when it $event', async ({ end, stops }) => {
+    server.once('lock_announce_writer', [{ announced: 't' }]);
+    await attemptInVain();
+    await end();
+    await store.release('k', 'writer').catch(() => undefined);
+    expect(await server.outcomeOf(store.shared.acquire('k', 'reader', TTL_MS))).toMatchObject({ acquired: true });
+    await server.runtime.advance(WAITING_WRITER_MS);
+    expect(server.received('lock_stop_announcing')).toHaveLength(stops);
+  });
+
+  it('is announced only once if it attempts again before the answer', async () => {
+    server.always('lock_announce_writer', [{ announced: 't' }]);
+    server.always('lock_acquire', []);
+    await Promise.all(['a', 'b', 'c'].map((owner) => store.acquire('k', owner, TTL_MS, {} as QueueEntry)));
+    await server.settle();
+    expect(server.received('lock_announce_writer')).toHaveLength(1);
+  });
+
+  it('is not affected when a writer for another key gives up', async () => {
+    server.once('lock_announce_writer', [{ announced: 't' }]);
+    await attemptInVain();
+    store.shared.withdrawWriter!('other', 'writer');
+    expect(await store.shared.acquire('k', 'reader', TTL_MS)).toMatchObject({ acquired: false });
+  });
+
   it('stops keeping readers away after its time, also if the statement for that fails', async () => {
     server.once('lock_announce_writer', [{ announced: 't' }]);
     await attemptInVain();
@@ -48,6 +87,27 @@ describe('A writer that waits', () => {
 });
 
 describe('A reader', () => {
+  it('keeps the writers of this process out until the last reader has ended', async () => {
+    for (const owner of ['a', 'b']) await store.shared.acquire('k', owner, TTL_MS);
+    await store.shared.release('k', 'a');
+    expect(await store.acquire('k', 'writer', TTL_MS)).toMatchObject({ acquired: false });
+    await store.shared.release('k', 'b');
+    expect(await store.acquire('k', 'writer', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it('keeps no writer out after its session was lost', async () => {
+    await store.shared.acquire('k', 'a', TTL_MS);
+    server.connection.emit('end');
+    expect(await server.outcomeOf(store.acquire('k', 'writer', TTL_MS))).toMatchObject({ acquired: true });
+  });
+
+  it('keeps its lock when the attempt of another reader times out at a locked table', async () => {
+    await store.shared.acquire('k', 'a', TTL_MS);
+    server.once('lock_acquire_shared', LOCK_TIMEOUT);
+    await server.outcomeOf(store.shared.acquire('k', 'b', TTL_MS));
+    expect(await store.shared.renew('k', 'a', TTL_MS)).toBe(true);
+  });
+
   it('ends the session if the lock of its failed attempt could not be undone', async () => {
     const { connection } = server;
     server.once('lock_acquire_shared', CANCELED);

@@ -101,6 +101,11 @@ export class ScriptedServer {
     return this.connections.at(-1)!;
   }
 
+  /** The text of the statement that has arrived last. */
+  get lastStatement(): string | undefined {
+    return this.#received.at(-1)?.text;
+  }
+
   readonly createClient = (): PgClient => new ScriptedClient(this, ++this.#lastPid) as unknown as PgClient;
 
   openStore(): Promise<PostgresStore> {

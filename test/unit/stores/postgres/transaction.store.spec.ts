@@ -66,6 +66,81 @@ describe('TransactionStore', () => {
     expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([true, true, true]);
   });
 
+  it.each([
+    { outcome: 'is held elsewhere', statement: SQL.begin, reply: [{ locked: 'f' }] },
+    { outcome: 'is kept after a release', statement: SQL.writeToken, reply: [{ kept_ms: '5' }] },
+  ])('ends the transaction, and reuses its connection, if the key $outcome', async ({ statement, reply }) => {
+    server.once(statement, reply);
+    expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: false });
+    expect(server.lastStatement).toBe('commit');
+    expect(await store.acquire('k', 'b', TTL_MS)).toMatchObject({ acquired: true });
+    expect(server.connections).toHaveLength(2);
+  });
+
+  it.each([
+    { step: 'check', statement: 'SyncRep', reply: [{}] },
+    { step: 'lock', statement: SQL.begin, reply: CANCELED },
+    { step: 'token', statement: SQL.writeToken, reply: CANCELED },
+  ])('ends a connection whose $step has failed, and can open others in its place', async ({ statement, reply }) => {
+    server.once(statement, reply);
+    await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    expect(server.connection.isEnded).toBe(true);
+    for (const key of ['k', 'other']) expect(await store.acquire(key, 'a', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it('ends its connections without a lock when it loses its own, because they may lead to an old primary', async () => {
+    for (const key of ['held', 'released']) await store.acquire(key, 'a', TTL_MS);
+    await store.release('released', 'a');
+    server.connections[0]!.emit('end');
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([true, false, true]);
+  });
+
+  it('grants nothing while its own connection is down, because the server has not been checked', async () => {
+    server.always('as newer_tables', [{ standby: 't' }]);
+    server.connection.emit('end');
+    expect(await server.outcomeOf(store.acquire('k', 'a', TTL_MS))).toBeInstanceOf(LockUnavailableError);
+  });
+
+  it('records that a key is kept before it releases it', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    await store.release('k', 'a', 1234);
+    expect(server.received('kept_until')).toContainEqual(expect.arrayContaining([1234]));
+    expect(server.lastStatement).toBe('commit');
+  });
+
+  it('reads on the connection of a lock, because the pool of the proxy may have no other backend', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    server.always('lock_done', (client) => (client === server.connection ? [{}] : CANCELED));
+    expect(await store.isDone('other', 'work')).toBe(true);
+  });
+
+  it('answers reads after the connection of a lock was lost', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    server.connection.emit('end');
+    expect(await store.isDone('other', 'work')).toBe(false);
+  });
+
+  it('sends no read through the transaction of a released lock, because its commit would take that again', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    await store.release('k', 'a');
+    await store.isDone('other', 'work');
+    expect(server.received(SQL.commitWithLock)).toHaveLength(1);
+  });
+
+  it('rejects a read that has failed', async () => {
+    server.once('lock_done', CANCELED);
+    await expect(store.isDone('k', 'work')).rejects.toThrow(LockUnavailableError);
+  });
+
+  it('lets another backend answer on a connection without a lock', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    await store.release('k', 'a');
+    const { connection } = server;
+    server.always(SQL.ping, [{ pid: '999' }]);
+    await server.runtime.advance(HEARTBEAT_MS);
+    expect(connection.isEnded).toBe(false);
+  });
+
   it('grants nothing on a connection whose proxy has moved to a promoted standby', async () => {
     server.always(SQL.promotion, [{ last_commit: '' }]);
     server.always(SQL.begin, ({ pid }) => [{ locked: 't', pid, last_commit: '1000' }]);

@@ -26,6 +26,12 @@ describe('The idle limit of a session', () => {
     expect(await changes()).toEqual([LONG_TTL_MS, 2 * LONG_TTL_MS, LONG_TTL_MS].map(limitFor));
   });
 
+  it('is raised by a renewal with a longer ttl', async () => {
+    await store.acquire('k', 'a', TTL_MS);
+    await store.renew('k', 'a', LONG_TTL_MS);
+    expect(await changes()).toEqual([limitFor(LONG_TTL_MS)]);
+  });
+
   it('is lowered once in each heartbeat during a series of long locks, and at once after a pause', async () => {
     const lockBriefly = async (): Promise<void> => {
       await store.acquire('k', 'a', LONG_TTL_MS);

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockBudget, LockTableFullError } from '../../../../../lib/stores/postgres/session/lock-budget.js';
-import { ScriptedServer, serverError } from '../scripted-server.js';
+import { ScriptedServer, serverError, TTL_MS } from '../scripted-server.js';
 
 const COUNT = 'as per_process';
 /** More than a session may take without a count. */
@@ -44,9 +44,30 @@ describe('LockBudget', () => {
     expect(await take(MANY)).toBe(MANY);
   });
 
+  it('does not rely on an old count', async () => {
+    setUsed(0);
+    await take(20);
+    setUsed(1300);
+    server.runtime.pause(1001);
+    await expect(take(20)).rejects.toThrow(LockTableFullError);
+  });
+
   it('sets no limit for a role that may not count the locks', async () => {
     server.always(COUNT, serverError('42501'));
     expect([await take(MANY), await take(MANY)]).toEqual([MANY, MANY]);
     expect(server.received(COUNT)).toHaveLength(1);
+  });
+});
+
+describe('A store whose server has a nearly full lock table', () => {
+  it('takes only the locks that fit, and answers each call of the burst', async () => {
+    const server = new ScriptedServer();
+    const store = await server.openStore();
+    const count = { per_process: '100', processes: '10', version: '170000' };
+    server.always(COUNT, [{ ...count, used: '1300' }]);
+    server.once(COUNT, [{ ...count, used: '1299' }]);
+    const attempts = Array.from({ length: MANY }, (_, index) => store.acquire(`k${index}`, 'a', TTL_MS));
+    const statuses = (await Promise.allSettled(attempts)).map(({ status }) => status);
+    expect(statuses).toEqual(['fulfilled', ...Array.from({ length: MANY - 1 }, () => 'rejected')]);
   });
 });

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { LockUnavailableError } from '../../../../../lib/common/errors.js';
+import { LockOptionsError, LockUnavailableError } from '../../../../../lib/common/errors.js';
 import { PostgresStore } from '../../../../../lib/stores/postgres/postgres.store.js';
 import { TransactionPoolError } from '../../../../../lib/stores/postgres/session/pooler-check.js';
 import { CANCELED, HEARTBEAT_MS, RECONNECT_MS, ScriptedServer, serverError } from '../scripted-server.js';
-import { SQL, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
+import { LOCK_TIMEOUT, LONG_TTL_MS, SQL, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -40,6 +40,46 @@ describe('A new session', () => {
     expect(await attempt).toBeInstanceOf(LockUnavailableError);
   });
 
+  it('grants nothing on a promoted standby until the holders on the old primary have noticed that', async () => {
+    const store = await server.openStore();
+    server.always(SQL.promotion, [{ last_commit: '1000', now: '1000' }]);
+    server.connection.emit('end');
+    await server.runtime.advance(HEARTBEAT_MS + TIMEOUT_MS);
+    const attempt = store.acquire('k', 'a', LONG_TTL_MS);
+    expect(await Promise.race([attempt, server.settle()])).toBeUndefined();
+    await server.runtime.advance(HEARTBEAT_MS);
+    expect(await attempt).toMatchObject({ acquired: true });
+  });
+
+  it('is reported after each outage, to observers and in the log', async () => {
+    const store = await server.openStore();
+    const nodeUp = jest.fn();
+    store.observe({ nodeUp, nodeDown: jest.fn(), failoverStateChanged: jest.fn() });
+    for (let outages = 0; outages < 2; outages++) {
+      server.connection.emit('end');
+      await server.runtime.advance(HEARTBEAT_MS);
+    }
+    expect(nodeUp).toHaveBeenCalledTimes(2);
+    expect(server.log).toHaveLength(4);
+  });
+
+  it('logs each error that someone has to fix, but only once', async () => {
+    await server.openStore();
+    server.always('as newer_tables', serverError('28P01'));
+    server.connection.emit('end');
+    await server.runtime.advance(60_000);
+    expect(server.log.filter((line) => line.includes('28P01'))).toHaveLength(1);
+  });
+
+  it.each([
+    { statement: 'as product', row: { product: 'CockroachDB CCL v25' } },
+    { statement: 'as newer_tables', row: { version: '130000' } },
+    { statement: 'as works', row: { works: 'f' } },
+  ])('is refused on a server whose locks are not safe: $row', async ({ statement, row }) => {
+    server.always(statement, [row]);
+    await expect(server.openStore()).rejects.toThrow(LockOptionsError);
+  });
+
   it('is tried again after the server has refused the login', async () => {
     const store = await server.openStore();
     server.once('as newer_tables', serverError('28P01'));
@@ -71,6 +111,62 @@ describe('A new session', () => {
     const store = await server.openStore();
     expect(server.log).toEqual([expect.stringContaining('the obstacle')]);
     expect(await store.checkHealth()).toMatchObject({ nodes: [{ state: 'down', reason: 'the obstacle' }] });
+  });
+});
+
+describe('A store that is closed', () => {
+  it('leaves no timer and no connection, and does not connect again', async () => {
+    const store = await server.openStore();
+    await store.acquire('k', 'a', LONG_TTL_MS);
+    await store.release('k', 'a');
+    await store.close();
+    expect(server.connection.isEnded).toBe(true);
+    expect(server.runtime.pendingTimers).toBe(0);
+  });
+
+  it('ends a session that is still being opened', async () => {
+    const store = await server.openStore();
+    server.delay('as newer_tables');
+    server.connection.emit('end');
+    await server.runtime.advance(RECONNECT_MS);
+    await store.close();
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([true, true]);
+  });
+});
+
+describe('Sessions that end at once', () => {
+  it('are replaced after growing pauses, until one has lasted', async () => {
+    await server.openStore();
+    const endAndWait = async (waitMs: number): Promise<boolean> => {
+      const { connection } = server;
+      connection.emit('end');
+      await server.runtime.advance(waitMs);
+      return server.connection !== connection;
+    };
+    const replaced = [];
+    for (let count = 0; count < 10; count++) replaced.push(await endAndWait(RECONNECT_MS));
+    expect(replaced).toContain(false);
+    await server.runtime.advance(HEARTBEAT_MS);
+    expect(await endAndWait(RECONNECT_MS)).toBe(true);
+  });
+});
+
+describe('Tables that were dropped', () => {
+  const CREATE = 'create table';
+
+  it('are created by one connection at a time, with a pause after a failure', async () => {
+    const store = await server.openStore();
+    server.always('lock_acquire', serverError('42P01'));
+    const answer = server.delay(CREATE);
+    const attempts = [];
+    for (const key of ['first', 'second']) {
+      attempts.push(store.acquire(key, 'a', TTL_MS).catch(() => undefined));
+      await server.settle();
+    }
+    answer(serverError('42501'));
+    await Promise.all(attempts);
+    await expect(store.acquire('third', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([false, true]);
   });
 });
 
@@ -143,6 +239,18 @@ describe('With a synchronous standby', () => {
     server.once(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
     server.once('for key share skip locked', error);
     expect(await server.outcomeOf(store.renew('k', 'a', TTL_MS))).toEqual(outcome);
+  });
+
+  it('a lock is lost if its table is locked, and no other commit is possible', async () => {
+    const store = await server.openStore();
+    await store.acquire('k', 'a', TTL_MS);
+    const onLoss = jest.fn();
+    store.onLoss('k', 'a', onLoss);
+    server.once(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
+    server.once('for key share skip locked', LOCK_TIMEOUT);
+    server.once('pg_logical_emit_message', serverError('42501'));
+    await expect(store.renew('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
+    expect(onLoss).toHaveBeenCalledTimes(1);
   });
 });
 
