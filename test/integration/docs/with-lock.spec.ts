@@ -5,7 +5,10 @@ import { DistributedLockModule } from 'nestjs-fenced-lock';
 import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { Pool } from 'pg';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { eventually } from '../../support/eventually.js';
+import { on } from '../../support/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { lockName } from '../../support/redis-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { deferred } from '../nest/deferred.js';
 import { codeBlocks } from './markdown.js';
@@ -73,6 +76,17 @@ describe('The page on @WithLock', () => {
     expect(responses.map(({ status }) => status).sort()).toEqual([201, 201, 201, ...Array(REQUESTS - 3).fill(409)]);
     expect((await fetch(urls[0]!, { ...request, body: '{"amount":0.005}' })).status).toBe(400);
     expect((await pool.query('SELECT balance FROM users')).rows).toEqual([{ balance: '0.20' }]);
+
+    // An error after the commit would make the client withdraw again.
+    const blocker = await pool.connect();
+    await blocker.query('BEGIN');
+    const key = lockName(`user:${(await blocker.query('SELECT id FROM users FOR UPDATE')).rows[0].id}`);
+    const withLostLock = fetch(urls[0]!, { ...request, body: '{"amount":0.1}' });
+    await eventually(async () => expect(await on(redis, (client) => client.del(key))).toBe(1));
+    await blocker.query('COMMIT');
+    blocker.release();
+    expect((await withLostLock).status).toBe(201);
+    expect((await pool.query('SELECT balance FROM users')).rows).toEqual([{ balance: '0.10' }]);
   });
 
   it('computes keys with functions', async () => {
