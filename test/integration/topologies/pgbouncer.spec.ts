@@ -141,7 +141,7 @@ describe('PostgresStore behind PgBouncer', () => {
       const { url } = await proxy({ poolMode: 'transaction' });
       const store = await openByTransaction(url, 1);
       await store.acquire('a', 'o', TTL_MS);
-      await expect(store.acquire('b', 'o', TTL_MS)).rejects.toThrow(/each of its 1 connections holds a lock/);
+      await expect(store.acquire('b', 'o', TTL_MS)).rejects.toThrow(/it has 1\. Raise `connections`\.$/);
       await store.release('a', 'o');
       expect(await store.acquire('b', 'o', TTL_MS)).toMatchObject({ acquired: true });
     });

@@ -106,7 +106,7 @@ export class TransactionPool {
   async #connect(): Promise<Session> {
     if (this.#closeReason) throw this.#closeReason;
     if (this.#sessions.size >= this.maxSessions) {
-      throw new Error(`each of its ${this.maxSessions} connections holds a lock; raise \`connections\``);
+      throw new Error(`each held key needs a connection, and it has ${this.maxSessions}. Raise \`connections\``);
     }
     const session = this.newSession();
     this.#sessions.add(session);
