@@ -56,7 +56,11 @@ function group(name, projects) {
 const except = (pattern) => `!${pattern}`;
 
 /** They let days pass on a simulated clock, or start many applications. */
-const SLOW_UNIT = 'unit/jobs/**/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}';
+const SLOW_UNIT = [
+  'unit/jobs/**/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}',
+  'unit/jobs/{catch-up,given-up-runs,monitoring/job-monitor,monitoring/owed-times,reporting/restarting-runs}',
+  'unit/nest/scheduler',
+];
 const MAIN_STORES = [
   'stores/store-contract',
   'stores/fencing/*',
@@ -107,13 +111,13 @@ export default {
   testSequencer: './test/support/jest/sequencer.cjs',
   projects: [
     ...group('test', [
-      project('unit', ['unit/**/*', except(SLOW_UNIT)]),
+      project('unit', ['unit/**/*', ...SLOW_UNIT.map(except)]),
       project('stores', MAIN_STORES, withPostgres),
       project('nest', [NEST]),
       project('docs', [MAIN_DOCS]),
     ]),
     ...group('test:long', [
-      project('slow-unit', [SLOW_UNIT], long),
+      project('slow-unit', SLOW_UNIT, long),
       project('further-stores', ['stores/**/*', ...[CONSENSUS, ...MAIN_STORES].map(except)], withPostgres),
       project('consensus', [CONSENSUS], long),
       project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED, ...leftOut].map(except)], {
