@@ -2,7 +2,8 @@ import { LockOptionsError } from '../common/errors.js';
 import { isValidUnicode, toKeys } from '../common/lock-key.js';
 import type { KeyQuery } from '../stores/lock-store.js';
 import type { LockCallContext } from './lock-call.js';
-import { toLockInfo, type LockPage, type LockQuery } from './lock-info.js';
+import { withoutLoneExactMark } from './completed-work.js';
+import { toLockInfo, type LockInfo, type LockPage, type LockQuery } from './lock-info.js';
 
 const KNOWN = ['prefix', 'limit', 'cursor'];
 const DEFAULT_LIMIT = 100;
@@ -23,6 +24,12 @@ export async function releaseByForce(
   const isReleased = await store.forceRelease(checkedKey, owner);
   if (isReleased) context.warnings.releasedByForce(key, holder, requestedBy);
   return isReleased;
+}
+
+export async function inspectLock({ capabilities }: LockCallContext, key: string): Promise<LockInfo> {
+  const store = capabilities.require('inspect');
+  const [checkedKey] = toKeys(key);
+  return toLockInfo(withoutLoneExactMark(checkedKey, await store.inspect(checkedKey)));
 }
 
 export async function listLocks({ capabilities }: LockCallContext, query: LockQuery): Promise<LockPage> {

@@ -4,12 +4,15 @@ import { isPermanent, LockDoneError, toUnavailableError } from '../common/errors
 import { allTrue, pause, withTimeout } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
+import type { LockState } from '../stores/lock-store.js';
 import type { LockSettings } from './lock.options.js';
 import type { StoredLock } from './holding/store-client.js';
 
 /** The key stays taken meanwhile, so a lost answer must not delay its release for long. */
 const BACKOFF = new Backoff(50, 1000);
 const RETRIES_PER_TTL = 20;
+const LONGEST_OVERLAP_MS = 1000;
+const OVERLAP_SHARE = 0.01;
 
 type Keys = StoredLock['keys'];
 type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
@@ -25,6 +28,8 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  *   counts for all sets of keys.
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
+ *
+ * So this release must never leave a plain mark alone: one of the others arrives before it, and expires after it.
  */
 export class CompletedWork {
   constructor(
@@ -87,13 +92,17 @@ export class CompletedWork {
       this.capabilities
         .require('marks')
         .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
-    const writeWithAliases = (mark: string): Promise<boolean> =>
-      allTrue([...(settings.aliases ?? []), mark].map((each) => write(each)));
+    const writeWithAliases = (mark: string, extraMs = 0): Promise<boolean> =>
+      allTrue([...(settings.aliases ?? []).map((alias) => write(alias)), write(mark, extraMs)]);
     if (settings.usesFirstKeyOnly) return writeWithAliases(work);
     const exactMark = markOf(work, keys);
-    const isOwner = await writeWithAliases(exactMark).catch(async (error: unknown) => {
+    const extraMs = keys.length === 1 ? overlapMs(settings.rememberForMs) : 0;
+    const isOwner = await writeWithAliases(exactMark, extraMs).catch(async (error: unknown) => {
       // A store can have a mark that it can't confirm, as Redis does while a replica is down. One key needs both marks.
-      if (keys.length === 1 && (await this.capabilities.require('marks').isDone(keys[0], exactMark))) await write(work);
+      if (keys.length === 1 && (await this.capabilities.require('marks').isDone(keys[0], exactMark))) {
+        // A node that has missed the exact mark may be back, so it gets both.
+        await allTrue([write(exactMark, extraMs), write(work)]);
+      }
       throw error;
     });
     if (!isOwner) return false;
@@ -107,4 +116,19 @@ export class CompletedWork {
 /** Stays below the limit for names, and begins like the name of the work, because `inspect` can show it. */
 export function markOf(work: string, keys: Keys | 'several'): string {
   return `${[...work].slice(0, 64).join('')} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
+}
+
+/**
+ * How much longer the exact mark of one key lasts than the plain one, which is written a round trip later. It is short,
+ * because work under several keys can write a new plain mark meanwhile, and then the exact mark counts again.
+ */
+function overlapMs(rememberForMs: number): number {
+  return Math.min(LONGEST_OVERLAP_MS, Math.ceil(rememberForMs * OVERLAP_SHARE));
+}
+
+/** The exact mark of one key is the last one only while its plain mark is missing. Then the work is not done. */
+export function withoutLoneExactMark(key: string, state: LockState): LockState {
+  const { lastDone, ...others } = state;
+  const work = lastDone?.slice(0, lastDone.lastIndexOf(' #'));
+  return work !== undefined && lastDone === markOf(work, [key]) ? others : state;
 }

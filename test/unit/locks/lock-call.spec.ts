@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockOptionsError, LockReentryError, LockUnavailableError } from '../../../lib/common/errors.js';
+import { pause } from '../../../lib/common/promises.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
@@ -112,6 +113,53 @@ describe('The mark of `once`', () => {
     const call = watch(locks.withLock('k', { once: 'work' }, () => 'result'));
     await runtime.advance(60_000);
     expect([call.outcome, await locks.isDone('k', 'work')]).toEqual([{ value: 'result' }, true]);
+  });
+
+  it('for one key does not count for several keys on a node that has missed its first part', async () => {
+    const onOtherNode = new Set<string>();
+    let isOtherNodeUp = false;
+    let isFirstNodeUp = true;
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, {
+        markDone: async (key, owner, mark, rememberForMs) => {
+          if (isOtherNodeUp) onOtherNode.add(mark);
+          isOtherNodeUp = true;
+          await memory.markDone(key, owner, mark, rememberForMs);
+          throw new LockUnavailableError(key, [{ node: 'third', reason: 'no permission', permanent: true }]);
+        },
+        isDone: async (key, mark) => onOtherNode.has(mark) || (isFirstNodeUp && memory.isDone(key, mark)),
+      }),
+    );
+    watch(locks.withLock('a', { once: 'work' }, () => undefined));
+    await runtime.advance(0);
+    isFirstNodeUp = false;
+    expect([await locks.isDone(['a'], 'work'), await locks.isDone(['a', 'b'], 'work')]).toEqual([true, false]);
+  });
+
+  it('for one key does not count for several keys just before it is forgotten', async () => {
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, { markDone: (...args) => pause(runtime, 10).then(() => memory.markDone(...args)) }),
+    );
+    watch(locks.withLock('a', { once: 'work', rememberFor: '1m' }, () => undefined));
+    await runtime.advance(60_015);
+    expect([await locks.isDone(['a'], 'work'), await locks.isDone(['a', 'b'], 'work')]).toEqual([true, false]);
+  });
+
+  it('for one key is forgotten after `rememberFor`, also by `inspect`', async () => {
+    const { locks, runtime } = manualLocks();
+    await locks.withLock('a', { once: 'work #1', rememberFor: '1m' }, () => undefined);
+    expect(await locks.inspect('a')).toEqual({ locked: false, lastDone: 'work #1' });
+    await runtime.advance(60_000);
+    expect([await locks.inspect('a'), await locks.isDone(['a'], 'work #1')]).toEqual([{ locked: false }, false]);
+  });
+
+  it('for one key does not come back with a later mark for several keys', async () => {
+    const { locks, runtime } = manualLocks();
+    const options = { once: 'work', rememberFor: '55s' } as const;
+    await locks.withLock('a', options, () => undefined);
+    await runtime.advance(56_000);
+    await locks.withLock(['a', 'b'], options, () => undefined);
+    expect(await locks.withLock('a', options, () => 'ran')).toBe('ran');
   });
 
   it('for one key keeps its time when the same work is done for several keys', async () => {
