@@ -36,10 +36,16 @@ async function open(options: BrowserContextOptions = {}): Promise<DashboardPage>
   return dashboard;
 }
 
-/** Waits until a lock without renewal is marked amber. Later it is red, and then lost. */
-async function loseOne(shown: DashboardPage): Promise<void> {
-  await pods[1]!.hold('job:lost', { ttl: '16s', autoRenew: false });
+/** A lock without renewal is marked amber, then red, and then as lost. */
+async function expectContrastThroughLoss(shown: DashboardPage): Promise<void> {
   await shown.page.locator('.row.late').waitFor();
+  await shown.open('job:lost');
+  expect(await contrastFaults(shown.page)).toEqual([]);
+  await shown.page.locator('.row.critical').waitFor();
+  expect(await contrastFaults(shown.page)).toEqual([]);
+  await shown.page.locator('.loss').first().waitFor();
+  await shown.gone('job:lost');
+  expect(await contrastFaults(shown.page)).toEqual([]);
 }
 
 const phone = { viewport: { width: 375, height: 720 }, isMobile: true, hasTouch: true, deviceScaleFactor: 2 };
@@ -98,17 +104,13 @@ describe('The dashboard on a narrow screen', () => {
   });
 });
 
-describe.each(['light', 'dark'] as const)('The dashboard in %s mode', (colorScheme) => {
+describe('The dashboard in light and in dark mode', () => {
   it('has enough contrast for all texts', async () => {
-    const shown = await open({ colorScheme });
-    await loseOne(shown);
-    await shown.open('job:lost');
-    expect(await contrastFaults(shown.page)).toEqual([]);
-    await shown.page.locator('.row.critical').waitFor();
-    expect(await contrastFaults(shown.page)).toEqual([]);
-    await shown.page.locator('.loss').first().waitFor();
-    await shown.gone('job:lost');
-    expect(await contrastFaults(shown.page)).toEqual([]);
+    const [light, dark] = [await open({ colorScheme: 'light' }), await open({ colorScheme: 'dark' })];
+    await pods[1]!.hold('job:lost', { ttl: '16s', autoRenew: false });
+    await Promise.all([expectContrastThroughLoss(light), expectContrastThroughLoss(dark)]);
+    expect(light.faults.list).toEqual([]);
+    await light.close();
   });
 });
 

@@ -14,6 +14,7 @@ import { PostgresServer } from '../../support/postgres-server.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 import { releaseAndShutDown } from '../../support/shut-down.js';
+import { IS_THOROUGH } from '../../support/thorough.mjs';
 
 const TTL_MS = 60_000;
 
@@ -75,7 +76,7 @@ describe.each<[string, Open]>([
   ['a Redis Cluster', onCluster],
   ['Postgres', onPostgres('session')],
   ['Postgres behind a proxy that pools by transaction', onPostgres('transaction')],
-])('Namespaces on %s', (_, open) => {
+])('Namespaces on %s', (store, open) => {
   async function start(namespace?: string): Promise<LockManager> {
     const locks = new LockManager(await open(namespace));
     ends.push(() => releaseAndShutDown(locks));
@@ -129,7 +130,9 @@ describe.each<[string, Open]>([
     expect(order).toEqual(['released', 'granted']);
   });
 
-  it('fulfil the store contract', () => checkContract(() => open('contract')));
+  if (IS_THOROUGH || ['one Redis', 'Postgres'].includes(store)) {
+    it('fulfil the store contract', () => checkContract(() => open('contract')));
+  }
 });
 
 describe('A Redis user who may only access one namespace', () => {

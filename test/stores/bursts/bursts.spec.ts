@@ -159,9 +159,7 @@ const SESSION_STORES = ['redis', 'three-nodes', 'postgres', 'fallback', 'failove
 const JOB_STORES: StoreName[] = [
   'redis',
   'postgres',
-  'failover',
-  'transaction',
-  ...onlyIfThorough<StoreName>(['three-nodes', 'fallback']),
+  ...onlyIfThorough<StoreName>(['three-nodes', 'fallback', 'failover', 'transaction']),
 ];
 
 describe.each(SESSION_STORES)(`A burst of ${CALLS} calls on %s, 10 ms away`, (store) => {
