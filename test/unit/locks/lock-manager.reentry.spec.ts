@@ -123,6 +123,25 @@ describe('Re-entry', () => {
     });
   });
 
+  it('is not detected after the outer lock was transferred', async () => {
+    const { locks } = manualLocks();
+    await locks.withLock('a', async (outer) => {
+      await outer.transfer({ within: '1m' });
+      await expect(locks.acquire('a', SHARE)).rejects.toMatchObject({ code: 'LOCK_BUSY' });
+    });
+  });
+
+  it('is not detected after the outer lock and its re-entered handle were released', async () => {
+    const { locks } = manualLocks();
+    await locks.withLock('a', (outer) =>
+      locks.withLock('a', SHARE, async (inner) => {
+        await inner.release();
+        await outer.release();
+        expect((await locks.acquire('a', SHARE)).fencingToken).toBeGreaterThan(outer.fencingToken);
+      }),
+    );
+  });
+
   it('is not detected while the release of the outer lock is in progress', async () => {
     const { runtime, store, locks } = manualLocks();
     await locks.withLock('a', async (outer) => {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
-import { manualLocks, steal, watch } from '../../support/manual-locks.js';
+import { pause } from '../../../lib/common/promises.js';
+import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
 
 const TTL_MS = 30_000;
 const LEASE_MS = 29_698;
@@ -60,6 +61,17 @@ describe('Automatic renewal', () => {
     expect(lock.remaining).toBe(LEASE_MS);
     await runtime.advance(TTL_MS);
     expect(lock.held).toBe(true);
+  });
+
+  it('is neither reported nor repeated if it fails after the release', async () => {
+    const { runtime, store, locks, warnings } = manualLocks((memory) =>
+      withMethods(memory, { renew: () => pause(runtime, 1000).then(() => Promise.reject(new Error('no answer'))) }),
+    );
+    const lock = await locks.acquire('a', { ttl: TTL_MS / 1000 });
+    await runtime.advance(INTERVAL_MS);
+    await lock.release();
+    await runtime.advance(TTL_MS);
+    expect([store.calls.renew, warnings, runtime.pendingTimers]).toEqual([1, [], 0]);
   });
 
   it('is logged once for all locks while it fails, and again after it has succeeded', async () => {

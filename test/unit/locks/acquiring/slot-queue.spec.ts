@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { getEventListeners } from 'node:events';
 import { LockBusyError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { Timers } from '../../../../lib/common/runtime.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
@@ -42,6 +43,49 @@ describe('A call for a slot', () => {
     expect(store.calls.acquire).toBe(1);
   });
 
+  it('takes a last look when its time is over, because a notification can be lost', async () => {
+    const { locks, memory, runtime } = manualLocks((store) => withMethods(store, { onRelease: undefined }));
+    await memory.acquire('a', 'other', 60_000);
+    const call = watch(locks.acquire('a', WAITING));
+    await runtime.advance(9999);
+    await memory.release('a', 'other');
+    await runtime.advance(1);
+    expect(call.outcome).toMatchObject({ value: { held: true } });
+  });
+
+  it('does not report "busy" while its own request may still bring a slot', async () => {
+    const { locks, store, runtime } = manualLocks();
+    store.fail('acquire', 'late', 1);
+    const calls = [1, 2].map(() => watch(locks.acquire('a', { slots: 2, wait: '1s' })));
+    await runtime.advance(2000);
+    store.heal();
+    await runtime.advance(0);
+    expect(calls).toMatchObject(Array(2).fill({ outcome: { value: { held: true } } }));
+  });
+
+  it('leaves no listener on its signal', async () => {
+    const { signal } = new AbortController();
+    await manualLocks().locks.acquire('a', { ...WAITING, signal });
+    expect(getEventListeners(signal, 'abort')).toEqual([]);
+  });
+
+  it.each(['search', 'wait'])('delays a shutdown until the late grant of its %s is released', async (phase) => {
+    const { locks, store, memory, runtime } = manualLocks();
+    if (phase === 'wait') await memory.acquire('a', 'other', 60_000);
+    else store.fail('acquire', 'late');
+    watch(locks.acquire('a', WAITING));
+    await runtime.advance(0);
+    store.fail('acquire', 'late');
+    await memory.release('a', 'other');
+    await runtime.advance(0);
+    const shutdown = watch(locks.shutdown(10_000));
+    await runtime.advance(2000);
+    expect(shutdown.outcome).toBe('pending');
+    store.heal();
+    await runtime.advance(0);
+    expect([shutdown.outcome, await memory.inspect('a')]).toEqual([{ value: undefined }, { locked: false }]);
+  });
+
   it('asks again after a split vote, because nobody has got the slot', async () => {
     let attempts = 0;
     const { locks, runtime } = manualLocks((memory) =>
@@ -81,6 +125,13 @@ describe('A slot that was requested for a call that has given up', () => {
       expect(await world.memory.inspect('a')).toMatchObject({ locked: true, remainingMs });
     },
   );
+
+  it('is not renewed or reported as lost after the next call has released it', async () => {
+    const world = manualLocks();
+    await (await inheritSlot(world, true)).release();
+    await world.runtime.advance(60_000);
+    expect([world.store.calls.renew, world.warnings]).toEqual([0, []]);
+  });
 
   it('stays lost for the next call, if the store has reported its loss', async () => {
     let grants = 0;

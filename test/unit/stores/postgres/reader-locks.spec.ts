@@ -62,6 +62,15 @@ describe('A writer that waits', () => {
     expect(server.received('lock_stop_announcing')).toHaveLength(stops);
   });
 
+  it('can give up in a listener for the loss of the connection', async () => {
+    server.once('lock_announce_writer', [{ announced: 't' }]);
+    await attemptInVain();
+    const giveUp = jest.fn(() => store.shared.withdrawWriter!('k', 'writer'));
+    store.observe({ nodeDown: giveUp, nodeUp: () => undefined, failoverStateChanged: () => undefined });
+    server.connection.emit('end');
+    expect(giveUp).toHaveReturnedTimes(1);
+  });
+
   it('is announced only once if it attempts again before the answer', async () => {
     server.always('lock_announce_writer', [{ announced: 't' }]);
     server.always('lock_acquire', []);
@@ -93,6 +102,28 @@ describe('A reader', () => {
     expect(await store.acquire('k', 'writer', TTL_MS)).toMatchObject({ acquired: false });
     await store.shared.release('k', 'b');
     expect(await store.acquire('k', 'writer', TTL_MS)).toMatchObject({ acquired: true });
+  });
+
+  it('wakes the writers of this process when the last one has ended', async () => {
+    for (const owner of ['a', 'b']) await store.shared.acquire('k', owner, TTL_MS);
+    const wake = jest.fn();
+    store.onRelease('k', wake);
+    await server.settle();
+    wake.mockClear();
+    await store.shared.release('k', 'a');
+    expect(wake).not.toHaveBeenCalled();
+    await store.shared.release('k', 'b');
+    expect(wake).toHaveBeenCalledTimes(1);
+  });
+
+  it('is refused by a writer of this process until the lease of that writer has ended', async () => {
+    await store.acquire('k', 'writer', TTL_MS);
+    const onLoss = jest.fn();
+    store.onLoss('k', 'writer', onLoss);
+    expect(await store.shared.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: false });
+    server.runtime.pause(TTL_MS);
+    expect(await store.shared.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+    expect(onLoss).toHaveBeenCalledTimes(1);
   });
 
   it('keeps no writer out after its session was lost', async () => {

@@ -95,6 +95,21 @@ describe('TransactionStore', () => {
     expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([true, false, true]);
   });
 
+  it('reuses an open connection, whenever another one ends around its release', async () => {
+    for (let steps = 0; steps < 20; steps++) {
+      server = new ScriptedServer();
+      store = await server.openTransactionStore();
+      for (const key of ['open', 'ending']) await store.acquire(key, 'a', TTL_MS);
+      await store.release('open', 'a');
+      const released = store.release('ending', 'a').catch(() => undefined);
+      for (let step = 0; step < steps; step++) await Promise.resolve();
+      server.connection.emit('end');
+      await released;
+      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+      expect(server.connections).toHaveLength(3);
+    }
+  });
+
   it('grants nothing while its own connection is down, because the server has not been checked', async () => {
     server.always('as newer_tables', [{ standby: 't' }]);
     server.connection.emit('end');

@@ -1,0 +1,94 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockBusyError } from '../../../../lib/common/errors.js';
+import { pause } from '../../../../lib/common/promises.js';
+import type { LockStore } from '../../../../lib/stores/lock-store.js';
+import { LockManager } from '../../../../lib/manager/lock-manager.js';
+import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+
+const LONG_MS = 600_000;
+
+describe('A waiting call', () => {
+  it.each<[string, () => unknown]>([
+    ['throws', () => JSON.parse('no answer')],
+    ['returns a thenable that cannot be chained', () => ({ then: () => undefined })],
+  ])('fails, and lets the next one continue, if a custom store %s', async (_, fail) => {
+    const { memory, runtime } = manualLocks();
+    let attempts = 0;
+    const acquire: LockStore['acquire'] = (...args) => (++attempts === 2 ? (fail() as never) : memory.acquire(...args));
+    const locks = new LockManager(withMethods(memory, { acquire }), {}, runtime);
+    await memory.acquire('a', 'other', 5000);
+    const [first, second] = [1, 2].map(() => watch(locks.acquire('a', { wait: '1m' })));
+    await runtime.advance(6000);
+    expect(first!.outcome).toHaveProperty('error');
+    expect(second!.outcome).toMatchObject({ value: { held: true } });
+  });
+
+  it('ends in time behind a call with a longer wait for its second key', async () => {
+    const { locks, memory, runtime } = manualLocks();
+    await memory.acquire('b', 'other', LONG_MS);
+    watch(locks.acquire('b', { wait: '5m' }));
+    const call = watch(locks.acquire(['a', 'b'], { wait: '2s' }));
+    await runtime.advance(2000);
+    expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+
+  it('ends in time if the store has answered before, although the latest attempt hangs', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    await memory.acquire('a', 'other', LONG_MS);
+    watch(locks.acquire('a', { wait: '1m' }));
+    const call = watch(locks.acquire('a', { wait: '2s' }));
+    await runtime.advance(0);
+    store.fail('acquire', 'hang');
+    await runtime.advance(2000);
+    expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+
+  it('makes a last attempt if a refusal arrives after the end of its wait', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    await memory.acquire('a', 'other', 1500);
+    store.fail('acquire', 'late', 1);
+    const call = watch(locks.acquire('a', { wait: '1s' }));
+    await runtime.advance(2000);
+    store.heal();
+    await runtime.advance(10);
+    expect(call.outcome).toMatchObject({ value: { held: true } });
+  });
+
+  it('reports "busy" instead of a past outage once the call before it has got the key', async () => {
+    const { locks, store, runtime } = manualLocks();
+    store.fail('acquire', 'reject', 1);
+    watch(locks.acquire('a', { wait: '1m' }));
+    watch(locks.acquire('a', { wait: '1m' }));
+    const call = watch(locks.acquire('a', { wait: '200ms' }));
+    await runtime.advance(200);
+    expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+
+  it('is stopped by a signal that other calls have used before', async () => {
+    const { locks, memory, runtime } = manualLocks();
+    const controller = new AbortController();
+    const options = { wait: '1m', signal: controller.signal } as const;
+    await memory.acquire('busy', 'other', LONG_MS);
+    await locks.acquire('before', options);
+    const call = watch(locks.acquire('busy', options));
+    await locks.acquire('meanwhile', options);
+    controller.abort();
+    await runtime.advance(0);
+    expect(call.outcome).toEqual({ error: controller.signal.reason });
+  });
+});
+
+describe('Readers that wait', () => {
+  it('need two round trips together, and each gets one lock', async () => {
+    const { locks, memory, runtime } = manualLocks((store) => {
+      const acquire = store.shared.acquire.bind(store.shared);
+      store.shared.acquire = (...args) => pause(runtime, 100).then(() => acquire(...args));
+      return store;
+    });
+    const readers = Array.from({ length: 5 }, () => watch(locks.acquire('a', { mode: 'shared', wait: '1m' })));
+    await runtime.advance(200);
+    expect(readers).toMatchObject(Array(5).fill({ outcome: { value: { held: true } } }));
+    await runtime.advance(1000);
+    expect(await memory.inspect('a')).toMatchObject({ readers: 5 });
+  });
+});
