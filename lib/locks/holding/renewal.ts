@@ -65,7 +65,6 @@ export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLo
   onDue(at: Timestamp): void {
     const { lock, lease } = this;
     if (this.ender.endIfExpired(at) || !lock.autoRenew) return;
-    if (lease.renewalDueAt(at) - at.monotonic > lease.renewalToleranceMs) return;
     if (this.#sentAt) lease.scheduleRenewal(at);
     else this.send(at);
   }
