@@ -133,7 +133,7 @@ class WaitQueue {
   /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
   isAnswered = false;
   readonly #waiters = new Set<Waiter>();
-  /** Calls whose wait ended before the first answer. */
+  /** Calls whose wait ended before the first answer. They stay for as long as the first call has a request. */
   readonly overdue: Waiter[] = [];
   readonly #timer: DeadlineTimer;
 
@@ -164,12 +164,12 @@ class WaitQueue {
     const [next] = this.#waiters;
     this.first = next;
     if (!next) return;
-    this.#endOverdue();
     const canShare = hasKey && waiter.isReader && next.isReader;
     // If each reader that joins invited all others again, the work would be quadratic.
     const readers = canShare && !next.isJoining ? this.#leadingReaders() : [];
     const advance = (): void => {
       next.advance(hasKey && !canShare);
+      if (this.first === next) this.#endOverdue();
       for (const reader of readers) void reader.joinHolders();
     };
     // After all settled promises: a call that has just got the key may release it at once, and several calls may give

@@ -78,6 +78,38 @@ describe('A waiting call', () => {
   });
 });
 
+describe('Calls whose wait has ended before the first answer of the store', () => {
+  /** Two calls wait behind two others, which give up while the only request hangs. */
+  async function outlastEarlierCalls({ locks, store, runtime }: ReturnType<typeof manualLocks>) {
+    const controller = new AbortController();
+    store.fail('acquire', 'hang', 1);
+    for (let count = 0; count < 2; count++) watch(locks.acquire('a', { wait: '1m', signal: controller.signal }));
+    const calls = [1, 2].map(() => watch(locks.acquire('a', { wait: '100ms' })));
+    await runtime.advance(200);
+    controller.abort();
+    return calls;
+  }
+
+  it('get a free key if the calls before them give up', async () => {
+    const world = manualLocks();
+    const calls = await outlastEarlierCalls(world);
+    await world.runtime.advance(0);
+    expect(calls.map(({ outcome }) => outcome)).toMatchObject([
+      { value: { held: true } },
+      { error: { code: 'LOCK_BUSY' } },
+    ]);
+  });
+
+  it('report an outage after one more request, instead of "busy"', async () => {
+    const world = manualLocks();
+    const calls = await outlastEarlierCalls(world);
+    world.store.fail('acquire', 'reject');
+    await world.runtime.advance(0);
+    expect(calls).toMatchObject(Array(2).fill({ outcome: { error: { code: 'LOCK_UNAVAILABLE' } } }));
+    expect(world.store.calls.acquire).toBe(2);
+  });
+});
+
 describe('Readers that wait', () => {
   it('need two round trips together, and each gets one lock', async () => {
     const { locks, memory, runtime } = manualLocks((store) => {
