@@ -34,7 +34,8 @@ export async function inspectLock({ capabilities }: LockCallContext, key: string
 
 export async function listLocks({ capabilities }: LockCallContext, query: LockQuery): Promise<LockPage> {
   const { keys, cursor } = await capabilities.require('list').list(toKeyQuery(query));
-  return { locks: keys.map(toLockInfo), ...(cursor === undefined ? {} : { cursor }) };
+  const locks = keys.map((state) => toLockInfo(withoutLoneExactMark(state.key, state)));
+  return { locks, ...(cursor === undefined ? {} : { cursor }) };
 }
 
 /** @throws LockOptionsError naming the option, its value and what is accepted. */

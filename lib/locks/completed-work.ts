@@ -29,7 +29,7 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
  *
- * So this release must never leave a plain mark alone: one of the others arrives before it, and expires after it.
+ * So that a new plain mark isn't alone, one of the others arrives before it, and expires after it.
  */
 export class CompletedWork {
   constructor(
@@ -127,8 +127,8 @@ function overlapMs(rememberForMs: number): number {
 }
 
 /** The exact mark of one key is the last one only while its plain mark is missing. Then the work is not done. */
-export function withoutLoneExactMark(key: string, state: LockState): LockState {
+export function withoutLoneExactMark<S extends LockState>(key: string, state: S): S {
   const { lastDone, ...others } = state;
   const work = lastDone?.slice(0, lastDone.lastIndexOf(' #'));
-  return work !== undefined && lastDone === markOf(work, [key]) ? others : state;
+  return work !== undefined && lastDone === markOf(work, [key]) ? (others as S) : state;
 }

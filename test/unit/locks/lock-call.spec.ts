@@ -145,12 +145,14 @@ describe('The mark of `once`', () => {
     expect([await locks.isDone(['a'], 'work'), await locks.isDone(['a', 'b'], 'work')]).toEqual([true, false]);
   });
 
-  it('for one key is forgotten after `rememberFor`, also by `inspect`', async () => {
+  it('for one key is forgotten after `rememberFor`, also by `inspect` and `list`', async () => {
     const { locks, runtime } = manualLocks();
     await locks.withLock('a', { once: 'work #1', rememberFor: '1m' }, () => undefined);
     expect(await locks.inspect('a')).toEqual({ locked: false, lastDone: 'work #1' });
     await runtime.advance(60_000);
     expect([await locks.inspect('a'), await locks.isDone(['a'], 'work #1')]).toEqual([{ locked: false }, false]);
+    await locks.acquire('a');
+    expect((await locks.list()).locks[0]).not.toHaveProperty('lastDone');
   });
 
   it('for one key does not come back with a later mark for several keys', async () => {
