@@ -44,6 +44,13 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
     ['a backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), on(0, 'missed')]), [0], []],
     ['an expired backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), leftOut[1]!]), [], [0]],
     ['two runs, between which nothing is owed', jobWith([on(-3, 'failed'), on(0, 'done')]), [], [-3]],
+    ['a backlog that a later run has passed', jobWith([on(-3, 'missed', LEFT_OUT), on(0, 'done')]), [], [-3, -2, -1]],
+    [
+      'no inner times from before the option',
+      jobWith(waiting.map((each) => ({ ...each, backlog: undefined }))),
+      [0],
+      [],
+    ],
     ['a run of another schedule', jobWith([on(-3, 'failed', EASTERN), on(0, 'missed')]), [0], [-3]],
     ['no miss of another schedule', jobWith([on(0, 'missed', EASTERN)]), [], []],
     ['no failure from before the option', jobWith([on(0, 'failed', { backlog: undefined })]), [], []],
@@ -65,6 +72,13 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
     expect(daysIn(withGivenUpRuns(job, own, NOW).ledger?.open)).toEqual(expected);
   });
 
+  it('an expired backlog is given up without the run that follows it', () => {
+    const job = withGivenUpRuns(jobWith([on(-3, 'missed', LEFT_OUT), on(0, 'running')]), DAILY, NOW);
+    expect(findGivenUpRuns(job, NOW)).toEqual([
+      { scheduledAt: new Date(day(-3)), result: 'missed', attempts: 0, range: { last: new Date(day(-1)), count: 3 } },
+    ]);
+  });
+
   it('a failure of a job without the option does neither, also when the job is turned off', () => {
     const running = nextExecution(after([]), OWN, { time: T, token: 10, key: 'billing', holder: 'a' }, T);
     const job = jobWith([{ ...running, state: 'failed' }], { schedules: [OFF] });
@@ -83,6 +97,11 @@ describe('An entry that leaves the record is given up', () => {
   it.each<[string, JobRecord, number[]]>([
     ['with the inner times of its backlog', jobWith([on(-3, 'missed'), on(0, 'missed')]), [-3, -2, -1]],
     ['without the backlog that still waits after it', jobWith([on(-3, 'failed'), on(0, 'missed')]), [-3]],
+    [
+      'without the backlog that still waits after a resolved time',
+      jobWith([on(-3, 'missed'), on(0, 'missed')], { decision: decision('resolved', -3) }),
+      [],
+    ],
     ['without the times of a pause', jobWith([on(-3, 'missed', { backlog: 1 }), on(0, 'missed')]), [-3]],
     ['if it is a run of another schedule', jobWith([on(-1, 'lost', EASTERN)]), [-1]],
     ['unless it is a miss of a canary', jobWith([on(-1, 'missed')], OF_CANARY), []],
@@ -91,6 +110,13 @@ describe('An entry that leaves the record is given up', () => {
     ['unless the option is removed', after([on(-1, 'failed')]), []],
   ])('%s', (_, job, expected) => {
     expect(daysIn(settled(job, T, NOW).ledger?.open)).toEqual(expected);
+  });
+
+  it.each([
+    ['skipped', 'missed'],
+    ['running', 'lost'],
+  ] as const)('with a result that can be stored, if it was %s', (state, result) => {
+    expect(settled(jobWith([on(-1, state)]), T, NOW).ledger?.open).toMatchObject([{ result }]);
   });
 
   it('with its result', () => {
@@ -120,6 +146,20 @@ describe('A run that was given up', () => {
     expect(reportedDays(jobWith([], { ledger, ...changes }))).toEqual(isReported ? [-3, -1] : [-1]);
   });
 
+  it.each<[string, Partial<JobRecord>]>([
+    ['paused', { pause: { at: T, by: 'operator', since: T } }],
+    ['off', { schedules: [OFF] }],
+  ])('is reported although a retry waits, while the job is %s', (_, changes) => {
+    expect(reportedDays(jobWith([], { ledger, ...request('waiting'), ...changes }))).toEqual([-3, -1]);
+  });
+
+  it('names the schedule that had its time, or that may have done the work of a missed one', () => {
+    const schedules = [ALL, schedule({ text: 'visitor' }), schedule({ zone: 'East', lastRun: day(-5) })];
+    const open = [{ ...failedSpan(-3), ...EASTERN }, failedSpan(-2), { ...failedSpan(-1), result: 'missed' as const }];
+    const runs = findGivenUpRuns(jobWith([], { schedules, ledger: { open, closed: [] } }), NOW);
+    expect(runs.map(({ otherSchedule }) => otherSchedule)).toEqual(['daily in East', undefined, 'daily in East']);
+  });
+
   it('of a loop can only be resolved', () => {
     const job = after([], { schedules: [ALL], ledger }, { kind: 'called' });
     expect(findGivenUpRuns(job, NOW)).toMatchObject([{ resolveOnly: true }, { resolveOnly: true }]);
@@ -132,6 +172,8 @@ describe('A run that was given up', () => {
 
   it.each<[string, Partial<JobRecord>, boolean]>([
     ['its run is done', { times: [on(-3, 'done'), on(0, 'failed')] }, true],
+    ['its request is done', request('done'), true],
+    ['its request has failed', request('failed'), false],
     ['its request is resolved', request('resolved'), true],
     ['a decision resolves it', { decision: decision('resolved', -3) }, true],
     ['a release without a ledger resolves it', { abandoned: { ...ABANDONED, isResolved: true } }, true],

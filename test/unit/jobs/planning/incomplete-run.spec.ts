@@ -33,6 +33,8 @@ describe('The report of an owed time', () => {
   it.each<[string, JobRecord, string | undefined]>([
     ['a start that does not come', after([entry('lost')], OBSTACLE), 'hanging'],
     ['a later attempt', after([entry('lost', { at: NOW })], OBSTACLE), undefined],
+    ['an earlier time', after([entry('lost')], { obstacle: { ...OBSTACLE.obstacle, time: T - DAY } }), undefined],
+    ['a later time', after([entry('lost')], { obstacle: { ...OBSTACLE.obstacle, time: T + DAY } }), undefined],
     ['a run that nothing repeats', after([entry('failed')], OBSTACLE), undefined],
   ])('has an obstacle only while a start is due: %s', (_, job, blockedBy) => {
     expect(findIncompleteRun(job, NOW)?.blockedBy).toBe(blockedBy);
@@ -40,6 +42,7 @@ describe('The report of an owed time', () => {
 
   it.each<[string, Partial<JobRecord>, true | undefined]>([
     ['no retry is requested', WITHOUT_CATCH_UP, true],
+    ['no run has succeeded yet', { ...WITHOUT_CATCH_UP, success: undefined }, undefined],
     ['the job has `catchUp`', {}, undefined],
     ['an operator asks for it', { ...WITHOUT_CATCH_UP, ...retryAfter(0) }, undefined],
     ['that retry does not start', { ...WITHOUT_CATCH_UP, ...retryAfter(0), ...OBSTACLE }, undefined],
@@ -68,6 +71,10 @@ describe('The report of an owed time', () => {
     expect(findRequestedRun(after([], requests('lost')))).toMatchObject({ result: 'lost', attempts: 1 });
   });
 
+  it('has a waiting request with its retry', () => {
+    expect(findRequestedRun(after([], requests('waiting')))).toMatchObject({ result: 'missed', retry: 'requested' });
+  });
+
   it('has a failed request before a waiting one, and no running one', () => {
     expect(findRequestedRun(after([], requests('waiting', 'failed')))?.result).toBe('failed');
     expect(findRequestedRun(after([], requests('running')))).toBeUndefined();
@@ -86,6 +93,7 @@ describe('A retry of a loop', () => {
     ['within `catchUp`', loop([entry('failed')]), true],
     ['beside an expired time', loop([entry('done', { time: T - DAY, catchUpUntil: T }), entry('failed')]), true],
     ['after `catchUp`', loop([entry('failed', { catchUpUntil: NOW })]), false],
+    ['for a time from before `catchUp`', loop([entry('failed', { catchUpUntil: undefined })]), false],
     ['if only a later call is within it', loop([entry('failed', { catchUpUntil: NOW }), failedCall(1)]), false],
     ['if `catchUp` has been removed', loop([entry('failed')], WITHOUT_CATCH_UP), false],
     ['for another schedule', loop([entry('failed', { schedule: 'other' })]), false],
@@ -110,8 +118,8 @@ describe('A retry of a loop', () => {
     expect(findIncompleteRun(loop([entry('failed')], WITHOUT_CATCH_UP), NOW)?.resolveOnly).toBe(true);
   });
 
-  it('is not started by the decision about another time', () => {
-    const decision = { ...retryAfter(1).decision, time: T - DAY };
+  it.each([T - DAY, T + DAY])('is not started by the decision about another time (%d)', (time) => {
+    const decision = { ...retryAfter(1).decision, time };
     expect(plan(loop([entry('failed')], { decision })).start).toBeUndefined();
   });
 
@@ -136,6 +144,7 @@ describe('A retry of a loop', () => {
     ['a failure is left', [retried, failedCall(1)], decision, true],
     ['also beside another time', [failedCall(2, T - DAY), retried, failedCall(1)], decision, true],
     ['it has failed again', [retried, failedCall(2)], decision, false],
+    ['the retry has not started', [entry('done'), failedCall(1)], decision, false],
     ['nothing is left', [retried], decision, false],
     ['`catchUp` has followed', [entry('done', { executions: 3 }), failedCall(1)], decision, false],
     ['it was for another time', [retried, failedCall(1)], { ...decision, time: T - DAY }, false],

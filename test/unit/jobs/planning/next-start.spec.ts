@@ -22,6 +22,20 @@ describe('The next start', () => {
     expect(plan(after([entry('done')], requests('waiting'))).start?.time).toBe(EARLIER);
   });
 
+  it('is no retry on a copy of the record that lacks the execution which the operator has seen', () => {
+    expect(plan(after([entry('failed')], retryAfter(11))).start).toBeUndefined();
+  });
+
+  it('is refused under the lock if the record has gone back to an earlier execution', () => {
+    const { start } = plan(after([entry('lost', { token: 11, executions: 2 })]));
+    expect(mayStart(after([entry('lost')]), start!, false, NOW)).toBe(false);
+  });
+
+  it('is not refused because a later time is done', () => {
+    const tick = { time: T, nextTime: T + DAY, schedule: DAILY };
+    expect(mayStart(after([entry('done', { time: T + DAY })]), tick, false, NOW)).toBe(true);
+  });
+
   it('is no request if the job has only a date', () => {
     const active = { ...ACTIVE, schedule: { text: 'once' } };
     expect(planJob(after([], requests('waiting')), active, NOW).start).toBeUndefined();
@@ -62,6 +76,7 @@ describe('The next start', () => {
 
   it.each([
     ['that retry', T, 'catchUp'],
+    ['no retry for a later time', T + DAY, undefined],
     ['no retry for another time', T - DAY, undefined],
   ])('after a lost retry of a final error repeats %s', (_, time, reason) => {
     const lost = entry('lost', { hasFailed: true, executions: 2, token: 11 });
@@ -98,6 +113,7 @@ describe('The start that is due', () => {
     ['a lost run during a pause', after([entry('lost')], PAUSE), undefined],
     ['a miss while an earlier run goes on', after([earlierRun, entry('missed')]), undefined],
     ['a miss while a requested run goes on', after([entry('missed')], requests('running')), undefined],
+    ['a lost run from a clock that is ahead', after([entry('lost', { time: T + DAY })]), undefined],
     ['a failure', after([entry('failed')]), undefined],
     ['a failure with a retry', after([entry('failed')], retryAfter(10)), T],
     ['an error that is repeated later', after([entry('failed', { retryAt: NOW + 1 })]), undefined],

@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import type { JobSchedule } from '../../../../lib/jobs/job.js';
 import { findGivenUpRuns, withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
 import type { IncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
-import { hasEarlierWork, planJob } from '../../../../lib/jobs/planning/job-planner.js';
+import { hasEarlierWork, mayStart, planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/abandoned-run.js';
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
@@ -66,6 +66,22 @@ describe('A backlog', () => {
     expect(list(advanceBacklog(withTimes(times), DAILY, NOW))).toBe(expected);
   });
 
+  it('gives its next time a window of its own', () => {
+    const next = advanceBacklog(withTimes([on(-3, 'done'), on(0, 'missed')]), DAILY, NOW);
+    expect(next!.times[1]).toMatchObject({ time: T - 2 * DAY, catchUpUntil: T - 2 * DAY + WINDOW_MS });
+  });
+
+  it('leaves out a time whose window a deployment has shortened', () => {
+    const job = withTimes([on(-2, 'missed'), on(0, 'missed')], { catchUpMs: DAY });
+    expect(list(advanceBacklog(job, DAILY, NOW))).toBe('(-2) 0');
+  });
+
+  it('continues after the times that an operator has resolved', () => {
+    const ledger = { open: [], closed: [{ first: T - 4 * DAY, last: T - 2 * DAY }] };
+    const job = { ...withTimes([on(-4, 'missed'), on(0, 'missed')]), ledger };
+    expect(list(advanceBacklog(job, DAILY, NOW))).toBe('-4 -1 0');
+  });
+
   it('gets no time from a visitor with another schedule', () => {
     expect(advanceBacklog(withTimes([on(-1, 'done'), on(0, 'missed')]), EAST, NOW)).toBeUndefined();
   });
@@ -94,6 +110,11 @@ describe('A backlog', () => {
   it('begins after a run that has not moved the next time on', () => {
     const stored = withTimes([on(-3, 'done', { backlog: undefined })], { nextAt: T - 5 * DAY });
     expect(list(reached(stored, OWN, NOW, NOW))).toBe('-3 -2 0');
+  });
+
+  it('begins after the last of several such runs', () => {
+    const runs = [on(-4, 'failed', { backlog: undefined }), on(-3, 'done', { backlog: undefined })];
+    expect(list(reached(withTimes(runs, { nextAt: T - 5 * DAY }), OWN, NOW, NOW))).toBe('-4 -3 -2 0');
   });
 
   it.each<[string, TimeEntry[], string]>([
@@ -144,6 +165,17 @@ describe('The backlog of a previous schedule', () => {
       undefined,
     ],
     ['nor a requested one', { schedules: [changed(), previous()], requests: [T - DAY, T].map(requestFor) }, undefined],
+    [
+      'passes over requests for other times',
+      { schedules: [changed(), previous()], requests: [T - DAY, T + DAY].map(requestFor) },
+      T,
+    ],
+    [
+      'begins at the oldest of its times',
+      { schedules: [changed(), previous()], times: [on(-2, 'missed'), on(-1, 'missed')] },
+      T - 2 * DAY,
+    ],
+    ['has no time if it has a date', { schedules: [changed(), previous({ nextAt: undefined })] }, undefined],
     ['nor one of an interval', { schedules: [changed(), previous({ isInterval: true })] }, undefined],
     ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],
     ['nor a run', { schedules: [changed(), previous({ lastRun: undefined })] }, T],
@@ -155,6 +187,21 @@ describe('The backlog of a previous schedule', () => {
     ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
   ])('%s', (_, changes, time) => {
     expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
+  });
+
+  it('ends before a time that the new schedule can still start', () => {
+    expect(findLeftTime(record({ schedules: [changed(), previous()] }), EAST, NOW + HOUR)?.until).toBe(NOW - 3000);
+  });
+
+  it('is not that of a canary after a rollback to the schedule with the last run', () => {
+    const schedules = [changed({ since: 1, returnedAt: NOW, lastRun: T - HOUR }), previous()];
+    expect(findLeftTime(record({ schedules }), EAST, NOW + 1000)).toBeUndefined();
+  });
+
+  it('is that of the schedule in charge, and not that of an older one, just after the first run of the new one', () => {
+    const older = schedule({ text: 'older', since: 1, nextAt: T - 5 * DAY });
+    const job = record({ schedules: [changed({ lastRun: NOW }), previous(), older] });
+    expect(findLeftTime(job, EAST, NOW + 1000)?.time).toBe(T);
   });
 
   it('is found if the new schedule has run before the first check of its instance', () => {
@@ -181,6 +228,13 @@ describe('The turn in a backlog', () => {
   ])('%s', (_, job, day, isEarlier) => {
     const { start } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
     expect([start && dayOf(start.time), hasEarlierWork(job, T, NOW)]).toEqual([day, isEarlier]);
+  });
+
+  it('stays with a lost run after a later time has completed', () => {
+    const job = withTimes([on(-1, 'lost'), on(0, 'done')]);
+    const { start, earlier, settledBefore, checkAt } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
+    expect([earlier, settledBefore, mayStart(job, start!, false, NOW)]).toEqual([[], T - DAY, true]);
+    expect(checkAt).toBeLessThan(NOW + MINUTE);
   });
 });
 

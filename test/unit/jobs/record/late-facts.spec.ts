@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { findGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
+import { findIncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
 import {
   findTime,
   isClosed,
@@ -7,12 +8,20 @@ import {
   scheduleIdOf,
   type RequestedRun,
 } from '../../../../lib/jobs/record/job-record.js';
-import { delayed, marked, presumed, reached } from '../../../../lib/jobs/record/job-transitions.js';
+import {
+  blocked,
+  delayed,
+  forgotten,
+  marked,
+  presumed,
+  reached,
+  withEntry,
+} from '../../../../lib/jobs/record/job-transitions.js';
 import { failureRepeated, loopHandedOver } from '../../../../lib/jobs/record/loop-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { withStoredSpelling } from '../../../../lib/jobs/record/replaced-schedules.js';
 import { findDisplacedRequest, requested, requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
-import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
+import { findRunningSince, longestDurationOf, measured } from '../../../../lib/jobs/record/run-durations.js';
 import { isLostExecution, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
@@ -22,6 +31,30 @@ describe('The record of a job', () => {
   it.each(['lost', 'missed'] as const)('counts a %s loop as done if its mark exists', (state) => {
     const job = after([entry(state)], {}, { kind: 'called' });
     expect(marked(job, findTime(job, T)!, NOW).times).toMatchObject([{ type: 'loop', state: 'done', executions: 1 }]);
+  });
+
+  it('keeps a missed time done that its mark has completed, when the start of that run arrives late', () => {
+    const job = marked(after([entry('missed')]), entry('missed'), NOW);
+    expect(withEntry(job, entry('running'), NOW).times).toMatchObject([{ state: 'done' }]);
+  });
+
+  it('closes only the time that an operator has resolved', () => {
+    const job = after([], { decision: { kind: 'resolved', time: T, afterToken: 10, at: NOW } });
+    expect([T - DAY, T, T + DAY].filter((time) => isClosed(job, time))).toEqual([T]);
+  });
+
+  it('shows an obstacle to a run that a clock that is ahead has recorded', () => {
+    const lost = entry('lost', { at: NOW + 1000 });
+    expect(findIncompleteRun(blocked(after([lost]), lost, 'hanging', NOW), NOW)?.blockedBy).toBe('hanging');
+  });
+
+  it('remembers a long run for a month of daily runs, and forgets it within two', () => {
+    const longestAfter = (runs: number) => {
+      let job = measured(after([]), HOUR, NOW);
+      for (let run = 0; run < runs; run++) job = measured(job, 1000, NOW);
+      return longestDurationOf(job);
+    };
+    expect([1, 31, 62].map(longestAfter)).toEqual([HOUR, HOUR, 1000]);
   });
 
   it('gives no further attempt to a loop for the hand-over of an earlier execution', () => {
@@ -121,6 +154,14 @@ describe('A request for an earlier time', () => {
     expect(requested(job, T - 5 * DAY, NOW - 1000).requests).toMatchObject([{ state: 'waiting' }]);
   });
 
+  it('counts after the removal of the job', () => {
+    expect(requested(forgotten(after([]), NOW), T - DAY, NOW).requests).toMatchObject([{ state: 'waiting' }]);
+  });
+
+  it('displaces none while the record has room', () => {
+    expect(findDisplacedRequest(after([], { requests: [requestFor(1)] }), T - 2 * DAY)).toBeUndefined();
+  });
+
   it('would displace only an open request for another time', () => {
     const others = Array.from({ length: MOST_REQUESTS - 1 }, (_, index) => requestFor(index + 1));
     const displaced = (oldest: RequestedRun, day: number) =>
@@ -133,7 +174,7 @@ describe('A request for an earlier time', () => {
   it('resolves only the abandoned run for its own time', () => {
     const job = after([], { abandoned: { at: T - DAY, time: T - DAY, state: 'failed', executions: 1 } });
     const isResolved = (day: number) => requestEnded(job, requestFor(day), 'resolved', NOW).abandoned!.isResolved;
-    expect([1, 2].map(isResolved)).toEqual([true, undefined]);
+    expect([0, 1, 2].map(isResolved)).toEqual([undefined, true, undefined]);
   });
 
   it('counts for how long the job has been running', () => {

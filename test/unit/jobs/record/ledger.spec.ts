@@ -88,6 +88,7 @@ describe('The spans of a ledger', () => {
   it.each<[string, JobRecord, number[]]>([
     ['successive misses', withOpen(span(0), span(1, 2)), [3]],
     ['misses after a resolved run', { ...record(), ledger: { open: [span(1), span(2)], closed: [spanOf(0)] } }, [2]],
+    ['no misses with a completed run between them', withOpen(span(0), span(2)), [1, 1]],
     ['no different results', withOpen(span(0), span(1, 1, FAILED)), [1, 1]],
     ['no short series of failures', withOpen(span(0, 0, FAILED), span(1, 1, FAILED)), [1, 1]],
     ['no times of two schedules', withOpen(span(0), span(1, 1, { schedule: 'other' })), [1, 1]],
@@ -95,6 +96,23 @@ describe('The spans of a ledger', () => {
     ['not the latest time', { ...withOpen(span(0), span(1)), times: [entry('missed', { time: T + DAY })] }, [1, 1]],
   ])('are joined: %s', (_, job, counts) => {
     expect(tidy(job).ledger!.open.map(({ count }) => count)).toEqual(counts);
+  });
+
+  it('keep a single time that is left at their beginning', () => {
+    const job = spanResolved(withOpen(span(0, 2)), { first: T + 1, last: T + 2 * DAY }, NOW);
+    expect(tidy(job).ledger!.open).toMatchObject([{ ...spanOf(0), count: 1 }]);
+  });
+
+  it('stay resolved in an old copy, after one of their times is resolved a second time', () => {
+    const old = withOpen(span(0, 4));
+    const resolved = spanResolved(spanResolved(old, spanOf(0, 4), NOW), spanOf(2), NOW);
+    expect(merge(resolved, [old], NOW).ledger!.open).toEqual([]);
+  });
+
+  it('can still get a time between two resolved ones, until that time is settled', () => {
+    const closed = [spanOf(0), { first: T + DAY + 1, last: T + 2 * DAY }];
+    const job = merge(record({ settledBefore: T + DAY }), [{ ledger: { open: [], closed } }], NOW);
+    expect(isOpen(fail(job, 1), 1)).toBe(true);
   });
 
   it('are counted only up to a limit, which a joined span still shows', () => {

@@ -2,14 +2,17 @@ import { describe, expect, it } from '@jest/globals';
 import { findTime, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import {
   failuresEnded,
+  findCoveringFailure,
   findFailedCalls,
+  isLoopDone,
   loopEnded,
   loopHandedOver,
+  loopMissed,
   loopRenewed,
 } from '../../../../lib/jobs/record/loop-transitions.js';
-import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import { FURTHER_CALLS, merge } from '../../../../lib/jobs/record/record-merge.js';
 import { findRunningSince, longestDurationOf } from '../../../../lib/jobs/record/run-durations.js';
-import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import { isLostExecution, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, HOUR, JOB, SECOND, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -23,6 +26,24 @@ describe('The entry of a loop', () => {
 
   it('is not written again if another instance has just renewed it', () => {
     expect(renew(running, 1, T + SECOND)).toBe(running);
+  });
+
+  it('is not lost just after its renewal', () => {
+    expect(isLostExecution(renew(loop(), 1, T).times[0]!, new Set(), T + SECOND)).toBe(false);
+  });
+
+  it('is done only for the executions up to the one that has completed it', () => {
+    const job = loop(entry('done', { executions: 2 }));
+    expect([1, 2, 3].filter((number) => isLoopDone(job, execution(number)))).toEqual([1, 2]);
+  });
+
+  it.each<[string, (job: JobRecord) => JobRecord]>([
+    ['renews it', (job) => renew(job, 1, NOW)],
+    ['fails', (job) => loopEnded(job, execution(1), { state: 'failed' }, NOW)],
+    ['was refused', (job) => loopMissed(job, execution(1), NOW)],
+  ])('is not written again after its success, if a slower instance %s', (_, change) => {
+    const job = loop(entry('done'));
+    expect(change(job)).toEqual(job);
   });
 
   it('has the next execution at once, with its own start', () => {
@@ -66,5 +87,25 @@ describe('A failed call without a key', () => {
   ])('%s', (_, completed, failures) => {
     const next = failuresEnded(job, execution(2), new Map(Object.entries(completed)), NOW);
     expect(findFailedCalls(next, T)).toHaveLength(failures);
+  });
+});
+
+describe('A failed call with a key', () => {
+  const failure = (key: string, time = T) => entry('failed', { isCall: true, key, time });
+
+  it('ends only if a retry for its own time has completed that key', () => {
+    const job = loop(entry('done'), failure('a'), failure('b'), failure('c', T + DAY));
+    const completed = new Map(Object.entries({ a: true, b: false, c: true }));
+    const { times } = failuresEnded(job, execution(2), completed, NOW + DAY);
+    const calls = times.filter((each) => each.type === 'call').map(({ key, state }) => `${key} ${state}`);
+    expect(calls.sort()).toEqual(['a done', 'b failed', 'c failed']);
+  });
+
+  it('stands for no call of another time', () => {
+    expect(findCoveringFailure(loop(failure('a', T + DAY)), T, 'a')).toBeUndefined();
+  });
+
+  it('can be one of those for which the record has no room', () => {
+    expect(findCoveringFailure(loop(failure('a'), failure(FURTHER_CALLS)), T, 'z')?.key).toBe(FURTHER_CALLS);
   });
 });

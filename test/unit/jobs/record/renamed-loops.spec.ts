@@ -61,10 +61,18 @@ describe('The record of a loop is hidden as that of a renamed one', () => {
     loop('new', { since: T, lastRun: T + DAY, knownSince: T, ...changes }, job);
   const old = loop('old', {});
   const failure = entry('failed', { time: T - DAY });
+  const pause = { at: T - HOUR, by: 'operator', since: T - 2 * DAY, until: T - HOUR };
   const span = (time: number) => ({ ...spanAt(time), schedule: 'daily', result: 'failed', executions: 1 }) as const;
 
   it.each<[string, JobRecord, JobRecord]>([
     ['if its successor has run since', old, successor()],
+    ['also if it has had only the first of the times', old, successor({ lastRun: T })],
+    ['also with a miss that its successor has had', { ...loop('old', ALL), times: [entry('missed')] }, successor()],
+    [
+      'also with a miss in a pause',
+      { ...loop('old', ALL), times: [entry('missed', { time: T - DAY })], pause },
+      successor(),
+    ],
     ['also after a downtime', old, successor({ knownSince: T + DAY })],
     ['also after a failure that the later run covers', { ...old, times: [failure] }, successor()],
   ])('%s', (_, job, other) => {
@@ -80,6 +88,7 @@ describe('The record of a loop is hidden as that of a renamed one', () => {
       { ...loop('old', ALL), times: [entry('done', { time: T - 2 * DAY }), failure] },
       successor(),
     ],
+    ['it owes a time from before the other job', loop('old', ALL), successor({ knownSince: T + 1 })],
     ['the other job calls another method', old, successor({}, { id: 'other' })],
     ['the other job has another schedule', old, successor({ text: 'hourly' })],
     ['both jobs have existed at once', loop('old', { seenAt: T + 1 }), successor()],

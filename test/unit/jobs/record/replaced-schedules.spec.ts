@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
 import { observed, reached } from '../../../../lib/jobs/record/job-transitions.js';
+import { findOtherInCharge, isScheduledTime } from '../../../../lib/jobs/record/replaced-schedules.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
 import { DAY, entry, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from '../record-fixtures.js';
@@ -32,6 +33,11 @@ describe('A replaced schedule that is deployed again', () => {
     ],
   ])('only reports its time of a day on which the other one %s', (_, before) => {
     expect(plan(deploy(before))).toMatchObject({ start: undefined, incomplete: { scheduledAt: new Date(TIME) } });
+  });
+
+  it('is not in charge because it was registered before a pause whose end only the other one has seen', () => {
+    const schedules = [schedule({ since: PAUSE.until, seenAt: PAUSE.until }), later()];
+    expect(findOtherInCharge(record({ schedules, pause: PAUSE }), BACK_AT)).toBeUndefined();
   });
 
   it('does not catch up a time that is a second ago', () => {
@@ -147,6 +153,18 @@ describe('When a job is switched off,', () => {
     });
   });
 
+  it.each<[string, RecordedSchedule[], boolean | undefined]>([
+    ['goes off too, if it is in charge and owes no time', [schedule(), later(HAS_RUN)], true],
+    ['goes off too, if it was replaced before its next time', [IN_USE, later({ nextAt: TIME - DAY })], true],
+    [
+      'stays on, if it is in charge and owes a time',
+      [schedule(), later({ lastRun: TIME - 2 * DAY, nextAt: TIME - DAY })],
+      undefined,
+    ],
+  ])('another schedule %s', (_, schedules, isOff) => {
+    expect(switchOff(schedules).schedules.find(({ text }) => text === 'later')!.isOff).toBe(isOff);
+  });
+
   it('an instance that has kept its other schedule on still owes its times', () => {
     const before = switchOff([IN_USE, later()]);
     expect(plan(observed(before, LATER, { isOn: true, since: 0 }, BACK_AT)).start?.time).toBe(TIME);
@@ -193,5 +211,14 @@ describe('The report of another incomplete time', () => {
     const times = [entry('failed', { schedule: scheduleIdOf(withoutZone) })];
     const { incomplete } = plan(record({ schedules: [later({ seenAt: T }), withoutZone], times }));
     expect(incomplete).toEqual({ scheduledAt: new Date(T), result: 'failed', attempts: 1 });
+  });
+});
+
+describe('A time that an operator asks for', () => {
+  it('must be exactly a time of the current schedule or of a replaced one', () => {
+    const own = { ...OWN.schedule, read: () => ({ timeAfter: LATER.schedule.timeAfter, hasSameTimes: false }) };
+    const job = record({ schedules: [IN_USE, later()] });
+    const times = [T, TIME, T - 1, T + 1, T + HOUR];
+    expect(times.filter((time) => isScheduledTime(job, own, time))).toEqual([T, TIME]);
   });
 });

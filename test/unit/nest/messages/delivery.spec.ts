@@ -2,8 +2,10 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { NEVER, throwError, type Observable } from 'rxjs';
 import { LockBusyError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
+import { logger } from '../../../../lib/nest/calls/logger.js';
+import { KeyValueError } from '../../../../lib/nest/decorators/key-template.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
-import { Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
+import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 
 const BUSY = new LockBusyError('order', undefined, 0);
@@ -177,6 +179,37 @@ describe('A refused event', () => {
     delivery.refused(new LockOptionsError('ttl', 0, 'give a longer one.'), 'Orders.bill');
     await handle(fail);
     expect(acknowledgment.outcomes).toEqual(['requeued']);
+  });
+
+  const missing = (argument: number | undefined) =>
+    new KeyValueError('order', { text: '', argument, path: ['id'] }, 'is missing', 'send it.');
+
+  it.each([
+    ['its payload lacks a part of the key', missing(0), 'rejected'],
+    ['the key function throws', new TypeError('The key function has failed.'), 'rejected'],
+    ['the instance lacks a part of the key', missing(undefined), 'requeued'],
+  ])('is rejected only if each delivery would fail: %s', async (_, error, outcome) => {
+    const logged = jest.spyOn(logger, 'error').mockReturnValue();
+    onTestFinished(() => logged.mockRestore());
+    const acknowledgment = new RecordingAcknowledgment();
+    const { delivery, handle } = setUp({ acknowledgment });
+    delivery.refused(error, 'Orders.bill');
+    await handle(fail);
+    expect(acknowledgment.outcomes).toEqual([outcome]);
+  });
+});
+
+describe('A timer that a handler has started', () => {
+  it('does not belong to the message after its end', async () => {
+    const { delivery, handle } = setUp({});
+    const seen: unknown[] = [];
+    let timer: Promise<unknown> | undefined;
+    await handle(() => {
+      seen.push(currentDelivery());
+      timer = setImmediate().then(() => seen.push(currentDelivery()));
+    });
+    await timer;
+    expect(seen).toEqual([delivery, undefined]);
   });
 });
 

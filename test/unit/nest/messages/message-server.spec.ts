@@ -9,24 +9,26 @@ import { onTestFinished } from '../../../support/on-test-finished.js';
 const HOUR_MS = 3_600_000;
 
 /** A server with the methods of Nest's one for NATS, and a handler that asks for a lock. */
-function setUp() {
+function setUp(handler: MessageHandler = () => currentDelivery()!.usesLock()) {
   jest.useFakeTimers({ doNotFake: ['nextTick'] });
   onTestFinished(() => void jest.useRealTimers());
-  const handlers = new Map<unknown, MessageHandler>([['bill', () => currentDelivery()!.usesLock()]]);
+  const handlers = new Map<unknown, MessageHandler>([['bill', handler]]);
   let endDrain!: () => void;
   const drained = new Promise<void>((resolve) => (endDrain = resolve));
-  const client = { subscribe: (_subject: string, _options: object) => ({ drain: () => drained }), flush: jest.fn() };
+  onTestFinished(endDrain);
+  const drain = jest.fn(() => drained);
+  const client = { subscribe: (_subject: string, _options: object) => ({ drain }), flush: jest.fn() };
   const nest = {
     getHandlers: () => handlers,
     createNatsClient: () => client,
     getPublisher: () => undefined,
     bindEvents: (connected: typeof client) => connected.subscribe('bill', { queue: 'billing' }),
     listen: (): unknown => nest.bindEvents(client),
-    close: () => undefined,
+    close: (): unknown => undefined,
   };
   const server = new MessageServer(nest, () => HOUR_MS);
   nest.listen();
-  return { nest, server, endDrain, deliver: () => handlers.get('bill')!({}, {}) };
+  return { nest, server, drain, endDrain, deliver: () => handlers.get('bill')!({}, {}) };
 }
 
 /** Lets no timer fire, so that the time limit for the broker can't end on a slow machine. */
@@ -51,11 +53,63 @@ describe('MessageServer', () => {
     expect([before.outcome, during.outcome, after.outcome]).not.toContain('pending');
   });
 
+  it('stops its consumer when it is closed, and again after it has listened again', async () => {
+    const { nest, deliver, drain } = setUp();
+    await deliver();
+    nest.close();
+    nest.listen();
+    nest.close();
+    expect(drain).toHaveBeenCalledTimes(2);
+  });
+
+  it('leaves the close to Nest if no message has used a lock', async () => {
+    const { nest, drain } = setUp();
+    const closed = watch(Promise.resolve(nest.close()));
+    await settlePromises();
+    expect([closed.outcome, drain.mock.calls]).toEqual([{ value: undefined }, []]);
+  });
+
   it('does not wrap its handlers a second time when it listens again', () => {
     const { nest } = setUp();
     const handler = nest.getHandlers().get('bill');
     nest.listen();
     expect(nest.getHandlers().get('bill')).toBe(handler);
+  });
+});
+
+describe('While a shutdown waits for other work, the consumer of a broker', () => {
+  const usesLock = (): void => currentDelivery()!.usesLock();
+  const holdsLock = (): Promise<void> => {
+    usesLock();
+    return new Promise((resolve) => onTestFinished(() => resolve()));
+  };
+
+  it.each<[string, MessageHandler, boolean]>([
+    ['goes on if that work may send it a request', usesLock, false],
+    ['stops if it takes only events', Object.assign(() => usesLock(), { isEventHandler: true }), true],
+    ['stops if it is busy with a locked request', holdsLock, true],
+  ])('%s', async (_, handler, stops) => {
+    const { nest, server, deliver, drain } = setUp(handler);
+    nest.getHandlers().set(
+      'billed',
+      Object.assign(() => undefined, { isEventHandler: true }),
+    );
+    void deliver();
+    await settlePromises();
+    void server.beginShutdown(new Promise(() => undefined));
+    await settlePromises();
+    expect(drain).toHaveBeenCalledTimes(Number(stops));
+  });
+
+  it('stops at the end of that work if its first lock comes in between', async () => {
+    const { server, deliver, drain } = setUp(Object.assign(() => usesLock(), { isEventHandler: true }));
+    let endWork!: () => void;
+    void server.beginShutdown(new Promise<void>((resolve) => (endWork = resolve)));
+    await deliver();
+    expect(drain).not.toHaveBeenCalled();
+    endWork();
+    await settlePromises();
+    expect(drain).toHaveBeenCalledTimes(1);
   });
 });
 
