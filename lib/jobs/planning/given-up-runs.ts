@@ -1,5 +1,5 @@
 import type { JobSchedule } from '../job.js';
-import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { findTime, hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
@@ -85,7 +85,13 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
 /** An instance starts only the times of its own schedule, so those that the previous schedule has missed get no run. */
 function findLeftSpan(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
   const left = own && !record.schedules[0]!.isOff && findLeftTime(record, own, now);
-  return left && left.schedule.catchesUpAll ? [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))] : [];
+  if (!left || !left.schedule.catchesUpAll) return [];
+  const schedule = scheduleIdOf(left.schedule);
+  // The next time of a backlog gets its entry only at the check after a run, so earlier times can be without one.
+  const previous = record.times.findLast((each) => each.time < left.time && each.schedule === schedule);
+  const entry = findTime(record, left.time);
+  const first = previous && entry && enclosesBacklog(record, previous, entry) ? previous.time + 1 : left.time;
+  return [toMissedSpan(first, left.until, schedule)];
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */

@@ -79,6 +79,23 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
     ]);
   });
 
+  it.each<[string, TimeEntry, Partial<JobRecord>, number[]]>([
+    ['has just started a run', on(-3, 'done'), {}, [-2, -1, 0]],
+    ['begins with a resolved time', on(-3, 'missed'), { decision: decision('resolved', -3) }, [-2, -1, 0]],
+    ['follows a time in which the job was off', on(-3, 'done', { backlog: 1 }), {}, [0]],
+  ])(
+    'the backlog of a previous schedule is given up with each time that it owes, if it %s',
+    (_, first, changes, expected) => {
+      const schedules = [
+        { ...ALL, zone: 'East', since: NOW },
+        { ...ALL, lastRun: day(-3) },
+      ];
+      const job = jobWith([first, on(0, 'missed')], { schedules, ...changes });
+      const own = { ...EAST, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: false }) };
+      expect(daysIn(withGivenUpRuns(job, own, NOW).ledger?.open)).toEqual(expected);
+    },
+  );
+
   it('a failure of a job without the option does neither, also when the job is turned off', () => {
     const running = nextExecution(after([]), OWN, { time: T, token: 10, key: 'billing', holder: 'a' }, T);
     const job = jobWith([{ ...running, state: 'failed' }], { schedules: [OFF] });
