@@ -175,6 +175,12 @@ describe('The backlog of a previous schedule', () => {
       { schedules: [changed(), previous()], times: [on(-2, 'missed'), on(-1, 'missed')] },
       T - 2 * DAY,
     ],
+    ['is unknown before the new one is registered', { schedules: [previous()] }, undefined],
+    [
+      'has no time if all schedules are off',
+      { schedules: [changed({ isOff: true }), previous({ isOff: true })] },
+      undefined,
+    ],
     ['has no time if it has a date', { schedules: [changed(), previous({ nextAt: undefined })] }, undefined],
     ['nor one of an interval', { schedules: [changed(), previous({ isInterval: true })] }, undefined],
     ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],

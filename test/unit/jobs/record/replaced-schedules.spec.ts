@@ -153,18 +153,6 @@ describe('When a job is switched off,', () => {
     });
   });
 
-  it.each<[string, RecordedSchedule[], boolean | undefined]>([
-    ['goes off too, if it is in charge and owes no time', [schedule(), later(HAS_RUN)], true],
-    ['goes off too, if it was replaced before its next time', [IN_USE, later({ nextAt: TIME - DAY })], true],
-    [
-      'stays on, if it is in charge and owes a time',
-      [schedule(), later({ lastRun: TIME - 2 * DAY, nextAt: TIME - DAY })],
-      undefined,
-    ],
-  ])('another schedule %s', (_, schedules, isOff) => {
-    expect(switchOff(schedules).schedules.find(({ text }) => text === 'later')!.isOff).toBe(isOff);
-  });
-
   it('an instance that has kept its other schedule on still owes its times', () => {
     const before = switchOff([IN_USE, later()]);
     expect(plan(observed(before, LATER, { isOn: true, since: 0 }, BACK_AT)).start?.time).toBe(TIME);

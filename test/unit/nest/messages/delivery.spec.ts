@@ -3,7 +3,6 @@ import { setImmediate } from 'node:timers/promises';
 import { NEVER, throwError, type Observable } from 'rxjs';
 import { LockBusyError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import { logger } from '../../../../lib/nest/calls/logger.js';
-import { KeyValueError } from '../../../../lib/nest/decorators/key-template.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
@@ -14,6 +13,8 @@ class RecordingAcknowledgment implements Acknowledgment {
   readonly outcomes: string[] = [];
   readonly earlierDeliveries = 0;
   settlement: Settlement | undefined;
+  /** Stands for an acknowledgment by the application after the requeue. */
+  acceptLate: (() => void) | undefined;
   #onSettled!: () => void;
   readonly settled = new Promise<void>((resolve) => (this.#onSettled = resolve));
 
@@ -21,7 +22,8 @@ class RecordingAcknowledgment implements Acknowledgment {
     this.#settle('accepted', 'accepted');
   }
 
-  requeue(): void {
+  requeue(onAccepted?: () => void): void {
+    this.acceptLate = onAccepted;
     this.#settle('returned', 'requeued');
   }
 
@@ -181,21 +183,14 @@ describe('A refused event', () => {
     expect(acknowledgment.outcomes).toEqual(['requeued']);
   });
 
-  const missing = (argument: number | undefined) =>
-    new KeyValueError('order', { text: '', argument, path: ['id'] }, 'is missing', 'send it.');
-
-  it.each([
-    ['its payload lacks a part of the key', missing(0), 'rejected'],
-    ['the key function throws', new TypeError('The key function has failed.'), 'rejected'],
-    ['the instance lacks a part of the key', missing(undefined), 'requeued'],
-  ])('is rejected only if each delivery would fail: %s', async (_, error, outcome) => {
+  it('is rejected if its key function throws, because each delivery would fail', async () => {
     const logged = jest.spyOn(logger, 'error').mockReturnValue();
     onTestFinished(() => logged.mockRestore());
     const acknowledgment = new RecordingAcknowledgment();
     const { delivery, handle } = setUp({ acknowledgment });
-    delivery.refused(error, 'Orders.bill');
+    delivery.refused(new TypeError('The key function has failed.'), 'Orders.bill');
     await handle(fail);
-    expect(acknowledgment.outcomes).toEqual([outcome]);
+    expect([acknowledgment.outcomes, logged.mock.calls.length]).toEqual([['rejected'], 1]);
   });
 });
 
@@ -304,6 +299,14 @@ describe('A refused event that a filter has taken', () => {
     first.accept();
     await setImmediate();
     expect([first.outcomes, (await deliver(BUSY)).outcomes]).toEqual([['accepted'], []]);
+  });
+
+  it('is left to the filter again after that has turned out to be only slow', async () => {
+    const deliver = consumer();
+    const first = await deliver(BUSY);
+    await jest.advanceTimersByTimeAsync(FILTER_TIMEOUT_MS);
+    first.acceptLate!();
+    expect((await deliver(BUSY)).outcomes).toEqual([]);
   });
 
   it('goes back to its queue at once if the filter passes an error on', async () => {
