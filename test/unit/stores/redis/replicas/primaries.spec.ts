@@ -1,25 +1,29 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
+import { pause } from '../../../../../lib/common/promises.js';
 import { lockName } from '../../../../../lib/stores/redis/node/key-names.js';
 import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { NO_SERVER_FOR_SLOT, slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { watch } from '../../../../support/manual-locks.js';
 
 const TIMEOUT_MS = 1000;
 const ROOT = 'locks';
 const MINUTE_MS = 60_000;
+const NO_ANSWER = new Promise<never>(() => undefined);
 
 /** A primary that has one replica at first. */
 class Server {
-  acknowledgments = 1;
+  acknowledgments: number | Promise<number> = 1;
   role = 'master';
   replicas = 1;
   replicationId = 'first';
   writeError: Error | undefined;
   openConnections = 0;
   readonly options;
+  readonly writtenKeys: string[] = [];
   readonly info = jest.fn(
     async () => `role:${this.role}\nconnected_slaves:${this.replicas}\nmaster_replid:${this.replicationId}`,
   );
@@ -31,7 +35,11 @@ class Server {
   duplicate(): EventEmitter {
     this.openConnections++;
     const connection = Object.assign(new EventEmitter(), {
-      eval: async () => (this.writeError ? Promise.reject(this.writeError) : 0),
+      eval: async (_script: string, _keyCount: number, key: string) => {
+        if (this.writeError) throw this.writeError;
+        this.writtenKeys.push(key);
+        return 0;
+      },
       wait: async () => this.acknowledgments,
       disconnect: () => this.openConnections--,
     });
@@ -49,7 +57,6 @@ const [KEY_ON_EVEN, KEY_ON_ODD] = [0, 1].map((rest) => KEYS.find((key) => slotOf
 
 /** Opens the primaries of a Cluster in which one has the even slots, and one the odd ones. */
 async function open(replicas = 1, replicasOfEven = 1) {
-  const runtime = new ManualRuntime();
   const [even, odd] = [new Server('even'), new Server('odd')];
   even.replicas = replicasOfEven;
   const client = {
@@ -60,11 +67,18 @@ async function open(replicas = 1, replicasOfEven = 1) {
     primaryAddressOf: (slot: number) => client.addresses[slot % 2],
     nodes: () => client.servers,
     eval: async () => 0,
+    refreshSlotsCache: jest.fn(),
   };
+  return { even, odd, client, ...(await connect(client, replicas, true)) };
+}
+
+async function connect(client: object, replicas: number, own: boolean) {
+  const runtime = new ManualRuntime();
   const ignore = (): void => undefined;
-  const messages = { name: 'cluster', warn: ignore, log: ignore, logOnce: ignore };
-  const settings = { ...messages, replicas, timeoutMs: TIMEOUT_MS, own: true, root: ROOT };
-  const primaries = new Primaries(client as unknown as RedisClient, settings, runtime.timers);
+  const warn = jest.fn();
+  const messages = { name: 'node', warn, log: ignore, logOnce: ignore };
+  const settings = { ...messages, replicas, timeoutMs: TIMEOUT_MS, own, root: ROOT };
+  const primaries = new Primaries(client as RedisClient, settings, runtime.timers);
   primaries.clientConnected();
   await primaries.whenChecked();
   const events: string[] = [];
@@ -74,7 +88,32 @@ async function open(replicas = 1, replicasOfEven = 1) {
   });
   const write = async (key: string): Promise<unknown> =>
     primaries.primaryOf(lockName(key, ROOT)).replicate({ text: '', keyCount: 0, args: [] }, TIMEOUT_MS);
-  return { runtime, even, odd, client, primaries, events, write };
+  return { runtime, primaries, events, write, warn };
+}
+
+/** Opens a single primary. After `failOver`, only new connections lead to its successor. */
+async function openSingle(replicas = 1, own = true) {
+  const [first, successor] = [new Server('first'), new Server('successor')];
+  successor.replicationId = 'second';
+  let [behindAddress, ofClient] = [first, first];
+  const reconnect = (): void => {
+    ofClient = behindAddress;
+    parts.primaries.clientConnected();
+  };
+  const client = {
+    status: 'ready',
+    info: () => ofClient.info(),
+    duplicate: () => behindAddress.duplicate(),
+    disconnect: jest.fn((reconnects: boolean) => reconnects && setImmediate(reconnect)),
+    eval: jest.fn(async (_script: string, _keyCount: number, key: string) => {
+      // A client reconnects after READONLY.
+      if (ofClient.role === 'slave') reconnect();
+      return ofClient.writtenKeys.includes(key) ? 1 : 0;
+    }),
+  };
+  const parts = await connect(client, replicas, own);
+  const failOver = (): void => void (behindAddress = successor);
+  return { first, successor, client, failOver, reconnect, ...parts };
 }
 
 describe('The primaries of a Cluster', () => {
@@ -165,6 +204,47 @@ describe('The primaries of a Cluster', () => {
     expect(events).toEqual(['replaced']);
   });
 
+  it('make the client look for the successor of a primary that does not answer a check', async () => {
+    const { runtime, odd, client, primaries } = await open(0);
+    odd.info.mockReturnValue(NO_ANSWER);
+    void primaries.check(TIMEOUT_MS);
+    await runtime.advance(2 * TIMEOUT_MS);
+    expect(client.refreshSlotsCache).toHaveBeenCalled();
+  });
+
+  it('are each checked with a key of their own after slots have moved', async () => {
+    const { even, odd, client, primaries } = await open();
+    const [keyOfEven, keyOfOdd] = [even.writtenKeys.at(-1), odd.writtenKeys.at(-1)];
+    client.addresses.reverse();
+    await primaries.check(TIMEOUT_MS);
+    expect([even.writtenKeys.at(-1), odd.writtenKeys.at(-1)]).toEqual([keyOfOdd, keyOfEven]);
+  });
+
+  it('include a new shard in a health check, although no command has led the client to it', async () => {
+    const { client, primaries } = await open();
+    Object.assign(client, {
+      cluster: async () => [[1, 1, ['added', 1]]],
+      refreshSlotsCache(onEnd: () => void): void {
+        client.servers.push(Object.assign(new Server('added'), { acknowledgments: 0 }));
+        client.addresses[1] = 'added:1';
+        onEnd();
+      },
+    });
+    expect(await primaries.check(TIMEOUT_MS)).toContain('added:1');
+  });
+
+  it('are all listed in a health check if only one has a replica', async () => {
+    const { primaries } = await open(0, 0);
+    expect(primaries.health).toHaveLength(2);
+    expect(primaries.health).toContainEqual({ primary: 'even:1', connected: 0, required: 0 });
+  });
+
+  it('let a renewal pass while slots have no server', async () => {
+    const { client, primaries } = await open();
+    client.addresses = [];
+    expect(() => primaries.renewalSent()).not.toThrow();
+  });
+
   it('wait for no replica without the option', async () => {
     const { even, odd, primaries } = await open(0);
     odd.acknowledgments = 0;
@@ -186,5 +266,132 @@ describe('The primaries of a Cluster', () => {
     expect([even, odd, added].map(({ openConnections }) => openConnections)).toEqual([0, 0, 0]);
     expect(even.info).not.toHaveBeenCalled();
     expect(runtime.pendingTimers).toBe(0);
+  });
+});
+
+describe('A single primary that is replaced', () => {
+  it('is left after a renewal, although it still accepts writes', async () => {
+    const { runtime, first, primaries, failOver, events, write } = await openSingle();
+    failOver();
+    first.acknowledgments = 0;
+    primaries.renewalSent();
+    await runtime.advance(1000);
+    expect(events).toEqual(['down', 'replaced', 'up']);
+    expect(await write('a')).toBe(0);
+    expect(first.openConnections).toBe(0);
+  });
+
+  it('grants nothing and causes a warning while a client of the application stays with it', async () => {
+    const { runtime, first, client, primaries, failOver, events, write, warn } = await openSingle(1, false);
+    failOver();
+    first.acknowledgments = 0;
+    primaries.renewalSent();
+    await runtime.advance(1000);
+    await expect(write('a')).rejects.toThrow();
+    expect(events).toEqual(['down']);
+    expect(warn).toHaveBeenCalled();
+    expect(client.disconnect).not.toHaveBeenCalled();
+  });
+
+  it('confirms nothing with its own replicas once the client has left it', async () => {
+    const { successor, failOver, reconnect, primaries, write } = await openSingle();
+    successor.acknowledgments = 0;
+    failOver();
+    reconnect();
+    const outcomes = await Promise.allSettled([write('a'), primaries.primaryOf('a').probe(TIMEOUT_MS)]);
+    expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
+  });
+
+  it('fails the write that waits for its replicas, and keeps the connections to the successor', async () => {
+    const { runtime, first, successor, failOver, reconnect, write, warn } = await openSingle();
+    first.acknowledgments = NO_ANSWER;
+    const waiting = watch(write('a'));
+    await runtime.advance(1);
+    failOver();
+    reconnect();
+    await runtime.advance(1);
+    expect(waiting.outcome).toHaveProperty('error');
+    expect(warn).not.toHaveBeenCalled();
+    expect(successor.openConnections).toBe(2);
+  });
+
+  it('is left by an idle client after a release, if it has become a replica', async () => {
+    const { runtime, first, primaries, failOver, events } = await openSingle(0);
+    primaries.releaseSent();
+    failOver();
+    first.role = 'slave';
+    await runtime.advance(MINUTE_MS);
+    expect(events).toEqual(['replaced']);
+  });
+
+  it('does not reconnect a client that was closed while the servers were compared', async () => {
+    const { runtime, client, primaries, reconnect } = await openSingle();
+    client.eval.mockImplementation(async () => {
+      primaries.close();
+      return 0;
+    });
+    reconnect();
+    await runtime.advance(1000);
+    expect(client.disconnect).not.toHaveBeenCalled();
+  });
+});
+
+describe('The replicas of a single primary', () => {
+  it.each([
+    ['are connected', 'role:master\nconnected_slaves:1'],
+    ['are not listed by the server', ''],
+  ])('may be slow if they %s', async (_, info) => {
+    const { runtime, first, events, write } = await openSingle();
+    first.info.mockResolvedValue(info);
+    first.acknowledgments = pause(runtime, TIMEOUT_MS / 2).then(() => 1);
+    const slow = watch(write('a'));
+    await runtime.advance(TIMEOUT_MS);
+    expect(slow.outcome).toEqual({ value: 0 });
+    expect(events).toEqual([]);
+  });
+
+  it('are missing before the timeout if none is connected, and health checks say so until one is back', async () => {
+    const { runtime, first, primaries, write } = await openSingle();
+    Object.assign(first, { replicas: 0, acknowledgments: NO_ANSWER });
+    const failing = watch(write('a'));
+    await runtime.advance(TIMEOUT_MS / 2);
+    expect(failing.outcome).toHaveProperty('error');
+    expect(await primaries.check(TIMEOUT_MS)).toBe(primaries.missingReasonFor('a'));
+    expect(primaries.health).toEqual([{ connected: 0, required: 1, answering: false }]);
+    first.acknowledgments = pause(runtime, 5 * TIMEOUT_MS).then(() => (first.replicas = 1));
+    await runtime.advance(MINUTE_MS);
+    expect(primaries.health).toEqual([{ connected: 1, required: 1, answering: true }]);
+  });
+
+  it('are not checked while the client would only queue the commands, and are checked again afterwards', async () => {
+    const { runtime, first, client, events, write } = await openSingle();
+    first.acknowledgments = 0;
+    await expect(write('a')).rejects.toThrow();
+    client.status = 'reconnecting';
+    client.eval.mockClear();
+    first.acknowledgments = 1;
+    await runtime.advance(5000);
+    expect(client.eval).not.toHaveBeenCalled();
+    client.status = 'ready';
+    await runtime.advance(1000);
+    expect(events).toEqual(['down', 'up']);
+  });
+
+  it('end an outage also if a connection could not be opened during it', async () => {
+    const { runtime, first, events, write } = await openSingle();
+    first.acknowledgments = 0;
+    await expect(write('a')).rejects.toThrow();
+    Object.assign(first, { acknowledgments: 1, writeError: new Error('OOM') });
+    await runtime.advance(1000);
+    expect(events).toEqual(['down']);
+    first.writeError = undefined;
+    await runtime.advance(1000);
+    expect(events).toEqual(['down', 'up']);
+  });
+
+  it('are not asked after a renewal without the option', async () => {
+    const { first, primaries } = await openSingle(0);
+    primaries.renewalSent();
+    expect(first.openConnections).toBe(0);
   });
 });

@@ -130,6 +130,13 @@ describe('A write that waits for two replicas', () => {
     expect(outcomes.sort()).toEqual(['a failed', 'b failed']);
   });
 
+  it('does not end the process with a further error of its socket', async () => {
+    const { client } = await open();
+    const stream = new EventEmitter();
+    Object.assign(client, { stream }).emit('connect');
+    expect(() => stream.emit('error', new Error('write EPROTO'))).not.toThrow();
+  });
+
   it('fails immediately after `close`, and opens no connection', async () => {
     const { connection, write, outcomes, clients } = await open();
     connection.close();
