@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
+import { ReleaseNotifications } from '../../../../../lib/stores/redis/pubsub/release-notifications.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
@@ -118,6 +119,12 @@ describe('Subscriptions', () => {
     expect(subscriptions.isConfirmed('c')).toBe(false);
   });
 
+  it('stay if none is to be ended, because UNSUBSCRIBE without a channel ends all', async () => {
+    const subscriber = await opened();
+    subscriptions.unsubscribe([]);
+    expect(subscriber.commands).toEqual(['c']);
+  });
+
   it('open no connection after `close`', async () => {
     subscriptions.close();
     subscriptions.subscribe('c', listener);
@@ -127,9 +134,15 @@ describe('Subscriptions', () => {
 });
 
 describe('The connection for subscriptions', () => {
-  function setUp(isCluster: boolean) {
-    const subscriber = Object.assign(new Subscriber(), { isCluster, refreshSlotsCache: jest.fn() });
-    const client = Object.assign(new EventEmitter(), { isCluster, status: 'ready', duplicate: () => subscriber });
+  function setUp(isCluster: boolean, options: object = {}) {
+    const subscriber = Object.assign(new Subscriber(), {
+      isCluster,
+      options: { ...options },
+      connect: jest.fn(async () => undefined),
+      refreshSlotsCache: jest.fn(),
+    });
+    const duplicate = (): Subscriber => subscriber;
+    const client = Object.assign(new EventEmitter(), { isCluster, options, status: 'ready', duplicate });
     const onDenied = jest.fn();
     const subscriptions = new Subscriptions(client as unknown as RedisClient, systemRuntime.timers, onDenied);
     subscriptions.subscribe('c', () => undefined);
@@ -142,6 +155,44 @@ describe('The connection for subscriptions', () => {
     expect(subscriber.refreshSlotsCache).toHaveBeenCalledTimes(1);
     subscriptions.close();
     expect(client.listenerCount('-node')).toBe(0);
+  });
+
+  it.each([
+    ['is opened again with the connection of a single client, which may have a new primary', false, [[true]]],
+    ['stays when the client of a Cluster connects again', true, []],
+  ])('%s', async (_, isCluster, disconnects) => {
+    const { subscriber, subscriptions } = setUp(isCluster);
+    const disconnect = jest.spyOn(subscriber, 'disconnect').mockImplementation(() => undefined);
+    subscriber.become('ready');
+    await settled();
+    subscriptions.followClient();
+    expect(disconnect.mock.calls).toEqual(disconnects);
+    expect(subscriptions.isConfirmed('c')).toBe(isCluster);
+  });
+
+  it('behind Sentinels is opened again after a failover, but not after it is closed', () => {
+    const { subscriber, subscriptions } = setUp(false, { sentinels: [] });
+    subscriber.become('end');
+    expect(subscriber.connect).toHaveBeenCalledTimes(1);
+    subscriber.become('ready');
+    subscriptions.close();
+    subscriber.become('end');
+    expect(subscriber.connect).toHaveBeenCalledTimes(1);
+  });
+
+  it('logs in with the present password of the client', () => {
+    const options = { password: 'expired' };
+    const { subscriber } = setUp(false, options);
+    options.password = 'present';
+    expect(subscriber.options).toEqual({ password: 'present' });
+  });
+
+  it('does not end the process with a further error of its socket', () => {
+    const { subscriber, subscriptions } = setUp(false);
+    const stream = new EventEmitter();
+    Object.assign(subscriber, { stream }).become('connect');
+    subscriptions.close();
+    expect(() => stream.emit('error', new Error('write EPROTO'))).not.toThrow();
   });
 
   it('leaves no timer behind if it is closed while its server hangs', () => {
@@ -165,5 +216,56 @@ describe('The connection for subscriptions', () => {
     client.status = status;
     subscriber.emit('error', new Error(error));
     expect(onDenied).toHaveBeenCalledTimes(reports);
+  });
+});
+
+describe('The notifications about releases', () => {
+  /** The key `a` has a subscription, and its only listener has just left. */
+  async function setUp() {
+    const runtime = new ManualRuntime();
+    const subscriber = Object.assign(new Subscriber(), { status: 'ready' });
+    const subscriptions = new Subscriptions({ duplicate: () => subscriber } as unknown as RedisClient, runtime.timers);
+    const notifications = new ReleaseNotifications(subscriptions, runtime.timers);
+    const stop = notifications.listen('a', () => undefined);
+    await settled();
+    stop();
+    const release = (owner: string): void => void subscriber.emit('message', subscriber.commands[0], owner);
+    return { runtime, notifications, release, listener: jest.fn() };
+  }
+
+  it('end for a key that nobody waits for, and begin again with the next caller', async () => {
+    const { runtime, notifications, listener } = await setUp();
+    for (let round = 0; round < 2; round++) {
+      await runtime.advance(5000);
+      expect(notifications.isSubscribed('a')).toBe(false);
+      const stop = notifications.listen('a', listener);
+      await runtime.advance(5000);
+      expect(notifications.isSubscribed('a')).toBe(true);
+      stop();
+    }
+  });
+
+  it('reach each caller that waits for the key', async () => {
+    const { runtime, notifications, release, listener } = await setUp();
+    for (const caller of ['first', 'second']) notifications.listen('a', (owner) => listener(caller, owner));
+    await runtime.advance(5000);
+    release('x');
+    expect(listener.mock.calls).toEqual([
+      ['first', 'x'],
+      ['second', 'x'],
+    ]);
+  });
+
+  it('include a release during the attempt of a caller, but none before it', async () => {
+    const { notifications, release, listener } = await setUp();
+    release('before');
+    notifications.isSubscribed('a');
+    const stop = notifications.listen('a', listener);
+    await settled();
+    stop();
+    release('during');
+    notifications.listen('a', listener);
+    await settled();
+    expect(listener.mock.calls).toEqual([['during']]);
   });
 });
