@@ -51,6 +51,30 @@ describe('A connection', () => {
     expect(events).toEqual(['down', 'up']);
   });
 
+  it('is not up when the replicas are back while the client is disconnected', () => {
+    const { client, state, events } = setUp(false);
+    state.setObstacle('no replica');
+    client.become('reconnecting', 'close');
+    state.setObstacle(undefined);
+    expect(events).not.toContain('up');
+  });
+
+  it('is not reported as down because of an error while it works, or when the application closes it', () => {
+    const { client, events } = setUp(false);
+    client.emit('error', new Error('WRONGPASS invalid'));
+    client.become('ready');
+    client.become('end', 'close');
+    expect(events).toEqual([]);
+  });
+
+  it('of the module ends with QUIT, so that open releases arrive, and ignores later errors', async () => {
+    const quit = jest.fn(async () => undefined);
+    const { client, state } = setUp(true, { quit });
+    await state.close();
+    expect(quit).toHaveBeenCalled();
+    expect(() => client.emit('error', new Error('read ECONNRESET'))).not.toThrow();
+  });
+
   it('is logged once for each outage and its end, but not for an idle connection that the server closes', () => {
     const { client, log } = setUp(false);
     const reconnectAfter = (closes: number): void => {

@@ -13,7 +13,7 @@ function setUp() {
   };
   const connection = { disconnects: 0, isConnected: true };
   const reader = new IdentityReader('n', client as unknown as RedisClient, connection, 'lock:');
-  return { reader, answers, connection };
+  return { reader, answers, client, connection };
 }
 
 describe('The identity of a server', () => {
@@ -42,6 +42,20 @@ describe('The identity of a server', () => {
     answers[0]!('old');
     await firstRead;
     expect(reader.present?.dataId).toBe('new');
+  });
+
+  it('is reported as changed if only the run id differs, as behind a proxy after a failover', async () => {
+    const { reader, answers, client } = setUp();
+    const runIds: unknown[] = [];
+    const firstRead = reader.watch(() => runIds.push(reader.present?.runId));
+    answers[0]!('data');
+    await firstRead;
+    const nextRunId = 'b'.repeat(40);
+    client.info = async () => `run_id:${nextRunId}`;
+    const secondRead = reader.read();
+    answers[1]!('data');
+    await secondRead;
+    expect(runIds).toEqual([RUN_ID, nextRunId]);
   });
 
   it('stays unknown after a reply that is no id', async () => {

@@ -57,6 +57,33 @@ describe('Overdue scripts in a Cluster', () => {
     expect(log[1]).toBe('Redis node n gets answers from its primary first:1 again');
   });
 
+  it('cause no warning about a slow primary that answers one after the other', async () => {
+    const { runtime, overdue, script, log } = setUpCluster();
+    overdue.add(scriptFor('a'));
+    await runtime.advance(2000);
+    overdue.delete(script);
+    await runtime.advance(2000);
+    expect(log).toEqual([]);
+    expect(overdue.countFor(requestFor('a'))).toBe(1);
+  });
+
+  it('are watched in a second outage, and when those of another shard have ended', async () => {
+    const { runtime, overdue, script, log } = setUpCluster();
+    overdue.delete(script);
+    overdue.add(script);
+    overdue.add(scriptFor('b'));
+    overdue.delete(script);
+    await runtime.advance(3000);
+    expect(log).toEqual([expect.stringContaining('second:1')]);
+  });
+
+  it('cause no warning about a primary that the client has left', async () => {
+    const { runtime, slots, log } = setUpCluster();
+    slots[slotOf('a')] = ['successor:1'];
+    await runtime.advance(10_000);
+    expect(log).toEqual([]);
+  });
+
   it('cause no warning about a primary that answers, as it does while the client repeats them after CLUSTERDOWN', async () => {
     const primary = { options: { host: 'first', port: 1 }, eval: async () => 0 };
     const { runtime, log } = setUpCluster({ nodes: () => [primary] });

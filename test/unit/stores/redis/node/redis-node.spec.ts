@@ -190,6 +190,22 @@ describe('A node', () => {
     expect(scriptsFor('a')).toHaveLength(scripts);
   });
 
+  it('grants locks again after its configuration is repaired', async () => {
+    const preflight = { error: 'NOPERM' as string | undefined, recheck: () => (preflight.error = undefined) };
+    const { send, answer, outcomes } = setUp({}, { preflight });
+    send('acquire', 'a');
+    await answer('a', 1);
+    expect(outcomes).toEqual(['a yes']);
+  });
+
+  it('compares its clock with each lookup of completed work', async () => {
+    const compare = jest.fn();
+    const { send, answer } = setUp({}, { clock: { requestSent: () => compare } });
+    send('isDone', 'a');
+    await answer('a', [0, 5_000_000]);
+    expect(compare.mock.calls).toEqual([[5000]]);
+  });
+
   it('holds back the replies of a new connection until it knows which server sends them', async () => {
     const { client, node, send, answer, pass, outcomes } = setUp();
     void node.identity!.watch(() => outcomes.push(`server ${node.identity!.present?.dataId}`));
@@ -240,6 +256,39 @@ describe('A node', () => {
     expect(node.isDown).toBe(true);
     await pass(5000);
     expect(disconnect).not.toHaveBeenCalled();
+  });
+
+  it('stays up if a reply arrives just after its timer, as it does after a blocked event loop', async () => {
+    const { runtime, node, send, scriptsFor, pass, outcomes } = setUp();
+    send('acquire', 'a');
+    void runtime.advance(TIMEOUT_MS);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(runtime.pendingTimers).toBe(0);
+    scriptsFor('a')[0]!.answer(1);
+    await pass(0);
+    expect(outcomes).toEqual(['a yes']);
+    expect(node.isDown).toBe(false);
+  });
+
+  it('opens its connection for subscriptions again with each new connection', () => {
+    const subscriber = Object.assign(new Client(), { disconnect: jest.fn(), subscribe: async () => 1 });
+    const { client, node } = setUp({ duplicate: () => subscriber });
+    node.onRelease('a', () => undefined);
+    client.become('reconnecting', 'close');
+    client.become('ready');
+    expect(subscriber.disconnect.mock.calls).toEqual([[true]]);
+  });
+
+  it('leaves no connection, check or listener behind on a client of the application', async () => {
+    const subscriber = Object.assign(new EventEmitter(), { disconnect: jest.fn() });
+    const primaries = { observe: jest.fn(), clientConnected: jest.fn(), close: jest.fn() };
+    const { runtime, client, node } = setUp({ duplicate: () => subscriber }, { primaries });
+    node.onRelease('a', () => undefined)();
+    await node.close();
+    expect(subscriber.disconnect).toHaveBeenCalled();
+    expect(primaries.close).toHaveBeenCalled();
+    expect(client.eventNames()).toEqual([]);
+    expect(runtime.pendingTimers).toBe(0);
   });
 
   it('has its replicas checked with each connection, renewal of many locks and release', () => {
@@ -333,6 +382,16 @@ describe('When the connection of a node breaks', () => {
     await answer('a', 1);
     expect(outcomes).toEqual(['b failed', 'a yes']);
     expect(scriptsFor('b')).toHaveLength(1);
+  });
+
+  it('a release is repeated after any error, because the client may name the cause', async () => {
+    const { client, send, answer, pass, scriptsFor } = setUp();
+    send('release', 'a');
+    client.become('reconnecting', 'close');
+    await answer('a', new Error('Command aborted due to connection close'));
+    client.become('ready');
+    await pass(0);
+    expect(scriptsFor('a')).toHaveLength(2);
   });
 
   it('a script with an attempt and a transfer fails, because a second transfer would look like a loss', async () => {

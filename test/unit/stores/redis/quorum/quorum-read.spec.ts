@@ -67,6 +67,19 @@ describe('inspect on several nodes', () => {
     expect(await state).toMatchObject(expected);
   });
 
+  it.each([
+    [[9000, 5000, 1000], 5000],
+    [[9000], 9000],
+  ])('reports the leases %j of three nodes as %i ms', async (leases, expected) => {
+    const { store, answer } = openStore(3);
+    const state = store.inspect('a');
+    for (const index of [0, 1, 2]) {
+      const remainingMs = leases[index];
+      answer(index, remainingMs ? { ...REPLIES.marked, state: { owner: 'x', remainingMs } } : 'unmarked');
+    }
+    expect(await state).toMatchObject({ remainingMs: expected, nodes: { holding: leases.length } });
+  });
+
   it('names the last completed work that most nodes have', async () => {
     const { store, answer } = openStore(3);
     const state = store.inspect('a');

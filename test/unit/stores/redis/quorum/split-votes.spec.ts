@@ -49,6 +49,14 @@ describe('An attempt whose fastest nodes disagree', () => {
     expect(undoneOn).toEqual([]);
   });
 
+  it('waits for the last node if that can still give the holder a majority', async () => {
+    const other: NodeReply = { status: 'no', token: 0, holder: { owner: 'other', remainingMs: 30_000 } };
+    const { runtime, store } = storeWith([other, 1], [TAKEN, 1], [TAKEN, 5]);
+    const attempt = watch(store.acquire('a', 'me', 30_000));
+    await runtime.advance(20);
+    expect(attempt.outcome).toMatchObject({ value: { acquired: false, owner: 'rival' } });
+  });
+
   it('does not wait for a slow node once a majority has named the same holder', async () => {
     const { runtime, store } = storeWith([TAKEN, 1], [TAKEN, 1], [FREE, 900]);
     const attempt = watch(store.acquire('a', 'me', 30_000));
