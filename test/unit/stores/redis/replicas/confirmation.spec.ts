@@ -1,6 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { IGNORE_REPLY } from '../../../../../lib/stores/redis/node/lock-node.js';
 import type { LockNode, NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { LockScripts } from '../../../../../lib/stores/redis/node/lock-scripts.js';
+import { FENCE_RETENTION_MS } from '../../../../../lib/stores/redis/node/lua.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import type { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ReplicaAcknowledgments } from '../../../../../lib/stores/redis/replicas/replica-acknowledgments.js';
@@ -53,6 +55,24 @@ describe('The option `replicas`', () => {
     );
     acknowledgments.guard({ ...ATTEMPT, verb }, 1000, IGNORE_REPLY);
     expect(renewalSent).toHaveBeenCalled();
+  });
+
+  it.each<[NodeRequest, NodeRequest]>([
+    [
+      { ...ATTEMPT, verb: 'transfer', newOwner: 'next' },
+      { ...ATTEMPT, verb: 'renew', owner: 'next', minToken: 0 },
+    ],
+    [
+      { ...ATTEMPT, verb: 'share' },
+      { ...ATTEMPT, verb: 'renewShared', minToken: 0 },
+    ],
+  ])('confirms a `$verb` with a renewal of the lock that it has made', (request, renewal) => {
+    const replicate = jest.fn(async (_write: unknown) => 0);
+    const primaries = { primaryOf: () => ({ replicate }) } as unknown as Primaries;
+    const guarded = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock').guard(request, 1000, IGNORE_REPLY);
+    guarded.onReply({} as LockNode, { status: 'yes', token: 1 });
+    const scripts = new LockScripts(0, FENCE_RETENTION_MS, false, 'lock');
+    expect(replicate.mock.calls[0]![0]).toEqual(scripts.buildCall(renewal));
   });
 
   it('passes on a failure, a late grant and a quarantine without waiting for replicas', () => {

@@ -239,6 +239,12 @@ describe('The primaries of a Cluster', () => {
     expect(primaries.health).toContainEqual({ primary: 'even:1', connected: 0, required: 0 });
   });
 
+  it('are chosen with the `keyPrefix` of the client, whose hash tag decides the slot', async () => {
+    const { client } = await open();
+    const { primaries } = await connect({ ...client, options: { keyPrefix: `{${KEY_ON_EVEN}}` } }, 1, true);
+    expect(primaries.primaryOf(lockName(KEY_ON_ODD, ROOT)).address).toBe('even:1');
+  });
+
   it('let a renewal pass while slots have no server', async () => {
     const { client, primaries } = await open();
     client.addresses = [];
@@ -322,6 +328,28 @@ describe('A single primary that is replaced', () => {
     first.role = 'slave';
     await runtime.advance(MINUTE_MS);
     expect(events).toEqual(['replaced']);
+  });
+
+  it('is noticed again after a release, although the successor had no replica at first', async () => {
+    const { runtime, successor, primaries, failOver, reconnect, events } = await openSingle(0);
+    successor.replicas = 0;
+    failOver();
+    reconnect();
+    await primaries.whenChecked();
+    primaries.releaseSent();
+    successor.replicationId = 'third';
+    await runtime.advance(MINUTE_MS);
+    expect(events).toEqual(['replaced', 'replaced']);
+  });
+
+  it('is assumed with each connection if the server hides its id behind zeros', async () => {
+    const { first, primaries, reconnect, events } = await openSingle(0);
+    first.replicationId = '0'.repeat(40);
+    for (let count = 0; count < 2; count++) {
+      reconnect();
+      await primaries.whenChecked();
+    }
+    expect(events).toEqual(['replaced', 'replaced']);
   });
 
   it('does not reconnect a client that was closed while the servers were compared', async () => {

@@ -17,9 +17,9 @@ class Client extends EventEmitter {
     return text;
   }
 
-  wait(): Promise<unknown> {
-    return new Promise((resolve) => (this.answerWait = resolve));
-  }
+  readonly wait = jest.fn(
+    (_replicas: number, _timeoutMs: number) => new Promise((resolve) => (this.answerWait = resolve)),
+  );
 }
 
 /** Opens a connection whose writes need two replicas. */
@@ -110,6 +110,12 @@ describe('A write that waits for two replicas', () => {
     client.emit(event, new Error('read ECONNRESET'));
     await pass(0);
     expect(outcomes).toEqual(['a failed']);
+  });
+
+  it('makes the server wait for all required replicas', async () => {
+    const { client, write } = await open();
+    await write('a');
+    expect(client.wait.mock.calls).toEqual([[2, TIMEOUT_MS]]);
   });
 
   it('is not affected by the end of an earlier connection', async () => {
