@@ -65,6 +65,15 @@ describe('HangDetector', () => {
     expect([client.given, second.given]).toEqual([[true], [false]]);
   });
 
+  it('lets no error of the socket of its second connection end the process', async () => {
+    const second = Object.assign(new Client(), { stream: new EventEmitter() });
+    Object.assign(client, { status: 'ready', duplicate: () => second });
+    detector.requestTimedOut();
+    await runtime.advance(GRACE_MS);
+    second.emit('connect');
+    expect(() => second.stream.emit('error', new Error('write EPROTO'))).not.toThrow();
+  });
+
   it('stops when an answer arrives', () => {
     detector.start();
     detector.stop();

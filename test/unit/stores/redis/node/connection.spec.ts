@@ -3,6 +3,7 @@ import { Cluster, Redis } from 'ioredis';
 import { EventEmitter } from 'node:events';
 import {
   connect,
+  connectCluster,
   findSentinelRisk,
   followLogin,
   reconnectAfterFailover,
@@ -51,6 +52,15 @@ describe('A connection that the lock module opens', () => {
       names.push((await connect(client, 1)).name);
     }
     expect(names).toEqual(['cluster of one:1', 'cluster of two:2', 'node 2', 'node 2']);
+  });
+
+  it('to a Cluster ends no process by an error of the client, or of the socket to a server', async () => {
+    const client = (await connectCluster([{ host: '127.0.0.1', port: await freePort() }], {})) as unknown as Cluster;
+    client.disconnect();
+    const server = Object.assign(new EventEmitter(), { stream: new EventEmitter() });
+    client.emit('+node', server);
+    server.emit('connect');
+    for (const emitter of [client, server.stream]) expect(emitter.emit('error', new Error('write EPROTO'))).toBe(true);
   });
 
   it.each(['enableOfflineQueue', 'autoResendUnfulfilledCommands'])(

@@ -33,6 +33,10 @@ class ServerClient {
     return this.servers.silent.has(this.options.socket.port) ? new Promise(() => undefined) : Promise.resolve(0);
   }
 
+  duplicate(): object {
+    return Object.assign(new EventEmitter(), { connect: async () => undefined, sendCommand: async () => '' });
+  }
+
   destroy(): void {
     this.isReady = false;
   }
@@ -215,6 +219,28 @@ describe('A Cluster with node-redis', () => {
     await expect(clientInUse()).rejects.toThrow(reason);
     await runtime.advance(0);
     expect(servers.clients).toHaveLength(clients);
+  });
+
+  it('quits only after the replies of all primaries, so that no release is cut off', async () => {
+    const { runtime, servers, client } = await open();
+    await client.quit();
+    servers.silent.add(3);
+    const onQuit = jest.fn();
+    void client.quit().then(onQuit);
+    await runtime.advance(0);
+    expect(onQuit).not.toHaveBeenCalled();
+  });
+
+  it('connects its copies, for subscriptions and for the replicas of a primary', async () => {
+    const { runtime, client } = await open();
+    const copies = [client.duplicate!(), serversOf(client)[0]!.duplicate!({ keyPrefix: '' })];
+    await runtime.advance(0);
+    expect(copies).toMatchObject([{ status: 'ready' }, { status: 'ready' }]);
+  });
+
+  it('ends no process by an error of a client of node-redis', async () => {
+    const { servers } = await open();
+    expect(() => servers.clients[0]!.emit('error', REFUSED)).not.toThrow();
   });
 
   it.each(['between two searches', 'during a search'])('leaves nothing open if it is closed %s', async (moment) => {

@@ -7,10 +7,10 @@ import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 /** Opens a connection whose clients of node-redis give `server.reply` to each command. */
 async function open(reply: string | Error = '') {
   const runtime = new ManualRuntime();
-  const server = { reply };
+  const server = { reply, refuses: false };
   const createClient = () =>
     Object.assign(new EventEmitter(), {
-      connect: async () => undefined,
+      connect: () => (server.refuses ? Promise.reject(new Error('ECONNREFUSED')) : Promise.resolve()),
       destroy: jest.fn(),
       sendCommand: () => (server.reply instanceof Error ? Promise.reject(server.reply) : Promise.resolve(server.reply)),
     });
@@ -48,6 +48,50 @@ describe('A connection with node-redis', () => {
     await expect(connection.eval('return 0', 0)).rejects.toThrow(CONNECTION_LOST);
     await runtime.advance(1000);
     expect([clients.length, connection.status]).toEqual([2, 'ready']);
+  });
+
+  it('reports each refused attempt to connect, closes its client, and tries again', async () => {
+    const { runtime, server, clients, connection } = await open();
+    const errors: unknown[] = [];
+    connection.on('error', (error) => errors.push(error));
+    server.refuses = true;
+    connection.disconnect(true);
+    await runtime.advance(1000);
+    const refused = clients.slice(1);
+    expect(errors).toHaveLength(refused.length);
+    for (const { destroy } of refused) expect(destroy).toHaveBeenCalled();
+    server.refuses = false;
+    await runtime.advance(1000);
+    expect(connection.status).toBe('ready');
+  });
+
+  it('keeps its new client if the replaced one emits an error', async () => {
+    const { runtime, clients, connection } = await open();
+    connection.disconnect(true);
+    await runtime.advance(1000);
+    clients[0]!.emit('error', new Error('ECONNRESET'));
+    await runtime.advance(1000);
+    expect([clients.length, connection.status]).toEqual([2, 'ready']);
+  });
+
+  it.each([
+    ['while it waits to reconnect', (connection: NodeRedisConnection) => connection.disconnect(true)],
+    ['while it connects', (connection: NodeRedisConnection) => void connection.connect()],
+  ])('stays closed if it is closed %s', async (_, begin) => {
+    const { runtime, connection } = await open();
+    begin(connection);
+    connection.disconnect();
+    connection.disconnect(true);
+    await runtime.advance(1000);
+    expect([connection.status, runtime.pendingTimers]).toEqual(['end', 0]);
+  });
+
+  it('announces an open socket, so that a server that never answers is noticed', async () => {
+    const { clients, connection } = await open('loading:1');
+    const onConnect = jest.fn();
+    connection.on('connect', onConnect);
+    clients[0]!.emit('connect');
+    expect(onConnect).toHaveBeenCalledTimes(1);
   });
 
   it('closes a client that connects after the end', async () => {

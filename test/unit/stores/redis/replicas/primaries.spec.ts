@@ -32,12 +32,12 @@ class Server {
     this.options = { host, port: 1 };
   }
 
-  duplicate(): EventEmitter {
+  duplicate({ keyPrefix = '' } = {}): EventEmitter {
     this.openConnections++;
     const connection = Object.assign(new EventEmitter(), {
       eval: async (_script: string, _keyCount: number, key: string) => {
         if (this.writeError) throw this.writeError;
-        this.writtenKeys.push(key);
+        this.writtenKeys.push(keyPrefix + key);
         return 0;
       },
       wait: async () => this.acknowledgments,
@@ -245,6 +245,15 @@ describe('The primaries of a Cluster', () => {
     expect(primaries.primaryOf(lockName(KEY_ON_ODD, ROOT)).address).toBe('even:1');
   });
 
+  it('get writes with the `keyPrefix` of the client, which its servers lack', async () => {
+    const { even, odd, client, primaries } = await open();
+    primaries.close();
+    even.writtenKeys.length = odd.writtenKeys.length = 0;
+    await connect({ ...client, options: { keyPrefix: 'app:' } }, 1, true);
+    const prefixed = [expect.stringMatching(/^app:/)];
+    expect([even.writtenKeys, odd.writtenKeys]).toEqual([prefixed, prefixed]);
+  });
+
   it('let a renewal pass while slots have no server', async () => {
     const { client, primaries } = await open();
     client.addresses = [];
@@ -415,6 +424,14 @@ describe('The replicas of a single primary', () => {
     first.writeError = undefined;
     await runtime.advance(1000);
     expect(events).toEqual(['down', 'up']);
+  });
+
+  it.each([
+    ['connected_slaves:0', false],
+    ['', true],
+  ])('may exist if INFO contains "%s": %s', async (line, mayExist) => {
+    const { primaries } = await connect({ status: 'ready', info: async () => `role:master\n${line}` }, 0, true);
+    expect(primaries.mayHaveReplicas).toBe(mayExist);
   });
 
   it('are not asked after a renewal without the option', async () => {
