@@ -2,6 +2,8 @@
  * `node bundle-program.mjs program.ts folder [example.ts]` writes `folder/main.mjs`, which runs without ts-loader.mjs. That loader
  * passes each import to another thread, which doubles the CPU time of a start. Most of the rest is spent on the many
  * files of Nest and the clients, so the bundle contains those too.
+ *
+ * It has no source map, because Node would block for half a second to decode that at the first error.
  */
 import { build } from 'esbuild';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -53,8 +55,6 @@ await build({
   keepNames: true,
   // Otherwise, `sideEffects` in package.json removes imports without names.
   ignoreAnnotations: true,
-  sourcemap: true,
-  sourcesContent: false,
   logLevel: 'error',
   plugins: [likeTheLoader, selectPackages],
 });

@@ -31,7 +31,7 @@ export async function nodeArguments(
   const folder = await oncePerRun(relative(root, example || path), (empty) =>
     promisify(execFile)(process.execPath, [bundler, path, empty, example]),
   );
-  return ['--enable-source-maps', join(folder, 'main.mjs')];
+  return [join(folder, 'main.mjs')];
 }
 
 /** Runs a TypeScript program of this repository in a new Node process. The path is relative to the repository. */

@@ -1,30 +1,24 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { rm } from 'node:fs/promises';
-import { fileURLToPath } from 'node:url';
-import { build } from 'esbuild';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockHealth } from 'nestjs-fenced-lock';
 import { podName } from '../../../lib/stores/support/owner.js';
 import { PHRASES } from '../../support/phrases.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
+import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { ManagedProcess } from '../../support/managed-process.js';
+import type { ManagedProcess } from '../../support/managed-process.js';
 import { on } from '../../support/on-redis.js';
 import { address, urls } from '../../support/redis-fixture.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
-/** In the repository, where Node finds the packages that the programs import. */
-const folder = `${root}node_modules/.cache/incidents-spec-${process.pid}`;
 const CLOCK_5_MIN_AHEAD = { LD_PRELOAD: findFaketime(), FAKETIME: '+300', FAKETIME_DONT_FAKE_MONOTONIC: '1' };
 const TIME = String.raw`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`;
 
 let nodes: RedisServer[] = [];
 const processes: ManagedProcess[] = [];
 
-/** Starts one of the compiled programs. */
 async function start(program: string, args: string[], env: NodeJS.ProcessEnv): Promise<ManagedProcess> {
-  const options = { cwd: root, env: { ...process.env, NO_COLOR: '1', REDIS_NODES: urls(nodes).join(), ...env } };
-  const started = await ManagedProcess.start(process.execPath, [`${folder}/${program}.mjs`, ...args], options);
+  const options = { env: { NO_COLOR: '1', REDIS_NODES: urls(nodes).join(), ...env } };
+  const started = await startTypeScript(program, args, options);
   processes.push(started);
   return started;
 }
@@ -37,7 +31,7 @@ class Instance {
   ) {}
 
   static async start(env: NodeJS.ProcessEnv = {}): Promise<Instance> {
-    const process = await start('application', [], env);
+    const process = await start('test/verification/incidents/application.ts', [], env);
     await process.waitForOutput(/Listening on \S+\n/);
     return new Instance(process, /Listening on (\S+)/.exec(process.output)![1]!);
   }
@@ -91,7 +85,7 @@ function startInstances(env?: NodeJS.ProcessEnv): Promise<Three<Instance>> {
 
 /** Runs the command line. `status` needs `--quarantine 0`, like the application. */
 async function run(command: string, env: NodeJS.ProcessEnv = {}): Promise<{ code: number | null; output: string }> {
-  const process = await start('cli', command.split(' '), env);
+  const process = await start('lib/cli/main.ts', command.split(' '), env);
   const { code } = await process.exited;
   return { code, output: process.output };
 }
@@ -104,21 +98,6 @@ async function hangJob(instances: readonly Instance[]): Promise<{ holder: Instan
   return { holder: instances.find(hangs)!, others: instances.filter((instance) => !hangs(instance)) };
 }
 
-beforeAll(async () => {
-  await build({
-    entryPoints: { application: `${root}test/verification/incidents/application.ts`, cli: `${root}lib/cli/main.ts` },
-    outdir: folder,
-    outExtension: { '.js': '.mjs' },
-    bundle: true,
-    splitting: true,
-    packages: 'external',
-    format: 'esm',
-    platform: 'node',
-    logLevel: 'error',
-    alias: { 'nestjs-fenced-lock': `${root}lib/index.ts` },
-  });
-});
-
 beforeEach(async () => {
   nodes = await startRedisNodes(3);
 });
@@ -127,8 +106,6 @@ afterEach(async () => {
   await Promise.all(processes.splice(0).map((process) => process.kill()));
   await stopAll(nodes);
 });
-
-afterAll(() => rm(folder, { recursive: true, force: true }));
 
 // A job that is removed by mistake is reported after more than a minute, so test/unit/nest/job-monitor.spec.ts tests it.
 describe('The first sign of an incident leads to its cause:', () => {

@@ -1,10 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { rm } from 'node:fs/promises';
-import { fileURLToPath } from 'node:url';
-import { build } from 'esbuild';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
+import { startTypeScript } from '../../support/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { ManagedProcess } from '../../support/managed-process.js';
+import type { ManagedProcess } from '../../support/managed-process.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
@@ -14,10 +12,6 @@ const PERIOD_MS = 3000;
 const PERIODS = 5;
 /** The difference between the fastest and the slowest clock. */
 const SKEW_MS = PERIOD_MS / 2;
-
-const root = fileURLToPath(new URL('../../../', import.meta.url));
-/** In the repository, where Node finds the packages that the program imports. */
-const folder = `${root}node_modules/.cache/schedule-spec-${process.pid}`;
 
 interface Servers {
   readonly env: NodeJS.ProcessEnv;
@@ -41,8 +35,7 @@ function startInstance(offsetMs: number, env: NodeJS.ProcessEnv): Promise<Manage
     FAKETIME: `${offsetMs < 0 ? '' : '+'}${offsetMs / 1000}`,
     FAKETIME_DONT_FAKE_MONOTONIC: '1',
   };
-  const options = { cwd: root, env: { ...process.env, ...env, ...clock } };
-  return ManagedProcess.start(process.execPath, [`${folder}/instance.mjs`], options);
+  return startTypeScript('test/verification/schedule/instance.ts', [], { env: { ...env, ...clock } });
 }
 
 const STORES = allIfThorough<[string, () => Promise<Servers>]>([
@@ -77,22 +70,6 @@ describe.each(STORES)('Jobs with default options on many instances whose clocks 
   }
 
   beforeAll(async () => {
-    // Compiled once, because a compiler for each instance would take minutes.
-    await build({
-      entryPoints: [`${root}test/verification/schedule/instance.ts`],
-      outdir: folder,
-      outExtension: { '.js': '.mjs' },
-      bundle: true,
-      splitting: true,
-      packages: 'external',
-      format: 'esm',
-      platform: 'node',
-      logLevel: 'error',
-      alias: {
-        'nestjs-fenced-lock/postgres': `${root}lib/stores/postgres/index.ts`,
-        'nestjs-fenced-lock': `${root}lib/index.ts`,
-      },
-    });
     const started = (servers = await startServers());
     const offsets = Array.from({ length: INSTANCES }, (__, index) => (index / (INSTANCES - 1) - 0.5) * SKEW_MS);
     instances = await Promise.all(offsets.map((offsetMs) => startInstance(offsetMs, started.env)));
@@ -104,7 +81,6 @@ describe.each(STORES)('Jobs with default options on many instances whose clocks 
   afterAll(async () => {
     await Promise.all(instances.map((instance) => instance.kill()));
     await servers?.stop();
-    await rm(folder, { recursive: true, force: true });
   });
 
   it('run @Cron methods exactly once each time', () => {

@@ -14,8 +14,6 @@ export interface Sample {
 }
 
 setFlagsFromString('--expose-gc');
-// Node would decode the source map of the bundled program when something first reads a stack, and keep those 50 MB.
-process.setSourceMapsEnabled(false);
 const collect = runInNewContext('gc') as () => void;
 
 /** Measures the resources of this process, including the clients that the stores create. */
