@@ -91,7 +91,7 @@ export function findTimeAfter({ schedules }: JobRecord, own: JobSchedule, id: st
 /** Returns the first time that the previous schedule still owed when this one took over, and until when it owed times. */
 export function findLeftTime(
   record: JobRecord,
-  own: ScheduleName,
+  own: JobSchedule,
   now: number,
 ): { schedule: RecordedSchedule; time: number; until: number } | undefined {
   const stored = record.schedules.find((each) => isSameSchedule(each, own));
@@ -107,14 +107,25 @@ export function findLeftTime(
   const unstarted = record.times.filter(
     ({ executions, schedule }) => executions === 0 && schedule === scheduleIdOf(previous),
   );
+  const until = findEndOfLeftTimes(own, stored, now);
   const isOwed = (time: number): boolean =>
-    time + START_GRACE_MS <= tookOverAt &&
+    time <= until &&
     !isInPause(record, time) &&
     !isClosed(record, time) &&
     !record.requests?.some((request) => request.time === time);
   const time = [...unstarted.map((entry) => entry.time), previous.nextAt ?? Infinity].find(isOwed);
   if (time === undefined || !hasCommonTimes(record, previous)) return undefined;
-  return { schedule: previous, time, until: tookOverAt - START_GRACE_MS };
+  return { schedule: previous, time, until };
+}
+
+/** A time just before the change is left only when it is too late for its start. */
+function findEndOfLeftTimes({ timeAfter }: JobSchedule, stored: RecordedSchedule, now: number): number {
+  const { since, returnedAt: tookOverAt = since, lastRun = 0 } = stored;
+  const missedAtChange = tookOverAt - START_GRACE_MS;
+  // The first run of the new schedule can be for a time before its registration.
+  const ownTime = lastRun > missedAtChange ? timeAfter?.(missedAtChange) : undefined;
+  const end = Math.min(tookOverAt, ownTime ?? Infinity) - 1;
+  return Math.max(missedAtChange, Math.min(end, now - START_GRACE_MS));
 }
 
 function readSchedule(own: JobSchedule, { text, zone }: ScheduleName): OtherSchedule | undefined {

@@ -72,6 +72,41 @@ describe('A time that was missed before a deployment', () => {
     await pass(5000);
     expect([started.length, linesWith('from 2030-01-01 03:00:00 UTC until the change').length]).toEqual([1, 1]);
   });
+
+  it.each(['0 2 1 * *', '0 3 1,2 * *', '5,15,25,35,45,55 * * * * *'])(
+    'is given up if the schedule %s takes over a second after it',
+    async (schedule) => {
+      const options = { catchUp: { within: '3d', times: 'all' } } as const;
+      const first = await start(job(options));
+      await pass(2000);
+      await first.stop();
+      await pass(Number(DUE) + 1000 - Date.now());
+      await start(job(options, schedule));
+      await pass(200_000);
+      expect((await status()).givenUp).toMatchObject([{ scheduledAt: DUE }]);
+    },
+  );
+
+  it('is not named if the instance with the previous schedule has run it just before the change', async () => {
+    await start(job(CATCH_UP));
+    await pass(Number(DUE) + 50 - Date.now());
+    await start(job(CATCH_UP, '0 2 1 * *'));
+    await pass(200_000);
+    expect([started, linesWith('have had no run')]).toEqual([[DUE], []]);
+  });
+
+  it('has the same first time in each warning, if the deployment interrupts a backlog', async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    await missDueTime(options, '0 * * * *');
+    await pass(4 * 3_600_000);
+    const stopped = await start(job(options, '0 * * * *'));
+    while (started.length === 0) await pass(50);
+    await Promise.all([stopped.stop(), pass(1000)]);
+    await start(job(options, '0 2 1 * *'));
+    await pass(10_000);
+    const advised = world.lines.slice(-2).map((line) => /--at (\S+)`/.exec(line)?.[1]);
+    expect([started, advised]).toEqual([[DUE], Array(2).fill('2030-01-01T04:00:00.000Z')]);
+  });
 });
 
 it.each(['method', 'loop'])(

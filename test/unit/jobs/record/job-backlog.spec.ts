@@ -195,8 +195,13 @@ describe('The backlog of a previous schedule', () => {
     expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
   });
 
-  it('ends before a time that the new schedule can still start', () => {
-    expect(findLeftTime(record({ schedules: [changed(), previous()] }), EAST, NOW + HOUR)?.until).toBe(NOW - 3000);
+  it.each([
+    ['at the change', NOW + HOUR, undefined, NOW - 1],
+    ['before a time that can still start', NOW + 1000, undefined, NOW - 2000],
+    ['before a time that the new schedule has run', NOW + 5000, NOW - 1000, NOW - 1001],
+  ])('ends %s', (_, now, lastRun, until) => {
+    const own = { ...EAST, timeAfter: () => NOW - 1000 };
+    expect(findLeftTime(record({ schedules: [changed({ lastRun }), previous()] }), own, now)?.until).toBe(until);
   });
 
   it('is not that of a canary after a rollback to the schedule with the last run', () => {
