@@ -51,7 +51,11 @@ describe('ChildProcess', () => {
   });
 
   it('rejects with the output of a process that exits without a message', async () => {
-    const child = await start();
+    // Only the loader gives a stack the lines of the source.
+    const child = await ChildProcess.start(new URL('./fixtures/decorated-pod.ts', import.meta.url), {
+      needsLoader: true,
+    });
+    pod = child;
     await child.next();
     child.send({ type: 'crash' });
     await expect(child.next()).rejects.toThrow(/the pod gave up[\s\S]*decorated-pod\.ts:17:/);
