@@ -126,6 +126,18 @@ function createMissingKeys(prefix: string, requests: readonly NodeRequest[]): Pr
   return on(first, (redis) => Promise.all(names.map((name) => redis.set(prefix + name, valueOf(name), 'NX'))));
 }
 
+/** A reservation and a waiting writer last only 2 s. On a busy machine, the other scenarios take longer than that. */
+function prolongKeys(prefix: string, key: string): Promise<void> {
+  return on(first, async (redis) => {
+    for (const name of await redis.keys(`${prefix}${lockName(key)}*`)) {
+      await redis.pexpire(name, TTL_MS);
+      if (!name.endsWith(':writers')) continue;
+      const writers = (await redis.get(name))!.replace(/\b\d{13}\b/g, String(Date.now() + TTL_MS));
+      await redis.set(name, writers, 'KEEPTTL');
+    }
+  });
+}
+
 function readKeys(server: RedisServer, prefix: string, key: string): Promise<object> {
   return on(server, async (redis) => {
     const entries: [string, string | null][] = [];
@@ -172,6 +184,7 @@ describe.each(CLIENTS)('With %s', (client, createClient) => {
     for (const [index, steps] of Object.values(SCENARIOS).flat().entries()) {
       const key = `${index} ${steps.map(({ verb }) => verb).join()}`;
       for (const step of steps.slice(0, -1)) await ask(node, toRequest(key, step), TIMEOUT_MS);
+      await prolongKeys(prefix, key);
       requests.push(toRequest(key, steps.at(-1)!));
     }
     await createMissingKeys(prefix, requests);
