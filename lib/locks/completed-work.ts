@@ -29,7 +29,8 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
  *
- * So that a new plain mark isn't alone, one of the others arrives before it, and expires after it.
+ * A new plain mark must not count for other sets of keys. So one of the other two marks is written before it, and
+ * expires after it.
  */
 export class CompletedWork {
   constructor(
@@ -100,7 +101,7 @@ export class CompletedWork {
     const isOwner = await writeWithAliases(exactMark, extraMs).catch(async (error: unknown) => {
       // A store can have a mark that it can't confirm, as Redis does while a replica is down. One key needs both marks.
       if (keys.length === 1 && (await this.capabilities.require('marks').isDone(keys[0], exactMark))) {
-        // A node that has missed the exact mark may be back, so it gets both.
+        // A node that has missed the exact mark may have reconnected, and must not get only the plain one.
         await allTrue([write(exactMark, extraMs), write(work)]);
       }
       throw error;
@@ -126,7 +127,10 @@ function overlapMs(rememberForMs: number): number {
   return Math.min(LONGEST_OVERLAP_MS, Math.ceil(rememberForMs * OVERLAP_SHARE));
 }
 
-/** The exact mark of one key is the last one only while its plain mark is missing. Then the work is not done. */
+/**
+ * Removes `lastDone` if it is the exact mark of this key. A store reports that mark as the last one only while the plain
+ * mark is missing, and then the work does not count as done.
+ */
 export function withoutLoneExactMark<S extends LockState>(key: string, state: S): S {
   const { lastDone, ...others } = state;
   const work = lastDone?.slice(0, lastDone.lastIndexOf(' #'));

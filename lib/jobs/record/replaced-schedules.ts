@@ -118,11 +118,14 @@ export function findLeftTime(
   return { schedule: previous, time, until };
 }
 
-/** A time just before the change is left only when it is too late for its start. */
+/**
+ * Returns until when the previous schedule owes its times. An instance with that schedule can still start a time just
+ * before the change, so such a time counts only after its grace period.
+ */
 function findEndOfLeftTimes({ timeAfter }: JobSchedule, stored: RecordedSchedule, now: number): number {
   const { since, returnedAt: tookOverAt = since, lastRun = 0 } = stored;
   const missedAtChange = tookOverAt - START_GRACE_MS;
-  // The first run of the new schedule can be for a time before its registration.
+  // The new schedule may have run such a time itself, because its first run can be for a time before its registration.
   const ownTime = lastRun > missedAtChange ? timeAfter?.(missedAtChange) : undefined;
   const end = Math.min(tookOverAt, ownTime ?? Infinity) - 1;
   return Math.max(missedAtChange, Math.min(end, now - START_GRACE_MS));

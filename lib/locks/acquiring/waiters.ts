@@ -133,7 +133,7 @@ class WaitQueue {
   /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
   isAnswered = false;
   readonly #waiters = new Set<Waiter>();
-  /** Calls whose wait ended before the first answer. They stay for as long as the first call has a request. */
+  /** Calls whose wait ended before the first answer. They keep waiting while the first call awaits the store. */
   readonly overdue: Waiter[] = [];
   readonly #timer: DeadlineTimer;
 
