@@ -1,9 +1,10 @@
 import type { JobSchedule } from '../job.js';
-import { findTime, hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
-import { describeDifference, findLeftTime, findOtherInCharge } from '../record/replaced-schedules.js';
+import { findLeftTime } from '../record/left-times.js';
+import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
 import { findRequest } from '../record/requested-runs.js';
 import { isWaiting } from '../record/time-entry.js';
 import {
@@ -86,12 +87,7 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
 function findLeftSpan(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
   const left = own && !record.schedules[0]!.isOff && findLeftTime(record, own, now);
   if (!left || !left.schedule.catchesUpAll) return [];
-  const schedule = scheduleIdOf(left.schedule);
-  // The next time of a backlog gets its entry only at the check after a run, so earlier times can be without one.
-  const previous = record.times.findLast((each) => each.time < left.time && each.schedule === schedule);
-  const entry = findTime(record, left.time);
-  const first = previous && entry && enclosesBacklog(record, previous, entry) ? previous.time + 1 : left.time;
-  return [toMissedSpan(first, left.until, schedule)];
+  return [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))];
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */

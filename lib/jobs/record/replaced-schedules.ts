@@ -1,13 +1,9 @@
 import type { JobSchedule, OtherSchedule } from '../job.js';
 import type { TimeAfter } from '../scheduled-times.js';
 import {
-  hasCommonTimes,
-  isClosed,
-  isInPause,
   isSameSchedule,
   isSuspended,
   scheduleIdOf,
-  START_GRACE_MS,
   type JobRecord,
   type RecordedSchedule,
   type ScheduleName,
@@ -27,9 +23,6 @@ import {
  * If one deployment changes the schedule and switches the job off, it can also be a developer's machine with other
  * settings. So an earlier schedule that returns reports the times in between, but does not catch them up.
  */
-
-/** An instance has checked its jobs within this time after its start. */
-const FIRST_CHECK_MS = 60_000;
 
 /**
  * Whether another schedule has had the job since this one was last seen. That is so unless it is the current one or in
@@ -88,54 +81,11 @@ export function findTimeAfter({ schedules }: JobRecord, own: JobSchedule, id: st
   return other && readSchedule(own, other)?.timeAfter;
 }
 
-/** Returns the first time that the previous schedule still owed when this one took over, and until when it owed times. */
-export function findLeftTime(
-  record: JobRecord,
-  own: JobSchedule,
-  now: number,
-): { schedule: RecordedSchedule; time: number; until: number } | undefined {
-  const stored = record.schedules.find((each) => isSameSchedule(each, own));
-  if (!stored) return undefined;
-  const tookOverAt = stored.returnedAt ?? stored.since;
-  // The first run of a new schedule can come before the first check of its instance.
-  const hasJustRun = now - tookOverAt < FIRST_CHECK_MS && (stored.lastRun ?? 0) >= tookOverAt - START_GRACE_MS;
-  const schedules = record.schedules.map((each) =>
-    each === stored && hasJustRun ? { ...each, lastRun: undefined } : each,
-  );
-  const previous = findScheduleInCharge({ ...record, schedules }, now);
-  if (!previous || isSameSchedule(previous, own)) return undefined;
-  const unstarted = record.times.filter(
-    ({ executions, schedule }) => executions === 0 && schedule === scheduleIdOf(previous),
-  );
-  const until = findEndOfLeftTimes(own, stored, now);
-  const isOwed = (time: number): boolean =>
-    time <= until &&
-    !isInPause(record, time) &&
-    !isClosed(record, time) &&
-    !record.requests?.some((request) => request.time === time);
-  const time = [...unstarted.map((entry) => entry.time), previous.nextAt ?? Infinity].find(isOwed);
-  if (time === undefined || !hasCommonTimes(record, previous)) return undefined;
-  return { schedule: previous, time, until };
-}
-
-/**
- * Returns until when the previous schedule owes its times. An instance with that schedule can still start a time just
- * before the change, so such a time counts only after its grace period.
- */
-function findEndOfLeftTimes({ timeAfter }: JobSchedule, stored: RecordedSchedule, now: number): number {
-  const { since, returnedAt: tookOverAt = since, lastRun = 0 } = stored;
-  const missedAtChange = tookOverAt - START_GRACE_MS;
-  // The new schedule may have run such a time itself, because its first run can be for a time before its registration.
-  const ownTime = lastRun > missedAtChange ? timeAfter?.(missedAtChange) : undefined;
-  const end = Math.min(tookOverAt, ownTime ?? Infinity) - 1;
-  return Math.max(missedAtChange, Math.min(end, now - START_GRACE_MS));
-}
-
 function readSchedule(own: JobSchedule, { text, zone }: ScheduleName): OtherSchedule | undefined {
   return zone === undefined ? undefined : own.read?.(text, zone);
 }
 
-function findScheduleInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
+export function findScheduleInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
   return record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
 }
 

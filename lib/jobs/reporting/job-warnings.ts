@@ -10,8 +10,8 @@ import {
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
-import { contains, spanAt } from '../record/ledger.js';
-import { describeDifference, findLeftTime } from '../record/replaced-schedules.js';
+import { findLeftTime } from '../record/left-times.js';
+import { describeDifference } from '../record/replaced-schedules.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
@@ -166,9 +166,7 @@ export class JobWarnings {
     const left = logged.hasLeftTimes ? undefined : findLeftTime(record, schedule, now);
     if (!left) return;
     logged.hasLeftTimes = true;
-    // The earlier times of a backlog can be without an entry, but the ledger has them.
-    const span = record.ledger?.open.find((each) => each.result === 'missed' && contains(each, spanAt(left.time)));
-    const times = { name, first: span?.first ?? left.time, canRetry: canRetry(record) };
+    const times = { name, first: left.time, canRetry: canRetry(record) };
     this.context.log.warn(describeLeftTimes(times, left.schedule.text, this.context.warnings.commandFlags));
   }
 

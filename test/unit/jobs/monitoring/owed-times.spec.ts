@@ -95,6 +95,16 @@ describe('A time that was missed before a deployment', () => {
     expect([started, linesWith('have had no run')]).toEqual([[DUE], []]);
   });
 
+  it('is given up although an operator has resolved the time before it', async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    await missDueTime(options, '0 * * * *');
+    await pass(3_600_000);
+    expect(await world.operator.resolveJob(NAME, DUE)).toBe(true);
+    await start(job(options, '0 2 1 * *'));
+    await pass(10_000);
+    expect((await status()).givenUp).toMatchObject([{ scheduledAt: new Date('2030-01-01T04:00Z') }]);
+  });
+
   it('has the same first time in each warning, if the deployment interrupts a backlog', async () => {
     const options = { catchUp: { within: '3d', times: 'all' } } as const;
     await missDueTime(options, '0 * * * *');

@@ -8,8 +8,8 @@ import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/jo
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../../lib/jobs/record/job-transitions.js';
 import { spanAt } from '../../../../lib/jobs/record/ledger.js';
+import { findLeftTime } from '../../../../lib/jobs/record/left-times.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { findLeftTime } from '../../../../lib/jobs/record/replaced-schedules.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
 import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
@@ -193,6 +193,41 @@ describe('The backlog of a previous schedule', () => {
     ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
   ])('%s', (_, changes, time) => {
     expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
+  });
+
+  describe('whose times the new instance can read', () => {
+    const timeAfter = jest.fn(DAILY.timeAfter);
+    const own = { ...EAST, read: () => ({ timeAfter, hasSameTimes: false }) };
+    const resolving = (first: number, last = first) => ({
+      ledger: { open: [], closed: [{ first: T + first * DAY, last: T + last * DAY }] },
+    });
+    const absent = { schedules: [changed(), previous({ nextAt: T - 3 * DAY })] };
+    const interrupted = {
+      schedules: [changed(), previous({ nextAt: T + DAY })],
+      times: [on(-3, 'done'), on(0, 'missed')],
+    };
+
+    it.each<[string, Partial<JobRecord>, number | undefined]>([
+      ['goes on after a resolved time', { ...absent, ...resolving(-3) }, T - 2 * DAY],
+      ['goes on after a requested time', { ...absent, requests: [requestFor(T - 3 * DAY)] }, T - 2 * DAY],
+      ['ends when all times are resolved', { ...absent, ...resolving(-3, 0) }, undefined],
+      ['ends at a pause', { ...absent, ...resolving(-3, -1), pause: PAUSE }, undefined],
+      ['begins at a time without an entry', interrupted, T - 2 * DAY],
+      ['does so also if its last time is resolved', { ...interrupted, ...resolving(0) }, T - 2 * DAY],
+      [
+        'has no time between two backlogs',
+        { ...interrupted, times: [on(-3, 'done', { backlog: 1 }), on(0, 'missed')] },
+        T,
+      ],
+    ])('%s', (_, changes, time) => {
+      expect(findLeftTime(record(changes), own, NOW + HOUR)?.time).toBe(time);
+    });
+
+    it('passes over a resolved range with one search', () => {
+      const job = record({ schedules: [changed(), previous({ nextAt: T - 900 * DAY })], ...resolving(-900, -1) });
+      timeAfter.mockClear();
+      expect([findLeftTime(job, own, NOW + HOUR)?.time, timeAfter.mock.calls.length]).toEqual([T, 1]);
+    });
   });
 
   it.each([
