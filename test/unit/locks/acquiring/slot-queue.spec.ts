@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { getEventListeners } from 'node:events';
 import { LockBusyError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { Timers } from '../../../../lib/common/runtime.js';
@@ -61,6 +61,35 @@ describe('A call for a slot', () => {
     store.heal();
     await runtime.advance(0);
     expect(calls).toMatchObject(Array(2).fill({ outcome: { value: { held: true } } }));
+  });
+
+  it('reports an outage, and not the "busy" that an earlier call has got', async () => {
+    const { locks, store, memory, runtime } = manualLocks();
+    await memory.acquire('a', 'other', 20_000);
+    watch(locks.acquire('a', WAITING));
+    await runtime.advance(20_000);
+    store.fail('acquire', 'hang');
+    const calls = [1, 2].map(() => watch(locks.acquire('a', WAITING)));
+    await runtime.advance(60_000);
+    expect(calls).toEqual(Array(2).fill({ outcome: { error: expect.any(LockUnavailableError) } }));
+  });
+
+  it.each([
+    ['keeps it for a call that has come before it was taken', 0, 0],
+    ['gives it up, so that a later call overtakes no other instance', 1000, 1],
+  ])('that leaves a place in the queue of the store %s', async (_, delayMs, leaves) => {
+    const leaveQueue = jest.fn();
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, { acquire: async () => ({ acquired: false, queued: true }), leaveQueue }),
+    );
+    const controller = new AbortController();
+    watch(locks.acquire('a', { ...WAITING, signal: controller.signal }));
+    if (delayMs > 0) await runtime.advance(delayMs);
+    watch(locks.acquire('a', WAITING));
+    await runtime.advance(1000);
+    controller.abort();
+    await runtime.advance(0);
+    expect(leaveQueue).toHaveBeenCalledTimes(leaves);
   });
 
   it('leaves no listener on its signal', async () => {

@@ -110,6 +110,35 @@ describe('Calls whose wait has ended before the first answer of the store', () =
   });
 });
 
+describe('A call for two keys that has given one back while it waited for the other', () => {
+  /** That call now has b, and lacks a again. Meanwhile, a call with this wait has begun to wait for a. */
+  async function lackFirstKey(wait: number) {
+    const { locks, memory, runtime } = manualLocks();
+    await memory.acquire('b', 'other', LONG_MS);
+    const both = watch(locks.acquire(['a', 'b'], { wait: '5m' }));
+    await runtime.advance(0);
+    await memory.acquire('a', 'other', LONG_MS);
+    const later = watch(locks.acquire('a', { wait }));
+    await runtime.advance(0);
+    await memory.release('b', 'other');
+    await runtime.advance(0);
+    return { memory, runtime, both, later };
+  }
+
+  it('gets it ahead of a later call', async () => {
+    const { memory, runtime, both, later } = await lackFirstKey(60);
+    await memory.release('a', 'other');
+    await runtime.advance(0);
+    expect([both.outcome, later.outcome]).toMatchObject([{ value: { held: true } }, 'pending']);
+  });
+
+  it('does not keep a later call waiting beyond its time', async () => {
+    const { runtime, later } = await lackFirstKey(1);
+    await runtime.advance(1000);
+    expect(later.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+});
+
 describe('Readers that wait', () => {
   it('need two round trips together, and each gets one lock', async () => {
     const { locks, memory, runtime } = manualLocks((store) => {

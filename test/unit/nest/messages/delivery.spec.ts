@@ -194,6 +194,17 @@ describe('A refused event', () => {
   });
 });
 
+describe('An event whose handler has lost its lock', () => {
+  it('ends without a wait for the filter that has taken the error, because it is no refusal', async () => {
+    const acknowledgment = new RecordingAcknowledgment();
+    onTestFinished(() => acknowledgment.accept());
+    const { delivery, handle, keepsServerOpen } = setUp({ acknowledgment });
+    delivery.filtered(undefined);
+    await handle(fail);
+    expect([keepsServerOpen(), acknowledgment.outcomes]).toEqual([false, []]);
+  });
+});
+
 describe('A timer that a handler has started', () => {
   it('does not belong to the message after its end', async () => {
     const { delivery, handle } = setUp({});

@@ -69,6 +69,26 @@ describe('MessageServer', () => {
     expect([closed.outcome, drain.mock.calls]).toEqual([{ value: undefined }, []]);
   });
 
+  it('consumes from RabbitMQ after a reconnection, except between its close and the next `listen`', async () => {
+    const consume = jest.fn(async () => ({ consumerTag: 'consumer' }));
+    const channel = { consume, cancel: jest.fn(), ack: jest.fn(), nack: jest.fn(), once: jest.fn() };
+    const nest = {
+      noAck: false,
+      getHandlers: () => new Map(),
+      setupChannel: (connected: typeof channel): unknown => connected.consume(),
+      listen: (): unknown => nest.setupChannel(channel),
+      close: async () => undefined,
+    };
+    new MessageServer(nest, () => HOUR_MS).hasUsedLock = true;
+    await nest.listen();
+    await nest.setupChannel(channel);
+    await nest.close();
+    await nest.setupChannel(channel);
+    expect(consume).toHaveBeenCalledTimes(2);
+    await nest.listen();
+    expect(consume).toHaveBeenCalledTimes(3);
+  });
+
   it('does not wrap its handlers a second time when it listens again', () => {
     const { nest } = setUp();
     const handler = nest.getHandlers().get('bill');
@@ -152,6 +172,16 @@ describe('A server without a broker', () => {
     endHandler();
     await settle();
     expect(waits).toEqual([{ outcome: { value: true } }, { outcome: { value: undefined } }]);
+  });
+
+  it('closes only after the ticks in which Nest sends the last answer', async () => {
+    const { nest, deliver, endHandler } = withHandler(true);
+    const steps: string[] = [];
+    const answered = Promise.resolve(deliver()).then(settlePromises);
+    const closed = nest.close();
+    endHandler();
+    await Promise.all([answered.then(() => steps.push('answered')), closed.then(() => steps.push('closed'))]);
+    expect(steps).toEqual(['answered', 'closed']);
   });
 
   it('keeps taking requests in a shutdown if its locked ones have ended', async () => {
