@@ -234,6 +234,16 @@ describe('A call for the same key that the holder does not await', () => {
     expect([await inner.release(), await locks.isLocked('a')]).toEqual([true, false]);
   });
 
+  it('keeps the key until the last of several re-entered calls has ended', async () => {
+    const { locks } = manualLocks();
+    const inner = await locks.withLock('a', () => Promise.all([locks.acquire('a', SHARE), locks.acquire('a', SHARE)]));
+    const [first, second] = inner!;
+    await second.release();
+    expect([first.held, await locks.isLocked('a')]).toEqual([true, true]);
+    await first.release();
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+
   it('does not keep the earlier rounds of a poller in memory', async () => {
     const { locks } = manualLocks();
     setFlagsFromString('--expose-gc');

@@ -160,13 +160,21 @@ describe('Lock.renew', () => {
     const lock = await locks.acquire('a', { ttl: TTL_MS / 1000 });
     store.fail('renew', 'hang');
     await runtime.advance(INTERVAL_MS);
-    const renewing = watch(lock.renew());
+    const renewing = watch(Promise.all([lock.renew(), lock.renew()]));
     await runtime.advance(0);
     expect(renewing.outcome).toBe('pending');
     expect(store.calls.renew).toBe(1);
     store.heal();
     await runtime.advance(0);
-    expect(renewing.outcome).toEqual({ value: undefined });
+    expect(renewing.outcome).toEqual({ value: [undefined, undefined] });
+  });
+
+  it('does not keep a later failure of the automatic renewal out of the log', async () => {
+    const { runtime, store, locks, warnings } = manualLocks();
+    await (await locks.acquire('a', { ttl: TTL_MS / 1000 })).renew();
+    store.fail('renew', 'reject');
+    await runtime.advance(INTERVAL_MS);
+    expect(warnings).toHaveLength(1);
   });
 
   it('rejects if someone else holds the key', async () => {

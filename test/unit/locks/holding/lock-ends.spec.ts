@@ -7,9 +7,20 @@ describe('A lock', () => {
     let remainingMs = 1;
     const { locks } = manualLocks((memory) => withMethods(memory, { sessionRemainingMs: () => remainingMs }));
     const lock = await locks.acquire('a');
-    expect(lock.held).toBe(true);
+    expect([lock.held, lock.remaining]).toEqual([true, 1]);
     remainingMs = 0;
     expect([lock.held, lock.loss?.reason]).toEqual([false, 'disconnected']);
+  });
+
+  it('is lost for the reason that its store gives', async () => {
+    let lose!: (reason: 'taken') => void;
+    const onLoss = (_key: string, _owner: string, lost: typeof lose) => {
+      lose = lost;
+      return () => undefined;
+    };
+    const lock = await manualLocks((memory) => withMethods(memory, { onLoss })).locks.acquire('a');
+    lose('taken');
+    expect(lock.loss?.reason).toBe('taken');
   });
 
   it('does not count a renewal as successful that the store rejects without a reason', async () => {

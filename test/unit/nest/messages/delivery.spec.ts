@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
-import { NEVER, throwError, type Observable } from 'rxjs';
-import { LockBusyError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
+import { defer, NEVER, throwError, type Observable } from 'rxjs';
+import { LockBusyError, LockFieldError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import { logger } from '../../../../lib/nest/calls/logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
@@ -11,7 +11,7 @@ const BUSY = new LockBusyError('order', undefined, 0);
 
 class RecordingAcknowledgment implements Acknowledgment {
   readonly outcomes: string[] = [];
-  readonly earlierDeliveries = 0;
+  earlierDeliveries = 0;
   settlement: Settlement | undefined;
   /** Stands for an acknowledgment by the application after the requeue. */
   acceptLate: (() => void) | undefined;
@@ -52,7 +52,7 @@ function setUp(envelope: Envelope, wantsAnswer = false, handlerCount = 1) {
       open.add(ended);
       void ended.then(() => open.delete(ended));
     },
-    pause: jest.fn(async () => undefined),
+    pause: jest.fn(async (_ms: number) => undefined),
   };
   const route = { pattern: 'ordered', handlerCount };
   const delivery = new Delivery(context as unknown as DeliveryContext, route, [], envelope, wantsAnswer);
@@ -144,7 +144,26 @@ describe('A refused event', () => {
     delivery.refused(BUSY, 'Orders.bill');
     await handle(fail);
     expect(acknowledgment.outcomes).toEqual(['accepted']);
+    expect(context.droppedEvents.report.mock.calls).toEqual([['Orders.bill', BUSY]]);
   });
+
+  it('goes back after a longer pause if its queue has delivered it often, and may soon give it up', async () => {
+    const acknowledgment = Object.assign(new RecordingAcknowledgment(), { earlierDeliveries: 10 });
+    const { context, delivery, handle } = setUp({ acknowledgment });
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(fail);
+    expect(context.pause.mock.calls[0]![0]).toBeGreaterThanOrEqual(15_000);
+  });
+
+  it.each([new LockUnavailableError('order', []), new LockFieldError('id', 'is missing', 'order:{0.id}')])(
+    'is reported as dropped after a $name',
+    async (error) => {
+      const { context, delivery, handle } = setUp({});
+      delivery.refused(error, 'Orders.bill');
+      await handle(fail);
+      expect(context.droppedEvents.report.mock.calls).toEqual([['Orders.bill', error]]);
+    },
+  );
 
   it('is reported once, also if the server subscribes to its result late', async () => {
     const { context, delivery } = setUp({});
@@ -183,12 +202,16 @@ describe('A refused event', () => {
     expect(acknowledgment.outcomes).toEqual(['requeued']);
   });
 
-  it('is rejected if its key function throws, because each delivery would fail', async () => {
+  it.each([
+    ['its key function throws', new TypeError('The key function has failed.')],
+    ['it has no valid list of keys', new LockOptionsError('lock keys', [], 'give at least one.')],
+    ['it has no valid name for `once`', new LockOptionsError('once', '', 'give a name.')],
+  ])('is rejected if %s, because each delivery would fail', async (_, error) => {
     const logged = jest.spyOn(logger, 'error').mockReturnValue();
     onTestFinished(() => logged.mockRestore());
     const acknowledgment = new RecordingAcknowledgment();
     const { delivery, handle } = setUp({ acknowledgment });
-    delivery.refused(new TypeError('The key function has failed.'), 'Orders.bill');
+    delivery.refused(error, 'Orders.bill');
     await handle(fail);
     expect([acknowledgment.outcomes, logged.mock.calls.length]).toEqual([['rejected'], 1]);
   });
@@ -202,6 +225,16 @@ describe('An event whose handler has lost its lock', () => {
     delivery.filtered(undefined);
     await handle(fail);
     expect([keepsServerOpen(), acknowledgment.outcomes]).toEqual([false, []]);
+  });
+});
+
+describe('A handler that an interceptor calls only on subscription', () => {
+  it('belongs to its message', async () => {
+    const { delivery } = setUp({});
+    const result = (await delivery.run(() => defer(() => [currentDelivery()]))) as Observable<unknown>;
+    const seen: unknown[] = [];
+    result.subscribe((each) => seen.push(each));
+    expect(seen).toEqual([delivery]);
   });
 });
 

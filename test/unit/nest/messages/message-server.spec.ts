@@ -8,8 +8,14 @@ import { onTestFinished } from '../../../support/on-test-finished.js';
 
 const HOUR_MS = 3_600_000;
 
+const usesLock = (): void => currentDelivery()!.usesLock();
+const holdsLock = (): Promise<void> => {
+  usesLock();
+  return new Promise((resolve) => onTestFinished(() => resolve()));
+};
+
 /** A server with the methods of Nest's one for NATS, and a handler that asks for a lock. */
-function setUp(handler: MessageHandler = () => currentDelivery()!.usesLock()) {
+function setUp(handler: MessageHandler = usesLock) {
   jest.useFakeTimers({ doNotFake: ['nextTick'] });
   onTestFinished(() => void jest.useRealTimers());
   const handlers = new Map<unknown, MessageHandler>([['bill', handler]]);
@@ -28,7 +34,7 @@ function setUp(handler: MessageHandler = () => currentDelivery()!.usesLock()) {
   };
   const server = new MessageServer(nest, () => HOUR_MS);
   nest.listen();
-  return { nest, server, drain, endDrain, deliver: () => handlers.get('bill')!({}, {}) };
+  return { nest, server, client, drain, endDrain, deliver: () => handlers.get('bill')!({}, {}) };
 }
 
 /** Lets no timer fire, so that the time limit for the broker can't end on a slow machine. */
@@ -60,6 +66,40 @@ describe('MessageServer', () => {
     nest.listen();
     nest.close();
     expect(drain).toHaveBeenCalledTimes(2);
+  });
+
+  it('closes only when the broker has its answers, or has been silent for a second', async () => {
+    const { nest, client, deliver, endDrain } = setUp();
+    await deliver();
+    endDrain();
+    let onFlush!: () => void;
+    const flushing = new Promise<void>((resolve) => (onFlush = resolve));
+    client.flush.mockImplementation(() => {
+      onFlush();
+      return new Promise(() => undefined);
+    });
+    const closed = watch(Promise.resolve(nest.close()));
+    await flushing;
+    await settlePromises();
+    expect(closed.outcome).toBe('pending');
+    jest.advanceTimersByTime(1000);
+    await settlePromises();
+    expect(closed.outcome).toEqual({ value: undefined });
+  });
+
+  it('waits for a hanging request for the timeout of the shutdown, and only once', async () => {
+    const { server, deliver, endDrain } = setUp(holdsLock);
+    void deliver();
+    endDrain();
+    const first = watch(server.beginShutdown(Promise.resolve()));
+    await settlePromises();
+    jest.advanceTimersByTime(HOUR_MS - 1);
+    await settlePromises();
+    expect(first.outcome).toBe('pending');
+    jest.advanceTimersByTime(1);
+    const second = watch(server.beginShutdown(Promise.resolve()));
+    await settlePromises();
+    expect([first.outcome, second.outcome]).toEqual([{ value: true }, { value: true }]);
   });
 
   it('leaves the close to Nest if no message has used a lock', async () => {
@@ -98,12 +138,6 @@ describe('MessageServer', () => {
 });
 
 describe('While a shutdown waits for other work, the consumer of a broker', () => {
-  const usesLock = (): void => currentDelivery()!.usesLock();
-  const holdsLock = (): Promise<void> => {
-    usesLock();
-    return new Promise((resolve) => onTestFinished(() => resolve()));
-  };
-
   it.each<[string, MessageHandler, boolean]>([
     ['goes on if that work may send it a request', usesLock, false],
     ['stops if it takes only events', Object.assign(() => usesLock(), { isEventHandler: true }), true],
@@ -199,6 +233,13 @@ describe('A server without a broker', () => {
     const closed = watch(nest.close());
     await settle();
     expect(closed.outcome).toEqual({ value: undefined });
+  });
+
+  it('gives locks to new requests after its close if Nest waits for them, with `gracefulShutdown`', async () => {
+    const { nest, deliver, tooLate } = withHandler(true);
+    await Object.assign(nest, { options: { gracefulShutdown: true } }).close();
+    deliver();
+    expect(tooLate).toEqual([false]);
   });
 
   it('refuses locks to new requests from its close until it listens again', async () => {
