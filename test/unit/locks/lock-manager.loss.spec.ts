@@ -39,6 +39,25 @@ describe('A store that notices a loss itself', () => {
     expect(listeners.size).toBe(0);
   });
 
+  it('is asked about the owner of each key, if several attempts have got the keys', async () => {
+    const watched = new Map<string, string>();
+    const onLoss = (key: string, owner: string) => {
+      watched.set(key, owner);
+      return () => undefined;
+    };
+    const { locks, memory, runtime } = manualLocks((store) => withMethods(store, { onLoss }));
+    await memory.acquire('b', 'other', 60_000);
+    const call = locks.acquire(['a', 'b'], { wait: '1m' });
+    await runtime.advance(0);
+    await memory.acquire('a', 'other', 60_000);
+    for (const key of ['b', 'a']) {
+      await memory.release(key, 'other');
+      await runtime.advance(0);
+    }
+    await call;
+    for (const key of ['a', 'b']) expect(await memory.inspect(key)).toMatchObject({ owner: watched.get(key) });
+  });
+
   it('has no listener after the release', async () => {
     const { locks, listeners } = selfAware();
     const lock = await locks.acquire('a');

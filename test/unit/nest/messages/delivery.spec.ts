@@ -1,7 +1,12 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { defer, NEVER, throwError, type Observable } from 'rxjs';
-import { LockBusyError, LockFieldError, LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
+import {
+  LockBusyError,
+  LockFieldError,
+  LockOptionsError,
+  LockUnavailableError,
+} from '../../../../lib/common/errors.js';
 import { logger } from '../../../../lib/nest/calls/logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';

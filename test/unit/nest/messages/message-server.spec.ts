@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
+import { LockBusyError } from '../../../../lib/common/errors.js';
 import type { MessageHandler } from '../../../../lib/nest/internals/microservices.js';
 import { currentDelivery } from '../../../../lib/nest/messages/delivery.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
@@ -27,7 +28,7 @@ function setUp(handler: MessageHandler = usesLock) {
   const nest = {
     getHandlers: () => handlers,
     createNatsClient: () => client,
-    getPublisher: () => undefined,
+    getPublisher: (_message: object, _id: string, _context: object) => undefined,
     bindEvents: (connected: typeof client) => connected.subscribe('bill', { queue: 'billing' }),
     listen: (): unknown => nest.bindEvents(client),
     close: (): unknown => undefined,
@@ -127,6 +128,18 @@ describe('MessageServer', () => {
     expect(consume).toHaveBeenCalledTimes(2);
     await nest.listen();
     expect(consume).toHaveBeenCalledTimes(3);
+  });
+
+  it.each([
+    [{ reply: 'inbox' }, 0],
+    [{}, 1],
+  ])('reports a refused request as dropped only if no answer can reach its sender: %j', async (message, reports) => {
+    const { nest, server } = setUp(() => currentDelivery()!.refused(new LockBusyError('order', undefined, 0)));
+    const report = jest.spyOn(server.droppedEvents, 'report').mockReturnValue();
+    const context = { getSubject: () => 'bill' };
+    nest.getPublisher(message, 'id', context);
+    await nest.getHandlers().get('bill')!({}, context);
+    expect(report).toHaveBeenCalledTimes(reports);
   });
 
   it('does not wrap its handlers a second time when it listens again', () => {
