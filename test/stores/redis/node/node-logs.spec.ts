@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { eventually } from '../../../support/eventually.js';
@@ -7,6 +8,12 @@ import { on } from '../../../support/on-redis.js';
 import { setUpRedisNodes, urls } from '../../../support/redis-fixture.js';
 
 const HOUR_MS = 3_600_000;
+
+/** Returns about one name for each 64 candidates, because the logs have 64 parts. */
+function namesInOnePart(candidates: number): string[] {
+  const names = Array.from({ length: candidates }, (_, index) => `many ${index}`);
+  return names.filter((name) => hash('sha256', name, 'buffer')[3]! % 64 === 0);
+}
 
 describe('Logs on Redis', () => {
   const { lab, servers } = setUpRedisNodes();
@@ -56,6 +63,34 @@ describe('Logs on Redis', () => {
     expect(await store.list!({ prefix: '', limit: 10 })).toEqual({ keys: [] });
   });
 
+  it('last for the time of their latest entry', async () => {
+    const store = await open(1, 'latest');
+    const [log] = namesInOnePart(1000) as [string];
+    for (const hours of [1, 3]) await store.appendToLog!(log, 'entry', hours * HOUR_MS);
+    expect(await on(servers[0], (redis) => redis.pttl('lock:latest:{%log}:0'))).toBeGreaterThan(2 * HOUR_MS);
+  });
+
+  it('expire one by one, also if they share a part', async () => {
+    const store = await open(1, 'part');
+    const [kept, resumed, ended] = namesInOnePart(1000) as [string, string, string];
+    await store.appendToLog!(kept, 'kept', HOUR_MS);
+    for (const log of [ended, resumed]) await store.appendToLog!(log, 'expired', 1);
+    await sleep(5);
+    await store.appendToLog!(resumed, 'new', HOUR_MS);
+    expect(Object.fromEntries(await store.readLogs!())).toEqual({ [kept]: ['kept'], [resumed]: ['new'] });
+    expect(await on(servers[0], (redis) => redis.get('lock:part:{%log}:0'))).not.toContain('expired');
+  });
+
+  it('are all read by name if their parts are too large for one script', async () => {
+    const store = await open(1, 'large');
+    const names = Array.from({ length: 100 }, (_, index) => `small ${index}`);
+    for (const name of names) {
+      await store.appendToLog!(name, 'entry', HOUR_MS);
+      await store.appendToLog!(`beside ${name}`, 'entry'.padEnd(10_000), HOUR_MS);
+    }
+    expect((await store.readLogs!(names)).size).toBe(names.length);
+  });
+
   it('have room for 1,000 jobs', async () => {
     await on(servers[0], (redis) => redis.flushall());
     const store = await open(1);
@@ -70,10 +105,7 @@ describe('Logs on Redis', () => {
 
   it('are limited in number, which is logged once, and expire in Redis', async () => {
     const store = await open(1);
-    // These names are all in one of the 64 parts.
-    const names = Array.from({ length: 30_000 }, (_, index) => `many ${index}`).filter(
-      (name) => hash('sha256', name, 'buffer')[3]! % 64 === 0,
-    );
+    const names = namesInOnePart(30_000);
     for (const [index, name] of names.entries()) await store.appendToLog!(name, 'entry', HOUR_MS + index);
     expect([...(await store.readLogs!()).keys()].filter((name) => name.startsWith('many'))).toHaveLength(320);
     expect(lines.filter((line) => line.includes('no room for more scheduled jobs'))).toHaveLength(1);

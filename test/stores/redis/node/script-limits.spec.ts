@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
-import { handOffChannel } from '../../../../lib/stores/redis/node/key-names.js';
+import { dataIdName, handOffChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeRequest, NodeVerb } from '../../../../lib/stores/redis/node/lock-node.js';
 import { FENCE_RETENTION_MS, READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
 import { checkProtocol, PreflightChecks } from '../../../../lib/stores/redis/node/preflight.js';
@@ -175,6 +175,22 @@ describe('The lock scripts', () => {
     const { send } = await connect({ quarantineMs: TTL_MS, readOnly: true });
     expect(await send('isDone', '', { work: 'w' })).toBe('quarantined');
     expect(await client.keys('*')).toEqual([]);
+  });
+});
+
+describe('The id of the data of a server', () => {
+  async function readDataId(): Promise<unknown> {
+    const { node } = await connect();
+    await node.identity!.watch(() => undefined);
+    return node.identity!.present!.dataId;
+  }
+
+  it('is the same for all instances, until the server loses its data', async () => {
+    const first = await readDataId();
+    expect([await readDataId(), await readDataId()]).toEqual([first, first]);
+    expect(await client.pttl(dataIdName('lock:'))).toBe(-1);
+    await client.flushall();
+    expect(await readDataId()).not.toBe(first);
   });
 });
 
