@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { setImmediate } from 'node:timers/promises';
 import { CallQueue } from '../../../../../lib/stores/postgres/session/call-queue.js';
 import { batched, ifSameValues, type Statement } from '../../../../../lib/stores/postgres/session/statement.js';
 
@@ -60,5 +61,42 @@ describe('CallQueue', () => {
     // @ts-expect-error Its calls could not share a query.
     const single: Statement = { scope: 'call', text: '', keyOf: String };
     expect([silent, single].some((statement) => 'many' in statement)).toBe(false);
+  });
+});
+
+describe('A batch whose query fails', () => {
+  const KEYS = ['a', 'b', 'c', 'd'];
+  /** Ends a batch that would be repeated for ever. */
+  const MAX_QUERIES = 100;
+
+  /** Fails each query that contains the key `c`. Returns the keys of the rejected calls, and the number of queries. */
+  async function failWith(fields: object): Promise<{ rejected: string[]; queries: number }> {
+    const queue = new CallQueue();
+    const rejected: string[] = [];
+    for (const id of KEYS) queue.add(write, { id, detail: '' }, TIMING).catch(() => rejected.push(id));
+    let queries = 0;
+    for (; queue.length > 0 && queries < MAX_QUERIES; queries++) {
+      const batch = queue.take()!;
+      if (String(batch.nextQuery.values[1]).includes('c')) batch.failed(Object.assign(new Error('failed'), fields));
+      else batch.answered([]);
+      queue.queryEnded(batch);
+    }
+    await setImmediate();
+    return { rejected, queries };
+  }
+
+  it.each([
+    ['a conflict that never ends', { code: '40001' }],
+    ['a deadlock', { code: '40P01' }],
+    ['a violated constraint', { code: '23514', constraint: 'check' }],
+  ])('rejects only the call that causes %s', async (_, fields) => {
+    expect(await failWith(fields)).toMatchObject({ rejected: ['c'] });
+  });
+
+  it.each([
+    ['a cancellation, which may have left locks', { code: '57014', where: 'while locking tuple (0,1)' }],
+    ['a wait for a locked table', { code: '55P03' }],
+  ])('is not sent again after %s', async (_, fields) => {
+    expect(await failWith(fields)).toEqual({ rejected: KEYS, queries: 1 });
   });
 });

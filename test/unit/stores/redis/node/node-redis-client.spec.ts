@@ -16,6 +16,8 @@ class Servers {
   readonly down = new Set<number>();
   readonly silent = new Set<number>();
   readonly clients: ClusterClient[] = [];
+  /** Connections to primaries open when it resolves. */
+  handshake: Promise<void> | undefined;
 }
 
 class ServerClient {
@@ -70,6 +72,7 @@ class ClusterClient extends EventEmitter {
   }
 
   async nodeClient(primary: ClusterClient['masters'][number]): Promise<void> {
+    await this.servers.handshake;
     if (this.servers.down.has(primary.port)) throw REFUSED;
     primary.client = new ServerClient(this.servers, primary.port);
   }
@@ -133,6 +136,14 @@ describe('A Cluster with node-redis', () => {
     await runtime.advance(DISCOVERY_MS);
     expect(connected()).toEqual(['redis:1', 'redis:2', 'redis:3']);
     expect(runtime.pendingTimers).toBe(0);
+  });
+
+  it('gets ready if its connections take some time to open', async () => {
+    const { runtime, servers, client, connected } = await open(1);
+    servers.down.clear();
+    servers.handshake = new Promise((resolve) => runtime.timers.start(resolve, DISCOVERY_MS + 100));
+    await runtime.advance(DISCOVERY_MS + 100);
+    expect([client.status, ...connected()]).toEqual(['ready', 'redis:1', 'redis:2', 'redis:3']);
   });
 
   it('keeps the other connections while a primary is down, and finds its successor without the named server', async () => {

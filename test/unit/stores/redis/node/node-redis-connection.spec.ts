@@ -94,6 +94,16 @@ describe('A connection with node-redis', () => {
     expect(onConnect).toHaveBeenCalledTimes(1);
   });
 
+  it('quits only after a reply of the server, so that no release is cut off', async () => {
+    const { runtime, clients, connection } = await open();
+    await connection.quit();
+    clients[0]!.sendCommand = () => new Promise(() => undefined);
+    const onQuit = jest.fn();
+    void connection.quit().then(onQuit);
+    await runtime.advance(0);
+    expect(onQuit).not.toHaveBeenCalled();
+  });
+
   it('closes a client that connects after the end', async () => {
     const { clients, connection } = await open();
     connection.disconnect();

@@ -82,4 +82,20 @@ describe('The check of a node', () => {
     await runtime.advance(0);
     expect(check.error).toBeUndefined();
   });
+
+  it('warns of a replica, but lets it vote, because it may be promoted', async () => {
+    const { log, checks, add } = setUp();
+    const { check } = add({ refusals: ["SET READONLY You can't write against a read only replica."] });
+    await checks.check();
+    expect(log.mock.calls).toEqual([[expect.stringContaining('READONLY')]]);
+    expect(check.error).toBeUndefined();
+  });
+
+  it('leaves no listener on the client of the application when it is closed', async () => {
+    const { checks, add } = setUp();
+    const { client, check } = add({});
+    await checks.check();
+    check.close();
+    expect(client.eventNames()).toEqual([]);
+  });
 });
