@@ -36,7 +36,10 @@ export interface RecordedSchedule {
   readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
-  /** When it came back after another schedule had replaced it. Earlier times are only reported. */
+  /**
+   * When it came back after another schedule had replaced it. Earlier times are only reported. For a new schedule, it is
+   * the time of the change, if the end of a pause has moved `since`.
+   */
   readonly returnedAt?: number | undefined;
   /** Each instance counts an interval from its own start, so its times are not those of other instances. */
   readonly isInterval?: boolean | undefined;

@@ -25,7 +25,7 @@ import {
 import { toLedger } from './ledger-facts.js';
 import { spanAt } from './ledger.js';
 import { merge } from './record-merge.js';
-import { findOffSchedules, isReplaced } from './replaced-schedules.js';
+import { findOffSchedules, findScheduleInCharge, isReplaced } from './replaced-schedules.js';
 import {
   asLost,
   firstKeyOf,
@@ -148,7 +148,11 @@ function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number 
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
 export function reached(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
-  return withCurrentBacklog(withPassedTimes(record, own, time, now), own, now);
+  // A new schedule can be due before the first check of its instance. It must not wait for the backlog of another one.
+  const isKnown = findSchedule(record, own) !== undefined || seemsNew(record);
+  const from = Math.max(time, now - START_GRACE_MS);
+  const registered = isKnown ? record : confirmed(record, own, now, newSchedule(own, from, now));
+  return withCurrentBacklog(withPassedTimes(registered, own, time, now), own, now);
 }
 
 /** An execution has started, or a loop shows that it still runs. */
@@ -375,15 +379,14 @@ function withPassedTimes(
   const stored = findSchedule(current, own);
   if (!stored || stored.isOff) return record;
   const pauses = findSuspensions(record, stored);
+  // The previous schedule owes its times until the change, so a new registration must keep the time of the change.
+  const isNew = (findScheduleInCharge(current, now) ?? stored) !== stored;
+  const returnedAt = stored.returnedAt ?? (isNew ? stored.since : undefined);
   for (const pause of pauses) {
     current = withMisses(current, own, Math.min(until, pause.since), now, causeOf);
     if (pause.until === undefined) return current;
     const since = pause === pauses.at(-1) ? Math.max(pause.until, now) : pause.until;
-    current = confirmed(current, own, now, {
-      ...newSchedule(own, pause.until, now),
-      since,
-      returnedAt: stored.returnedAt,
-    });
+    current = confirmed(current, own, now, { ...newSchedule(own, pause.until, now), since, returnedAt });
   }
   return withMisses(current, own, until, now, causeOf);
 }

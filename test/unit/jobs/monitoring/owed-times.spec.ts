@@ -105,6 +105,41 @@ describe('A time that was missed before a deployment', () => {
     expect((await status()).givenUp).toMatchObject([{ scheduledAt: new Date('2030-01-01T04:00Z') }]);
   });
 
+  it('is given up, and does not hold up the new schedule, if that is due before its first check', async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    await missDueTime(options, '0 * * * *');
+    await pass(2 * 3_600_000);
+    const stopped = await start(job(options, '0 * * * *'));
+    while (started.length === 0) await pass(50);
+    await Promise.all([stopped.stop(), pass(1000)]);
+    const first = new Date('2030-01-01T05:30Z');
+    await pass(Number(first) - 50 - Date.now());
+    await start(job(options, '30 * * * *'));
+    await pass(200_000);
+    expect(started).toEqual([DUE, first]);
+    expect((await status()).givenUp).toMatchObject([
+      { scheduledAt: new Date('2030-01-01T04:00Z'), range: { count: 2 } },
+    ]);
+  });
+
+  it('is the only one that is given up, if the deployment comes in a pause', async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    const first = await start(job(options, '* * * * *'));
+    await pass(20_000);
+    await first.stop();
+    await pass(60_000);
+    await world.operator.pauseJob(NAME);
+    await start(job(options, '30 * * * * *'));
+    // The instance learns of the end of the pause only after a time of the previous schedule.
+    await pass(Number(DUE) + 179_000 - Date.now());
+    await world.operator.resumeJob(NAME);
+    await pass(200_000);
+    const { givenUp = [] } = await status();
+    expect(givenUp.map(({ scheduledAt, range }) => [scheduledAt, range])).toEqual([
+      [new Date('2030-01-01T03:01Z'), undefined],
+    ]);
+  });
+
   it('has the same first time in each warning, if the deployment interrupts a backlog', async () => {
     const options = { catchUp: { within: '3d', times: 'all' } } as const;
     await missDueTime(options, '0 * * * *');

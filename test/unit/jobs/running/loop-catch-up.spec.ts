@@ -155,3 +155,12 @@ it('A loop that `catchUp` repeats for one method leaves out another one whose ru
   await pass(15_000);
   expect(started).toEqual(['mail a', 'a', 'a']);
 });
+
+it("A loop with `times: 'all'` reports a time of a new schedule that an earlier loop has held up before the first check", async () => {
+  const options = { catchUp: { within: '3d', times: 'all' } } as const;
+  await startLoop(billOne, { options, work: () => sleep(20_000) });
+  await pass(19_950);
+  await startLoop((bill) => bill('b'), { options, schedule: '10 0 3 * * *' });
+  await pass(200_000);
+  expect([started, (await status()).incomplete?.result]).toEqual([['a'], 'skipped']);
+});
