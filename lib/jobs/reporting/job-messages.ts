@@ -382,7 +382,7 @@ export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, la
   const times = formatRange(first, last);
   return (
     `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, times from before the lock store lost its data or the job was turned off, and times whose work another schedule may have done. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times. ` +
+    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved. ` +
     `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
   );
 }
@@ -390,7 +390,7 @@ export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, la
 export function describeLeftTimes({ name, first, canRetry }: GivenUpTimes, schedule: string, flags: string): string {
   return (
     `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(first))} until the change have had no run, and this instance does not catch them up. ` +
-    `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times.`
+    `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved.`
   );
 }
 
