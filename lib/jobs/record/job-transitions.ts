@@ -148,10 +148,11 @@ function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number 
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
 export function reached(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
-  // A new schedule can be due before the first check of its instance. It must not wait for the backlog of another one.
-  const isKnown = findSchedule(record, own) !== undefined || seemsNew(record);
+  // A changed schedule can be due before the first check of its instance has registered it. Its run would then wait for
+  // the backlog of the previous schedule, and get no entry.
+  const isChangedSchedule = !findSchedule(record, own) && !seemsNew(record);
   const from = Math.max(time, now - START_GRACE_MS);
-  const registered = isKnown ? record : confirmed(record, own, now, newSchedule(own, from, now));
+  const registered = isChangedSchedule ? confirmed(record, own, now, newSchedule(own, from, now)) : record;
   return withCurrentBacklog(withPassedTimes(registered, own, time, now), own, now);
 }
 
@@ -380,8 +381,8 @@ function withPassedTimes(
   if (!stored || stored.isOff) return record;
   const pauses = findSuspensions(record, stored);
   // The previous schedule owes its times until the change, so a new registration must keep the time of the change.
-  const isNew = (findScheduleInCharge(current, now) ?? stored) !== stored;
-  const returnedAt = stored.returnedAt ?? (isNew ? stored.since : undefined);
+  const isOtherInCharge = (findScheduleInCharge(current, now) ?? stored) !== stored;
+  const returnedAt = stored.returnedAt ?? (isOtherInCharge ? stored.since : undefined);
   for (const pause of pauses) {
     current = withMisses(current, own, Math.min(until, pause.since), now, causeOf);
     if (pause.until === undefined) return current;

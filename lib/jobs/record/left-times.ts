@@ -64,7 +64,7 @@ function findOwedTime(record: JobRecord, { first, last }: Span, timeAfter: TimeA
   let time = first;
   while (time <= last && !isInPause(record, time)) {
     if (!isClosed(record, time) && !findRequest(record, time)) return time;
-    // A resolved range can have too many times to search for each.
+    // The search skips a resolved range in one step, because it can contain thousands of times.
     const resolved = record.ledger?.closed.find((span) => contains(span, spanAt(time)));
     time = timeAfter?.(resolved?.last ?? time) ?? Infinity;
   }

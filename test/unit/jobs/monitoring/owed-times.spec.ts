@@ -38,6 +38,16 @@ async function missDueTime(...args: Parameters<typeof job>) {
 
 describe('A time that was missed before a deployment', () => {
   const CATCH_UP = { catchUp: '3d' } as const;
+  const ALL_TIMES = { catchUp: { within: '3d', times: 'all' } } as const;
+
+  /** An hourly job misses its times for these hours. Its instance then stops during the first run of the backlog. */
+  async function interruptBacklog(hours: number) {
+    await missDueTime(ALL_TIMES, '0 * * * *');
+    await pass(hours * 3_600_000);
+    const instance = await start(job(ALL_TIMES, '0 * * * *'));
+    while (started.length === 0) await pass(50);
+    await Promise.all([instance.stop(), pass(1000)]);
+  }
 
   it.each([
     ['0 3 1 */1 *', UTC],
@@ -76,12 +86,11 @@ describe('A time that was missed before a deployment', () => {
   it.each(['0 2 1 * *', '0 3 1,2 * *', '5,15,25,35,45,55 * * * * *'])(
     'is given up if the schedule %s takes over a second after it',
     async (schedule) => {
-      const options = { catchUp: { within: '3d', times: 'all' } } as const;
-      const first = await start(job(options));
+      const first = await start(job(ALL_TIMES));
       await pass(2000);
       await first.stop();
       await pass(Number(DUE) + 1000 - Date.now());
-      await start(job(options, schedule));
+      await start(job(ALL_TIMES, schedule));
       await pass(200_000);
       expect((await status()).givenUp).toMatchObject([{ scheduledAt: DUE }]);
     },
@@ -96,25 +105,19 @@ describe('A time that was missed before a deployment', () => {
   });
 
   it('is given up although an operator has resolved the time before it', async () => {
-    const options = { catchUp: { within: '3d', times: 'all' } } as const;
-    await missDueTime(options, '0 * * * *');
+    await missDueTime(ALL_TIMES, '0 * * * *');
     await pass(3_600_000);
     expect(await world.operator.resolveJob(NAME, DUE)).toBe(true);
-    await start(job(options, '0 2 1 * *'));
+    await start(job(ALL_TIMES, '0 2 1 * *'));
     await pass(10_000);
     expect((await status()).givenUp).toMatchObject([{ scheduledAt: new Date('2030-01-01T04:00Z') }]);
   });
 
   it('is given up, and does not hold up the new schedule, if that is due before its first check', async () => {
-    const options = { catchUp: { within: '3d', times: 'all' } } as const;
-    await missDueTime(options, '0 * * * *');
-    await pass(2 * 3_600_000);
-    const stopped = await start(job(options, '0 * * * *'));
-    while (started.length === 0) await pass(50);
-    await Promise.all([stopped.stop(), pass(1000)]);
+    await interruptBacklog(2);
     const first = new Date('2030-01-01T05:30Z');
     await pass(Number(first) - 50 - Date.now());
-    await start(job(options, '30 * * * *'));
+    await start(job(ALL_TIMES, '30 * * * *'));
     await pass(200_000);
     expect(started).toEqual([DUE, first]);
     expect((await status()).givenUp).toMatchObject([
@@ -123,13 +126,12 @@ describe('A time that was missed before a deployment', () => {
   });
 
   it('is the only one that is given up, if the deployment comes in a pause', async () => {
-    const options = { catchUp: { within: '3d', times: 'all' } } as const;
-    const first = await start(job(options, '* * * * *'));
+    const first = await start(job(ALL_TIMES, '* * * * *'));
     await pass(20_000);
     await first.stop();
     await pass(60_000);
     await world.operator.pauseJob(NAME);
-    await start(job(options, '30 * * * * *'));
+    await start(job(ALL_TIMES, '30 * * * * *'));
     // The instance learns of the end of the pause only after a time of the previous schedule.
     await pass(Number(DUE) + 179_000 - Date.now());
     await world.operator.resumeJob(NAME);
@@ -141,13 +143,8 @@ describe('A time that was missed before a deployment', () => {
   });
 
   it('has the same first time in each warning, if the deployment interrupts a backlog', async () => {
-    const options = { catchUp: { within: '3d', times: 'all' } } as const;
-    await missDueTime(options, '0 * * * *');
-    await pass(4 * 3_600_000);
-    const stopped = await start(job(options, '0 * * * *'));
-    while (started.length === 0) await pass(50);
-    await Promise.all([stopped.stop(), pass(1000)]);
-    await start(job(options, '0 2 1 * *'));
+    await interruptBacklog(4);
+    await start(job(ALL_TIMES, '0 2 1 * *'));
     await pass(10_000);
     const advised = world.lines.slice(-2).map((line) => /--at (\S+)`/.exec(line)?.[1]);
     expect([started, advised]).toEqual([[DUE], Array(2).fill('2030-01-01T04:00:00.000Z')]);
