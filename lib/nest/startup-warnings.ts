@@ -1,7 +1,8 @@
-import { Injectable, Logger } from '@nestjs/common';
+import { Injectable } from '@nestjs/common';
 import { MemoryStore } from '../stores/memory.store.js';
 import type { Telemetry } from '../telemetry/telemetry.js';
 import type { LockModuleSettings } from './distributed-lock.options.js';
+import { createLogger } from './logger.js';
 
 const MEMORY_IN_PRODUCTION =
   'Locks are in a MemoryStore, although NODE_ENV is production. They exclude only calls in this process, so a second instance ' +
@@ -11,7 +12,7 @@ const NO_PROVIDER =
   '`telemetry` is true, but OpenTelemetry has neither a meter provider nor a tracer provider, so nothing is reported. ' +
   'Start an OpenTelemetry SDK before the application. If you use prom-client, see docs/operations.md#prom-client.';
 
-const logger = new Logger('DistributedLockModule');
+const logger = createLogger('DistributedLockModule');
 
 /** Warns of module options that don't do what the application expects, once for all of its lock modules. */
 @Injectable()

@@ -1,4 +1,5 @@
 import { Inject, Logger, Module, type DynamicModule, type FactoryProvider, type ModuleMetadata } from '@nestjs/common';
+import { toSafeLog } from '../common/safe-log.js';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
@@ -111,7 +112,7 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
     nodes,
     namespace,
     ttlMs: toDefaultSettings({}).ttlMs,
-    log: (message: string) => logger.warn(message),
+    log: toSafeLog((message: string) => logger.warn(message)),
     ...(nodeTimeout === undefined ? {} : { nodeTimeout }),
     ...(quarantine === undefined ? {} : { quarantine }),
   });

@@ -1,3 +1,3 @@
-import { Logger } from '@nestjs/common';
+import { createLogger } from '../logger.js';
 
-export const logger = new Logger('WithLock');
+export const logger = createLogger('WithLock');

@@ -21,6 +21,10 @@ describe('A handler of SIGTERM that calls process.exit()', () => {
     expect(await logOfExit(exit, hooks, 'running')).toMatch(/"billing".*process\.exit\(\).*onApplicationShutdown/);
   });
 
+  it('still ends the process if the application has closed its logger', async () => {
+    expect(await logOfExit('after closing the logger', 'without', 'running')).toBe('The exit goes on.\n');
+  });
+
   it('causes no warning if the work has ended', async () => {
     expect(await logOfExit('at once', 'with', 'ended')).toBe('');
   });

@@ -14,6 +14,13 @@ class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error', 'warn'] });
 if (hooks === 'with') app.enableShutdownHooks();
+if (exit === 'after closing the logger') {
+  const write = () => {
+    throw new Error('write after end');
+  };
+  app.useLogger({ log: write, warn: write, error: write });
+  process.on('exit', () => console.log('The exit goes on.'));
+}
 process.on('message', () => undefined);
 await app.get(LockManager).withLock('billing', async () => {
   if (work === 'ended') return;

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { inspect } from 'node:util';
 import type { Lock } from '../../../lib/locks/lock.js';
+import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { manualLocks, steal } from '../../support/manual-locks.js';
 
 /** A manager that also holds the key `other`, and has the values that an application gets for the key `own`. */
@@ -66,4 +67,16 @@ describe('The log line', () => {
     logLines(lock);
     expect([lock.loss, lock.held]).toEqual([undefined, false]);
   });
+});
+
+it('A log that throws stops neither a timer nor a shutdown', async () => {
+  const { memory, runtime } = manualLocks();
+  let attempts = 0;
+  const write = (): never => {
+    throw new Error(`write ${++attempts} after end`);
+  };
+  const locks = new LockManager(memory, { log: { warn: write, info: write } }, runtime);
+  await locks.acquire('never released');
+  await Promise.all([locks.shutdown(1000), runtime.advance(2000)]);
+  expect(attempts).toBeGreaterThan(1);
 });
