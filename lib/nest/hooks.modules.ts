@@ -32,8 +32,8 @@ abstract class ShutdownHooks {
   }
 
   /** One of the two modules has this hook before all other modules, and the other one after them. */
-  onApplicationShutdown(): Promise<void> {
-    return this.shutdown.hasDrained ? this.shutdown.close() : this.shutdown.drain();
+  onApplicationShutdown(signal?: string): Promise<void> {
+    return this.shutdown.hasDrained ? this.shutdown.close(signal) : this.shutdown.drain();
   }
 }
 

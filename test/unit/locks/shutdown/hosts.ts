@@ -10,6 +10,7 @@ export function hostWith(changes: Partial<ShutdownHost>): ShutdownHost {
     isScheduled: () => false,
     isCallerTooLate: () => false,
     findAwaitedWork: () => undefined,
+    delayRefusal: () => undefined,
     ...changes,
   };
 }
