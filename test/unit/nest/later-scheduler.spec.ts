@@ -4,7 +4,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob } from 'cron';
-import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { cacheCronSearches } from '../../support/cron-cache.js';
 import { PHRASES } from '../../support/phrases.js';
@@ -68,14 +68,15 @@ async function runsOfFirstMinute(): Promise<string[]> {
   return runs.sort();
 }
 
-/** Changes how the scheduler adds its jobs to the registry. */
+/** Changes how the scheduler adds its jobs to the registry. It no longer stores them in its own table. */
 function registerWith(addCronJob: (registry: SchedulerRegistry, name: string, job: any) => unknown): void {
   const { mountCron } = orchestrator;
   orchestrator.mountCron = () => {
     const schedulerRegistry = Object.create(orchestrator.schedulerRegistry);
     schedulerRegistry.addCronJob = (name: string, job: unknown) =>
       addCronJob(orchestrator.schedulerRegistry, name, job);
-    mountCron.call({ cronJobs: orchestrator.cronJobs, schedulerRegistry });
+    const copies = Object.entries<object>(orchestrator.cronJobs).map(([name, entry]) => [name, { ...entry }]);
+    mountCron.call({ cronJobs: Object.fromEntries(copies), schedulerRegistry });
   };
 }
 
@@ -111,7 +112,6 @@ function bypassFireOnTick(): void {
 describe('A later scheduler', () => {
   it.each([
     ['adds its jobs without `addCronJob`', [bypassRegistry]],
-    ['adds its jobs under other names', [renameJobs]],
     ['adds its jobs without `addCronJob`, before its last hook', [bypassRegistry, mountEarlier]],
     ['adds its jobs without `addCronJob`, after its last hook', [bypassRegistry, mountLater]],
     ['has a timer that bypasses `fireOnTick` of the job', [bypassFireOnTick]],
@@ -140,14 +140,85 @@ describe('A later scheduler', () => {
 
   it('causes a warning at startup if its jobs can not be found', async () => {
     await compile();
-    registerWith((registry, name, job) => {
-      registry.addCronJob(`cron:${name}`, job);
-      delete orchestrator.cronJobs[name].ref;
-    });
+    renameJobs();
     await app.init();
     expect(warnings).toEqual([
       expect.stringMatching(new RegExp(`schedule ${PHRASES.unsupportedVersion}\\. \`@Cron\` methods may never run`)),
     ]);
+  });
+});
+
+describe('An application that wraps `addCronJob`', () => {
+  type Add = (name: string, job: CronJob) => void;
+
+  const wrappers: [string, (add: Add) => Add, string[]][] = [
+    [
+      'stops a job and leaves it out',
+      (add) => (name, job) => (name === 'locked' ? add(name, job) : void job.stop()),
+      ['locked'],
+    ],
+    ['stops each job and then adds it', (add) => (name, job) => void (job.stop(), add(name, job)), []],
+    ['renames its jobs', (add) => (name, job) => add(`worker:${name}`, job), ['locked', 'plain']],
+  ];
+
+  describe.each(['before', 'after'])('%s this package', (order) => {
+    it.each(wrappers)('and %s gets the same runs as without it', async (_, wrap, expected) => {
+      const wrapRegistry = () => {
+        const registry = app.get(SchedulerRegistry);
+        registry.addCronJob = wrap(registry.addCronJob.bind(registry));
+      };
+      await compile([
+        jobs(),
+        class {
+          onModuleInit = order === 'after' ? wrapRegistry : undefined;
+        },
+      ]);
+      if (order === 'before') wrapRegistry();
+      expect(await runsOfFirstMinute()).toEqual(expected);
+      expect(warnings.join()).not.toContain(PHRASES.unsupportedVersion);
+    });
+  });
+});
+
+describe('A scheduler before version 12, in which a method replaces an earlier one with its name,', () => {
+  function allowReplacing(): void {
+    const { addCron, addInterval } = Object.getPrototypeOf(orchestrator);
+    orchestrator.addCron = (target: unknown, options: { name: string }) => {
+      delete orchestrator.cronJobs[options.name];
+      addCron.call(orchestrator, target, options);
+    };
+    orchestrator.addInterval = (target: unknown, timeout: number, name: string) => {
+      delete orchestrator.intervals[name];
+      addInterval.call(orchestrator, target, timeout, name);
+    };
+  }
+
+  function sync(name: string, decorator: MethodDecorator): Type {
+    class Sync {
+      @decorator
+      @WithLock(name)
+      async run(): Promise<void> {
+        runs.push(`${name} ${currentTick.getStore() ? 'with' : 'without'} a tick`);
+      }
+    }
+    return Object.defineProperty(Sync, 'name', { value: name });
+  }
+
+  it.each([
+    ['@Interval', () => Interval('sync', 4000)],
+    ['@Cron', () => Cron('* * * * *', { name: 'sync' })],
+  ])('has only the later %s method observed', async (_, decorator) => {
+    await compile([sync('earlier', decorator()), sync('later', decorator())]);
+    allowReplacing();
+    expect([await runsOfFirstMinute(), warnings]).toEqual([['later with a tick'], []]);
+    expect((await app.get(LockManager).jobs()).map(({ name }) => name)).toEqual(['later.run']);
+  });
+
+  it('does not start a disabled job that has replaced another', async () => {
+    const cron = (disabled: boolean) => Cron('* * * * *', { name: 'sync', disabled });
+    await compile([sync('earlier', cron(false)), sync('later', cron(true))]);
+    allowReplacing();
+    expect(await runsOfFirstMinute()).toEqual([]);
   });
 });
 
