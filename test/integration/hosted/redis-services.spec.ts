@@ -91,6 +91,18 @@ describe('A server that only reports a Cluster', () => {
     expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
     expect(logged).toEqual([]);
   });
+
+  it('grants locks with a hash tag in the prefix if it is Dragonfly', async () => {
+    const client = clientOf(await forTest(RedisServer.start()));
+    const info = client.info.bind(client) as (...args: unknown[]) => Promise<string>;
+    const asDragonfly = 'cluster_enabled:1\r\ndragonfly_version:df-v1.39.0';
+    Object.assign(client, {
+      info: async (...args: unknown[]) => (await info(...args)).replace('cluster_enabled:0', asDragonfly),
+    });
+    client.options.keyPrefix = '{app}:';
+    const { locks } = await openRedis([client]);
+    expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
+  });
 });
 
 describe('A server with another Lua', () => {

@@ -122,6 +122,12 @@ describe('Members of a Cluster as nodes of their own', () => {
     }
   });
 
+  it('are refused also if a hash tag in the prefix puts all keys into one of their slots', async () => {
+    for (const { port } of cluster!.servers) {
+      expect((await refusal([{ host: '127.0.0.1', port, keyPrefix: '{app}:' }])).message).toContain('MOVED');
+    }
+  });
+
   it('are refused also if the user may not run INFO', async () => {
     const [member] = cluster!.servers;
     expect((await refusal([await userWithout(member!, '-info')])).message).toContain('MOVED');
