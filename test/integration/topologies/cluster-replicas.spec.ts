@@ -15,6 +15,7 @@ import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisCluster } from '../../support/redis-cluster.js';
 import { lockName, RedisFixture } from '../../support/redis-fixture.js';
 import { resumeReplication, stopReplication, SYNC_AT_ONCE, whenLinked } from '../../support/redis-replicas.js';
+import { SlotMove } from './slot-moves.js';
 
 const TTL_MS = 600_000;
 const lab = new RedisFixture();
@@ -87,6 +88,20 @@ describe('A Cluster with replicas', () => {
     const health = new RedisHealth(store, toFailoverSettings({}), 'instance', systemRuntime);
     await health.probe();
     expect(health.downReason).toContain('no replica has acknowledged');
+  });
+
+  it('grants and refuses keys of other slots while ioredis learns that one slot has moved', async () => {
+    const client = lab.closeAfterTest(new Cluster(cluster.addresses));
+    const store = await open(client, 1);
+    const [source, target] = [cluster.servers[0]!, cluster.servers[1]!];
+    const keys = Array.from({ length: 300 }, () => lab.key()).filter((key) => slotOf(lockName(key)) < 5000);
+    const [moved, free, taken] = [...new Map(keys.map((key) => [slotOf(lockName(key)), key])).values()] as string[];
+    await store.acquire(taken!, 'other', TTL_MS);
+    await new SlotMove(lockName(moved!), source, target).run();
+    onTestFinished(() => new SlotMove(lockName(moved!), target, source).run());
+    // The redirection arrives just before the other answers.
+    const calls = [client.get(lockName(moved!)), store.acquire(free!, 'o', TTL_MS), store.acquire(taken!, 'o', TTL_MS)];
+    expect(await Promise.all(calls)).toMatchObject([null, { acquired: true }, { acquired: false }]);
   });
 
   it.each(CLIENTS)(
