@@ -55,6 +55,33 @@ describe('docs/postgres.md', () => {
     await checkAppModule(snippets, openOther, afterwards);
   });
 
+  it('warns of two roles with their own tables, and shows how they share one set', async () => {
+    const server = await PostgresServer.start();
+    afterwards(() => server.stop());
+    const admin = new pg.Client(server.url);
+    await admin.connect();
+    afterwards(() => admin.end());
+    const runAs = async (role: string, events: string[]) => {
+      const [handled, warnings]: [string[], string[]] = [[], []];
+      const log = (message: string) => void warnings.push(message);
+      const store = await connectPostgres(server.url.replace('postgres@', `${role}@`), { ttlMs: 30_000, log });
+      const locks = new LockManager(store);
+      for (const event of events) await locks.withLock(event, { once: 'process' }, async () => handled.push(event));
+      await locks.shutdown();
+      return { handled, warnings };
+    };
+    for (const role of ['api', 'worker'])
+      await admin.query(`create role ${role} login; create schema authorization ${role}`);
+    expect(await runAs('api', ['a'])).toEqual({ handled: ['a'], warnings: [] });
+    expect((await runAs('worker', ['b'])).warnings).toEqual([
+      expect.stringMatching(/schemas api, worker.*search_path/),
+    ]);
+
+    await admin.query(/```sql\n(grant usage on schema api[^`]+)/.exec(text)![1]!);
+    expect(await runAs('worker', ['a', 'b', 'c'])).toEqual({ handled: ['c'], warnings: [] });
+    expect(await runAs('api', ['a', 'b', 'c'])).toEqual({ handled: [], warnings: [] });
+  });
+
   it('shows a module for a transaction pool, whose five locks occupy five backends and let VACUUM work', async () => {
     const server = await PostgresServer.start();
     afterwards(() => server.stop());
