@@ -1,11 +1,24 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 import 'reflect-metadata';
 const fill = (template: string, ...args: unknown[]): string => new KeyTemplate(template).fill(args);
 
 describe('KeyTemplate', () => {
+  it('warns once of ids that JavaScript has rounded, and still returns their keys', () => {
+    const warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const template = new KeyTemplate('event:{0.id}');
+    for (const id of [Number.MAX_SAFE_INTEGER, 2n ** 63n, '732000000000000001']) template.fill([{ id }]);
+    expect(warn).not.toHaveBeenCalled();
+    const keys = [-(2 ** 53), 2 ** 60].map((id) => template.fill([{ id }]));
+    expect(keys).toEqual(['event:-9007199254740992', 'event:1152921504606847000']);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/^\{0.id\} of the template 'event:\{0.id\}'.* as text/)]]);
+  });
+
   it('replaces placeholders by arguments and their properties', () => {
     expect(fill('job:billing')).toBe('job:billing');
     expect(fill('ticket:{0}', '42')).toBe('ticket:42');
