@@ -64,6 +64,14 @@ describe('LockExceptionFilter for HTTP', () => {
     }
   });
 
+  it.each([
+    [59_001, '60'],
+    [0, '1'],
+    [undefined, '1'],
+  ])('sends the rest of a `minHold` of %s ms as Retry-After', (ms, seconds) => {
+    expect(answer(new LockBusyError(KEY, ms, 0, { released: true })).headers).toEqual({ 'Retry-After': seconds });
+  });
+
   it('responds with 503 if the store is unavailable, and during a shutdown', () => {
     for (const error of [unavailable, new LockShutdownError(KEY)]) {
       expect(answer(error)).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body: { statusCode: 503 } });
