@@ -90,6 +90,8 @@ const THOROUGH_FILES = [
   'integration/hosted/current-versions',
   // They repeat `oldest-cjs.spec.ts` with a further version of Nest 10, and with further ways to install the package.
   'integration/packed-package/{nest10-cjs,install}',
+  // It repeats the tests of messages with a further broker.
+  'integration/messages/mqtt',
 ];
 const leftOut = IS_THOROUGH ? [] : THOROUGH_FILES;
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };

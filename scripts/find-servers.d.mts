@@ -4,6 +4,7 @@ export declare function findPostgresBin(): string | undefined;
 export declare function findPgBouncer(): string | undefined;
 export declare function findMariaDb(): string | undefined;
 export declare function findEtcd(): string | undefined;
+export declare function findMosquitto(): string | undefined;
 export declare function findNatsServer(): string | undefined;
 export declare function findRabbitMq(): string | undefined;
 export declare function findZooKeeper(): { readonly java: string; readonly classPath: string } | undefined;

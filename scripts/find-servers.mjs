@@ -53,6 +53,14 @@ export function findNatsServer() {
   return findProgram('nats-server');
 }
 
+/** @returns {string | undefined} the path of a mosquitto binary */
+export function findMosquitto() {
+  checkProgramIsListed('mosquitto');
+  const path = process.env.MOSQUITTO_BIN;
+  if (path) return requireUsable(path, isExecutable(path), 'MOSQUITTO_BIN', 'an executable file');
+  return findProgram('mosquitto');
+}
+
 /** @returns {string | undefined} the path of the script that starts RabbitMQ */
 export function findRabbitMq() {
   checkProgramIsListed('rabbitmq');

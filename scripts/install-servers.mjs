@@ -6,6 +6,7 @@ import {
   findFaketime,
   findMariaDb,
   findMicromamba,
+  findMosquitto,
   findNatsServer,
   findOpenssl,
   findPgBouncer,
@@ -83,6 +84,12 @@ const servers = {
     debian: 'nats-server',
     homebrew: 'nats-server',
     variable: 'NATS_SERVER_BIN=/path/to/nats-server',
+  },
+  mosquitto: {
+    find: findMosquitto,
+    debian: 'mosquitto',
+    homebrew: 'mosquitto',
+    variable: 'MOSQUITTO_BIN=/path/to/mosquitto',
   },
   chromium: {
     find: findChromium,

@@ -5,7 +5,7 @@ export const TEST_PROGRAMS = {
   test: SHORT,
   'test:long': [
     ...SHORT,
-    ...['pgbouncer', 'mariadb', 'etcd', 'zookeeper', 'rabbitmq', 'nats'],
+    ...['pgbouncer', 'mariadb', 'etcd', 'zookeeper', 'rabbitmq', 'nats', 'mosquitto'],
     ...['chromium', 'openssl', 'promtool', 'libfaketime'],
     // With it, tests install further servers from conda-forge when they need them.
     'micromamba',

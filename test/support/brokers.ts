@@ -1,7 +1,7 @@
 import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { findNatsServer, findRabbitMq } from '../../scripts/find-servers.mjs';
+import { findMosquitto, findNatsServer, findRabbitMq } from '../../scripts/find-servers.mjs';
 import { freePort } from './free-port.js';
 import { ManagedProcess, removeFolder } from './managed-process.js';
 
@@ -18,6 +18,16 @@ export async function startNats(): Promise<Broker> {
   const server = await ManagedProcess.start(binary, ['--addr', '127.0.0.1', '--port', String(port)]);
   await server.waitForOutput('Server is ready');
   return { url: `nats://127.0.0.1:${port}`, stop: () => server.kill() };
+}
+
+export async function startMosquitto(): Promise<Broker> {
+  const binary = findMosquitto();
+  if (!binary) throw new Error('mosquitto was not found: run `node scripts/setup.mjs mosquitto`');
+  const port = await freePort();
+  // Without a configuration file, it listens only on loopback.
+  const server = await ManagedProcess.start(binary, ['-p', String(port)]);
+  await server.waitForOutput(' running');
+  return { url: `mqtt://127.0.0.1:${port}`, stop: () => server.kill() };
 }
 
 export async function startRabbitMq(): Promise<Broker> {
