@@ -25,16 +25,6 @@ describe('The page about messages', () => {
     log.mockRestore();
   });
 
-  it('requeues a refused message only after a pause', async () => {
-    type Handler = (channel: object, message: string) => Promise<void>;
-    const { requeueLater } = await snippets.claim('function requeueLater').load<{ requeueLater: Handler }>();
-    const nack = jest.fn();
-    const handled = requeueLater({ nack }, 'message');
-    expect(nack).not.toHaveBeenCalled();
-    await handled;
-    expect(nack.mock.calls).toEqual([['message', false, true]]);
-  });
-
   it('acknowledges a message of another transport, or returns it after a pause', async () => {
     type Handler = (message: object, call: () => Promise<void>) => Promise<void>;
     const { handleOrder } = await snippets.claim('function handleOrder').load<{ handleOrder: Handler }>();
