@@ -1,10 +1,13 @@
 import { strict as assert } from 'node:assert';
+import { validityMs } from '../../common/deadline.js';
 import { LONGEST_KEY_BYTES } from '../../common/lock-key.js';
 import { LONG_MS, type ContractCases } from './contract-context.js';
 
 const GRANTS = 20;
 const ATTEMPTS = 100;
 const COMPETITORS = 5;
+/** Outlasts a lease of 2 s when it starts late, and keeps its test below the 5 s that test runners allow by default. */
+const WHOLE_TTL_MS = 1750;
 
 /** Keys that a store confuses if it trims, folds, escapes or pads them, shortens their hashes, or matches patterns. */
 const LOOKALIKES = [
@@ -87,6 +90,23 @@ export const requiredCases: ContractCases = {
     await context.acquireExpired();
     await context.acquireWhenFree();
     await context.expectRefused();
+  },
+  'keeps a key taken for its whole ttl, also if it is granted late in the life of an earlier lock': async (context) => {
+    const { store, key } = context;
+    const lateMs = WHOLE_TTL_MS * 0.8;
+    // A store may reject a short ttl, and `elapse` may let more time pass than the ttl. Neither shows a fault.
+    const acquire = (owner: string) => store.acquire(key, owner, WHOLE_TTL_MS).catch(() => undefined);
+    const earlier = context.newOwner();
+    if (!(await acquire(earlier))?.acquired) return;
+    await context.elapse(lateMs);
+    if (!(await store.release(key, earlier))) return;
+
+    const requestedAt = performance.now();
+    if (!(await acquire(context.newOwner()))?.acquired) return;
+    await context.elapse(lateMs);
+    const { acquired } = await store.acquire(key, context.newOwner(), LONG_MS);
+    const isOverdue = performance.now() - requestedAt >= validityMs(WHOLE_TTL_MS);
+    assert(!acquired || isOverdue, `a lock with a ttl of ${WHOLE_TTL_MS} ms was granted again after ${lateMs} ms`);
   },
   'refuses renewals and releases by an expired owner once the key has a new one': async (context) => {
     const { owner } = await context.acquireExpired();

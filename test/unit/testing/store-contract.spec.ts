@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { startDeadline, type Deadline } from '../../../lib/common/deadline.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../../../lib/stores/lock-store.js';
 import type { SharedLogs } from '../../../lib/stores/support/shared-logs.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
@@ -102,6 +103,20 @@ const MUTANTS: [description: string, failing: string, StoreClass][] = [
     class extends MemoryStore {
       override acquire(key: string, owner: string): Promise<AcquireResult> {
         return super.acquire(key, owner, LONG_MS);
+      }
+    },
+  ],
+  [
+    'ends a lock together with an earlier one',
+    'keeps a key taken for its whole ttl, also if it is granted late in the life of an earlier lock',
+    class extends MemoryStore {
+      #end?: Deadline;
+      constructor(private readonly time: ManualRuntime) {
+        super(time);
+      }
+      override acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
+        if (!this.#end?.remaining) this.#end = startDeadline(this.time.clock, ttlMs);
+        return super.acquire(key, owner, this.#end.remaining);
       }
     },
   ],
@@ -453,13 +468,13 @@ const MUTANTS: [description: string, failing: string, StoreClass][] = [
   ],
 ];
 
-async function failures(Store: StoreClass, only?: string): Promise<string[]> {
+async function failures(Store: StoreClass, only?: string, extraMs = 0): Promise<string[]> {
   const runtime = new ManualRuntime();
   const cases: { name: string; run: () => Promise<void> }[] = [];
   defineStoreContract({
     test: (name, run) => name === (only ?? name) && cases.push({ name, run }),
     createStore: () => new Store(runtime),
-    elapse: (ms) => runtime.advance(ms),
+    elapse: (ms) => runtime.advance(ms + extraMs),
   });
   const failed: string[] = [];
   for (const { name, run } of cases) await run().catch(() => failed.push(name));
@@ -469,6 +484,10 @@ async function failures(Store: StoreClass, only?: string): Promise<string[]> {
 describe('defineStoreContract', () => {
   it('passes for a correct store', async () => {
     expect(await failures(MemoryStore)).toEqual([]);
+  });
+
+  it('passes for a correct store if `elapse` lets more time pass', async () => {
+    expect(await failures(MemoryStore, undefined, 1000)).toEqual([]);
   });
 
   it.each(MUTANTS)('fails for a store that %s', async (_description, failing, Store) => {
