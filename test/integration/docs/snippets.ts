@@ -19,7 +19,7 @@ export class Snippets {
   /** `page` is a path relative to the root of the repository. */
   constructor(readonly page: string) {
     this.text = readFileSync(join(root, page), 'utf8');
-    this.blocks = codeBlocks(this.text, 'ts');
+    this.blocks = withMembers(codeBlocks(this.text, 'ts'));
   }
 
   /** Returns the only block that contains this text. */
@@ -69,9 +69,24 @@ export class Snippets {
   }
 }
 
-/** An end-to-end test of a page imports the reader's application from `../src`. The folder `shop` stands in for that. */
+/** Moves each block that begins with a comment such as `// In WalletsService` to the end of that class, as a reader does. */
+function withMembers(blocks: readonly CodeBlock[]): CodeBlock[] {
+  const classOf = ({ code }: CodeBlock): string | undefined => /^ {2}\/\/ In (\w+)\n/.exec(code)?.[1];
+  const files = blocks.filter((block) => classOf(block) === undefined);
+  for (const block of blocks.filter(classOf)) {
+    const index = files.findIndex(({ code }) => code.includes(`export class ${classOf(block)} `));
+    const file = files[index];
+    if (!file) throw new Error(`No block has the class ${classOf(block)}`);
+    files[index] = { ...file, code: file.code.replace(/\}\n$/, () => `\n${block.code}}\n`) };
+  }
+  return files;
+}
+
+/** Some examples import the reader's application from `../src`, or its authentication. The folder `shop` stands in for that. */
 function toRunnable(code: string): string {
-  return toJest(importTestGlobals(code)).replaceAll("from '../src/", "from '../../integration/docs/shop/");
+  return toJest(importTestGlobals(code))
+    .replaceAll("from '../src/", "from '../../integration/docs/shop/")
+    .replaceAll("from './auth.guard.js'", "from '../../integration/docs/shop/auth.guard.js'");
 }
 
 /** These functions are global in a generated Nest project, but not here. The import adds no line. */

@@ -1,0 +1,25 @@
+/** One instance of the application in docs/wallet.md. After a message, it kills itself at its next commit. */
+import 'reflect-metadata';
+import { NestFactory } from '@nestjs/core';
+import { DistributedLockModule } from 'nestjs-fenced-lock';
+import type { Pool } from 'pg';
+
+const { WalletsService, WalletsController, WebhooksController } = await import(process.env.EXAMPLE_FILE!);
+
+const application = {
+  module: class Application {},
+  // Shorter than the default, because the test waits for the lock of a killed instance.
+  imports: [DistributedLockModule.forRoot({ nodes: [process.env.REDIS_URL!], defaults: { ttl: 4 } })],
+  providers: [WalletsService],
+  controllers: [WalletsController, WebhooksController],
+};
+const app = await NestFactory.create(application, { rawBody: true, logger: ['error'] });
+app.enableShutdownHooks();
+await app.listen(0, '127.0.0.1');
+
+// A transaction returns its connection to the pool after the commit, and before the locked method returns.
+process.on('message', () => {
+  app.get<{ pool: Pool }>(WalletsService).pool.once('release', () => process.kill(process.pid, 'SIGKILL'));
+  process.send!('ready to die');
+});
+process.send!(await app.getUrl());
