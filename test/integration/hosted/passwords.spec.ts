@@ -23,17 +23,21 @@ const passwords = fc.array(signs, { minLength: 1, maxLength: 3 }).map((all) => S
 /** With a host that doesn't end at the password, an address would name another machine, so each has a port. */
 const LOGINS = ['app:PASSWORD@SERVER', ':PASSWORD@SERVER'];
 const PARAMETERS = ['?', ';', '&', '?user=app&', '?user=app;', ';user=app;', '?sslrootcert=missing.pem;'];
+const NAMES = ['password', 'Password', 'PWD'];
 
 function addresses(scheme: string, port: number, path = ''): fc.Arbitrary<string> {
   const forms = [
     ...LOGINS.map((login) => login + path),
-    ...PARAMETERS.map((start) => `SERVER${path}${start}password=PASSWORD`),
+    ...PARAMETERS.map((start) => `SERVER${path}${start}NAME=PASSWORD`),
   ];
-  return fc
-    .tuple(fc.constantFrom(...forms), passwords)
-    .map(
-      ([form, password]) => scheme + form.replace('SERVER', `127.0.0.1:${port}`).replace('PASSWORD', () => password),
-    );
+  return fc.tuple(fc.constantFrom(...forms), fc.constantFrom(...NAMES), passwords).map(
+    ([form, name, password]) =>
+      scheme +
+      form
+        .replace('SERVER', `127.0.0.1:${port}`)
+        .replace('NAME', name)
+        .replace('PASSWORD', () => password),
+  );
 }
 
 let redis: RedisServer;

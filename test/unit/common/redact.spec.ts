@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError } from '../../../lib/common/errors.js';
+import { describeParameter, messageOf } from '../../../lib/common/redact.js';
 import { describeStalledHolder, type StalledHolder } from '../../../lib/locks/acquiring/stalled-holders.js';
 
 describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) => {
@@ -15,4 +16,9 @@ describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) =>
     const stalled = { key, holder: { pod: 'a', pid: 1 }, ttlMs: 3000, silentMs: 2000, remainingMs: 1000 };
     expect(describeStalledHolder(stalled as StalledHolder, 0, '')).toContain('release <key>');
   });
+});
+
+it.each(['password', 'Password', 'PASSWD', 'Pwd'])('No part of the parameter %s is shown', (name) => {
+  expect(messageOf(new Error(`no answer from redis://cache;${name}=secret`))).toBe('no answer from …');
+  expect(describeParameter('cret', `redis://cache?${name}=se&cret`)).not.toContain('cret');
 });
