@@ -1,3 +1,5 @@
+import { expect } from '@jest/globals';
+import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { createFailover } from '../../../../lib/stores/failover/connect-failover.js';
 import type { FailoverCoordinator } from '../../../../lib/stores/failover/failover-coordinator.js';
 import type { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
@@ -212,4 +214,18 @@ export class FailoverSetup {
     this.postgres.changeTo(state);
     await this.coordinator.refresh();
   }
+}
+
+export function tokenOf(result: AcquireResult): number {
+  if (!result.acquired) throw new Error('refused');
+  return result.fencingToken;
+}
+
+export async function unavailableMessage(result: Promise<unknown>): Promise<string> {
+  const error: unknown = await result.then(
+    () => undefined,
+    (reason: unknown) => reason,
+  );
+  expect(error).toBeInstanceOf(LockUnavailableError);
+  return (error as Error).message;
 }
