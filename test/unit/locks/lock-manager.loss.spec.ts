@@ -1,9 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { withMethods, manualLocks } from '../../support/manual-locks.js';
+import type { LockStore } from '../../../lib/stores/lock-store.js';
+import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
 
 /** A store that knows by itself when a lock is gone. `lose` plays that moment. */
 function selfAware() {
-  const listeners = new Map<string, () => void>();
+  const listeners = new Map<string, (reason?: 'taken') => void>();
   const locks = manualLocks((memory) =>
     withMethods(memory, {
       onLoss: (key, _owner, lost) => {
@@ -12,7 +13,7 @@ function selfAware() {
       },
     }),
   );
-  return { ...locks, listeners, lose: (key: string) => listeners.get(key)?.() };
+  return { ...locks, listeners, lose: (key: string, reason?: 'taken') => listeners.get(key)?.(reason) };
 }
 
 describe('A store that notices a loss itself', () => {
@@ -64,5 +65,57 @@ describe('A store that notices a loss itself', () => {
     await lock.release();
     expect(listeners.size).toBe(0);
     expect(lock.loss).toBeUndefined();
+  });
+
+  it('can give the reason', async () => {
+    const { locks, lose } = selfAware();
+    const lock = await locks.acquire('a');
+    lose('a', 'taken');
+    expect(lock.loss?.reason).toBe('taken');
+  });
+
+  it('ends the lock as soon as its session may have ended, long before the ttl', async () => {
+    let remainingMs = 1;
+    const { locks } = manualLocks((memory) => withMethods(memory, { sessionRemainingMs: () => remainingMs }));
+    const lock = await locks.acquire('a');
+    expect([lock.held, lock.remaining]).toEqual([true, 1]);
+    remainingMs = 0;
+    expect([lock.held, lock.loss?.reason]).toEqual([false, 'disconnected']);
+  });
+});
+
+/** Reports the loss of the first lock before any caller has received it. */
+function losingFirstLock(store: LockStore): LockStore {
+  let grants = 0;
+  return withMethods(store, {
+    onLoss: (key, owner, onLost) => {
+      if (++grants === 1) {
+        void store.release(key, owner);
+        onLost();
+      }
+      return () => undefined;
+    },
+  });
+}
+
+describe('A lock that is lost before its caller has it', () => {
+  it('does not delay a shutdown, although nobody releases it', async () => {
+    const { locks, runtime } = manualLocks(losingFirstLock);
+    expect((await locks.acquire('a')).held).toBe(false);
+    const shutdown = watch(locks.shutdown());
+    await runtime.advance(0);
+    expect(shutdown.outcome).toEqual({ value: undefined });
+  });
+
+  it('ends the term of a leader, which then takes part again', async () => {
+    const { locks, runtime } = manualLocks(losingFirstLock);
+    const calls: string[] = [];
+    const election = await locks.elect('a', {
+      onLeadershipAcquired: ({ signal }) => calls.push(signal.aborted ? 'aborted' : 'leads'),
+      onLeadershipLost: () => calls.push('stops'),
+    });
+    await runtime.advance(0);
+    expect(calls).toEqual(['aborted', 'stops', 'leads']);
+    expect(election.isLeader).toBe(true);
   });
 });

@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockDoneError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
+import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
 import { eventually } from '../../support/eventually.js';
 
@@ -153,6 +154,14 @@ describe('LockManager with the option once', () => {
     await expect(locks.acquire('migrate', { ...ONCE, reentrant: true })).rejects.toThrow('reentrant');
     await expect((await locks.acquire('migrate')).complete()).rejects.toThrow('pass the name of the work');
   });
+
+  it('warns once for each label of a release before the work of `once` has ended', async () => {
+    const { locks, warnings } = manualLocks();
+    for (const [index, label] of ['import', 'import', 'export'].entries()) {
+      await locks.withLock(`key-${index}`, { once: 'work', label }, (lock) => lock.release());
+    }
+    expect(warnings).toEqual([expect.stringContaining('key-0'), expect.stringContaining('key-2')]);
+  });
 });
 
 describe('The option once, together with', () => {
@@ -197,5 +206,31 @@ describe('The option once, together with', () => {
     });
     expect([await locks.isDone('a', 'users'), await locks.isLocked('a')]).toEqual([true, false]);
     expect(warnings).toEqual(completes ? [] : [expect.stringContaining('call `await lock.complete()` first')]);
+  });
+
+  it('`reentrant` lets an inner call complete the work until its release, also if the outer call fails', async () => {
+    const { locks } = manualLocks();
+    const work = locks.withLock('a', ONCE, async () => {
+      const released = await locks.acquire('a', { reentrant: true });
+      await released.release();
+      await expect(released.complete()).rejects.toMatchObject({ reason: 'released' });
+      expect(await locks.isDone('a', ONCE.once)).toBe(false);
+      await locks.withLock('a', { reentrant: true }, (inner) => inner.complete());
+      expect(await locks.isDone('a', ONCE.once)).toBe(true);
+      throw new Error('a later step has failed');
+    });
+    await expect(work).rejects.toThrow('a later step');
+    await expect(locks.acquire('a', ONCE)).rejects.toThrow(LockDoneError);
+  });
+
+  it('`minHold` tells a call whose wait ends that the holder has done the work meanwhile', async () => {
+    const { locks, store, runtime } = manualLocks();
+    const holder = await new LockManager(store, {}, runtime).acquire('a', { once: 'import', minHold: '1m' });
+    const call = watch(locks.acquire('a', { once: 'import', wait: '5s' }));
+    await runtime.advance(1000);
+    await holder.complete();
+    await holder.release();
+    await runtime.advance(4000);
+    expect(call.outcome).toEqual({ error: expect.any(LockDoneError) });
   });
 });
