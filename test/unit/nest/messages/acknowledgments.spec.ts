@@ -47,7 +47,7 @@ async function outcomesOf(pattern: string, order: object): Promise<string[]> {
 }
 
 describe('An event from RabbitMQ', () => {
-  it('goes back to its queue after a refusal also with the server of Nest 10', async () => {
+  it('goes back to its queue after a refusal', async () => {
     expect(await outcomesOf('ordered', { id: 'taken' })).toEqual(['requeued']);
   });
 

@@ -42,8 +42,8 @@ export class RecordingChannel extends EventEmitter {
 /** Without the abstract methods that later versions have added. */
 const BaseServer = Server as unknown as new () => Pick<Server, 'handleEvent'>;
 
-/** A server for events that has only methods which `ServerRMQ` of Nest 10 has too. Later versions have many more. */
-class RabbitMqServerOfNest10 extends BaseServer implements CustomTransportStrategy {
+/** Has the two members by which a server for RabbitMQ is recognized, in each version of Nest. */
+class RabbitMqServer extends BaseServer implements CustomTransportStrategy {
   readonly noAck = false;
 
   constructor(private readonly channel: RecordingChannel) {
@@ -51,33 +51,20 @@ class RabbitMqServerOfNest10 extends BaseServer implements CustomTransportStrate
   }
 
   listen(onReady: () => void): Promise<void> {
-    return this.setupChannel(this.createClient(), onReady);
+    return this.setupChannel(this.channel, onReady);
   }
 
   close(): void {
     this.channel.emit('close');
   }
 
-  createClient(): RecordingChannel {
-    return this.channel;
-  }
-
   async setupChannel(channel: RecordingChannel, onReady: () => void): Promise<void> {
-    await channel.consume('orders', (message) => this.handleMessage(message, channel), { noAck: this.noAck });
+    const onMessage = (message: Message): Promise<void> => {
+      const packet = JSON.parse(message.content.toString());
+      return this.handleEvent(packet.pattern, packet, new RmqContext([message, channel, packet.pattern]));
+    };
+    await channel.consume('orders', onMessage, { noAck: this.noAck });
     onReady();
-  }
-
-  handleMessage(message: Message, channel: RecordingChannel): Promise<void> {
-    const packet = this.parseMessageContent(message.content);
-    return this.handleEvent(packet.pattern, packet, new RmqContext([message, channel, packet.pattern]));
-  }
-
-  sendMessage(): never {
-    throw new Error('An event has no answer.');
-  }
-
-  parseMessageContent(content: Buffer): { pattern: string; data: object } {
-    return JSON.parse(content.toString());
   }
 }
 
@@ -92,7 +79,7 @@ export async function startConsumer(controller: Type) {
   const imports = [DistributedLockModule.forRoot({ store })];
   const module = await Test.createTestingModule({ imports, controllers: [controller] }).compile();
   const channel = new RecordingChannel();
-  const app = module.createNestMicroservice({ strategy: new RabbitMqServerOfNest10(channel), logger: false });
+  const app = module.createNestMicroservice({ strategy: new RabbitMqServer(channel), logger: false });
   await app.listen();
   onTestFinished(() => app.close());
   return { app, channel };
