@@ -9,9 +9,15 @@ import { ReplicaAcknowledgments } from '../../../../../lib/stores/redis/replicas
 
 const ATTEMPT: NodeRequest = { verb: 'acquire', key: 'a', owner: 'me', ttlMs: 30_000, minToken: 1 };
 
+function primariesWith(replicate: (write: unknown) => Promise<unknown>): Primaries {
+  return {
+    withPrimaryOf: (_: string, use: (primary: object) => unknown) => use({ replicate }),
+  } as unknown as Primaries;
+}
+
 /** Returns what counts as the vote of a node that has granted the key, and then gives this reply to the repeated write. */
 function voteAfter(repeatedReply: unknown, request = ATTEMPT): Promise<NodeReply['status'] | 'failure'> {
-  const primaries = { primaryOf: () => ({ replicate: async () => repeatedReply }) } as unknown as Primaries;
+  const primaries = primariesWith(async () => repeatedReply);
   const acknowledgments = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock');
   return new Promise((resolve) => {
     const handler = acknowledgments.guard(request, 1000, {
@@ -68,7 +74,7 @@ describe('The option `replicas`', () => {
     ],
   ])('confirms a `$verb` with a renewal of the lock that it has made', (request, renewal) => {
     const replicate = jest.fn(async (_write: unknown) => 0);
-    const primaries = { primaryOf: () => ({ replicate }) } as unknown as Primaries;
+    const primaries = primariesWith(replicate);
     const guarded = new ReplicaAcknowledgments({} as RedisClient, primaries, 'lock').guard(request, 1000, IGNORE_REPLY);
     guarded.onReply({} as LockNode, { status: 'yes', token: 1 });
     const scripts = new LockScripts(0, FENCE_RETENTION_MS, false, 'lock');
