@@ -170,6 +170,7 @@ const confirmationId = (instance: string, epoch: number): string =>
 /** It only tries, because another session holds the lock exclusively while it creates the first row. */
 const JOIN_STATE_READERS: SessionStatement = {
   scope: 'session',
+  label: 'join_state_readers',
   text: (names) => `select pg_try_advisory_lock_shared(${names.stateReaders}) as locked`,
 };
 const stateReaders = new WeakSet<Session>();
@@ -181,7 +182,7 @@ export async function sendReport(session: Session, given: InstanceReport): Promi
   const report = { ...given, leaseMs, ttlMs: Math.max(given.ttlMs, last?.ttlMs ?? 0) };
   let record = await writeReport(session, report);
   if (!record) {
-    await session.query({ scope: 'session', text: (names) => createRowSql(names, report) });
+    await session.query({ scope: 'session', label: 'create_state_row', text: (names) => createRowSql(names, report) });
     record = await writeReport(session, report);
   }
   if (!record) throw new Error('the row with the failover state could neither be read nor created');
@@ -261,11 +262,12 @@ export const SIGN_OFF = sessionStatement({
 
 export const LISTEN_FOR_STATE_CHANGES: SessionStatement = {
   scope: 'session',
+  label: 'listen_for_state_changes',
   text: (names) => `listen ${names.stateChanges}`,
 };
 
 async function runOnState(session: Session, text: (names: SqlNames) => string): Promise<FailoverRecord> {
-  const [row] = await session.query({ scope: 'session', text });
+  const [row] = await session.query({ scope: 'session', label: 'change_state', text });
   if (!row) throw new Error('the row with the failover state is missing');
   return toFailoverRecord(row);
 }

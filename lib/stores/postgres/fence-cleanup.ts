@@ -12,6 +12,7 @@ const BATCH = 500;
 
 const BECOME_CLEANER: SessionStatement = {
   scope: 'session',
+  label: 'become_cleaner',
   priority: 'low',
   text: (names) => `select pg_try_advisory_lock(${names.cleanup}) as locked`,
 };
@@ -63,6 +64,7 @@ select id, encode(work, 'hex') as work from batch order by batch.id desc, batch.
 
 const DELETE_EXPIRED_LOGS: SessionStatement = {
   scope: 'session',
+  label: 'delete_expired_logs',
   priority: 'low',
   text: (names) => `
 delete from ${names.logs}

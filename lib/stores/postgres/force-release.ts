@@ -91,6 +91,7 @@ const FIND_ENDED = sessionStatement({
 
 export const LISTEN_FOR_FORCE_RELEASES: SessionStatement = {
   scope: 'session',
+  label: 'listen_for_force_releases',
   text: (names) => `listen ${names.forced}`,
 };
 

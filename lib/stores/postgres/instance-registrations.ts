@@ -47,6 +47,7 @@ where other.instance <> $1::text and other.seen_at > clock_timestamp() - (
 });
 
 const READ_GRACE_PERIODS = sessionStatement({
+  label: 'read_grace_periods',
   parameters: { instances: 'text[]' },
   text: (names) => `
 select instance, ${gracePeriodOf(names, 'instance')} as ms from unnest($1::text[]) as silent (instance)`,

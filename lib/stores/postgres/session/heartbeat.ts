@@ -65,7 +65,8 @@ export class Heartbeat {
 
   /** Returns the process id of the backend. Prepares no statement, because the backend may belong to a proxy. */
   async readBackendPid(): Promise<string | undefined> {
-    return (await this.#readPing(this.session.query({ scope: 'session', text: PING.text })))['pid'] ?? undefined;
+    const rows = this.session.query({ scope: 'session', label: PING.name, text: PING.text });
+    return (await this.#readPing(rows))['pid'] ?? undefined;
   }
 
   /** Resolves when the server has answered a query that was sent after this call. Waiting calls share a query. */

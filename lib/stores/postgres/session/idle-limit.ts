@@ -7,6 +7,7 @@ import type { CallStatement } from './statement.js';
 /** The last of the waiting changes replaces the others. */
 const SET_IDLE_LIMIT: CallStatement<{ ms: 'text' }> = {
   scope: 'call',
+  label: 'set_idle_limit',
   priority: 'urgent',
   parameters: { ms: 'text' },
   text: setIdleLimit('$1'),

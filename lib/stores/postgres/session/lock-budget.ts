@@ -64,7 +64,7 @@ export class LockBudget {
 
   async #count(): Promise<void> {
     // Locks also work for a role that may not read `pg_locks`. After other errors, the next statement fails, too.
-    const [row] = await this.client.query({ text: COUNT_LOCKS }).then(rowsOf, () => []);
+    const [row] = await this.client.query({ label: 'count_locks', text: COUNT_LOCKS }).then(rowsOf, () => []);
     this.#countedAt = this.clock.monotonic();
     this.#refusal = undefined;
     if (!row) return void (this.#credit = this.#share = Number.POSITIVE_INFINITY);

@@ -15,7 +15,7 @@ export async function refuseIneffectiveLocks(name: string, session: Session): Pr
     const text = `select case when not pg_try_advisory_lock(${id}) then null
   when ${isListed} then pg_advisory_unlock(${id})
   else pg_advisory_unlock(${id}) and not pg_advisory_unlock(${id}) end as works`;
-    return session.query({ scope: 'session', text });
+    return session.query({ scope: 'session', label: 'check_locks', text });
   };
   const [row] = await check(`exists (select from (${advisoryLocks('ExclusiveLock')}) as held where id = ${id})`)
     .catch(() => check('false')) // the role may not read `pg_locks`

@@ -12,6 +12,7 @@ export type Row = Readonly<Record<string, string | null>>;
 
 export interface PgQuery {
   readonly name?: string | undefined;
+  readonly label?: string | undefined;
   readonly text: string;
   readonly types?: object;
   readonly values?: readonly unknown[];

@@ -24,6 +24,7 @@ const PROMOTION_MARGIN_MS = 1000;
  */
 const COMMIT_A_WRITE: SessionStatement = {
   scope: 'session',
+  label: 'commit_a_write',
   priority: 'urgent',
   text: (names) => `
 select set_config('lock_timeout', '1', true);
@@ -33,14 +34,20 @@ select from ${names.fences} order by id limit 1 for key share skip locked`,
 /** A write that needs no table. It is only the second choice, because tools for change data capture receive it. */
 const COMMIT_A_MESSAGE: SessionStatement = {
   scope: 'session',
+  label: 'commit_a_message',
   priority: 'urgent',
   text: `select pg_logical_emit_message(true, 'nestjs-fenced-lock', 'heartbeat')`,
 };
 
-const FIND_READ_ONLY: SessionStatement = { scope: 'session', text: `select ${IS_READ_ONLY} as read_only` };
+const FIND_READ_ONLY: SessionStatement = {
+  scope: 'session',
+  label: 'find_read_only',
+  text: `select ${IS_READ_ONLY} as read_only`,
+};
 
 /** Finds commits of this application that have waited for the standby for `ms`, also those of closed connections. */
 const FIND_BLOCKED_COMMITS = sessionStatement({
+  label: 'find_blocked_commits',
   parameters: { ms: 'float8' },
   text: `
 select from pg_stat_activity
@@ -54,6 +61,7 @@ export const LAST_REPLICATED_COMMIT = `coalesce(case when pg_last_wal_receive_ls
 
 const FIND_PROMOTION: SessionStatement = {
   scope: 'session',
+  label: 'find_promotion',
   text: `select ${LAST_REPLICATED_COMMIT} as last_commit, extract(epoch from clock_timestamp()) as now`,
 };
 

@@ -27,6 +27,7 @@ const PREFER_INDEXES = 'set enable_seqscan = off; set jit = off';
 
 const SERVER_INFO: SessionStatement = {
   scope: 'session',
+  label: 'server_info',
   text: (names) => {
     const { fences, failover, instances, done, logs } = names;
     const exist = (...tables: string[]): string =>
@@ -72,7 +73,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;
       const limits = `${setIdleLimit(holdsLocks.idleLimitMs)}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
-      await session.query({ scope: 'session', text: `${isolation}; ${limits}; ${PREFER_INDEXES}` });
+      await session.query({ scope: 'session', label: 'configure', text: `${isolation}; ${limits}; ${PREFER_INDEXES}` });
     }
     if (info['tables'] !== 't') {
       if (!createTables) throw tablesNotFound(name, namespace);
@@ -120,7 +121,7 @@ export function checkServer(name: string, { version, release, standby }: Row): v
 
 /** This comes first, because later queries would fail there with errors that don't name the cause. */
 async function refuseCockroach(name: string, session: Session): Promise<void> {
-  const [row] = await session.query({ scope: 'session', text: 'select version() as product' });
+  const [row] = await session.query({ scope: 'session', label: 'read_product', text: 'select version() as product' });
   if (!row?.['product']?.includes('CockroachDB')) return;
   const remedy =
     'it is CockroachDB, which grants the advisory lock of a session to every caller. Keep the locks in PostgreSQL or Redis.';
@@ -141,7 +142,7 @@ select pg_advisory_xact_lock(${CREATE_TABLES_LOCK});
 select set_config('search_path', relnamespace::regnamespace::text, true) from pg_class where oid = to_regclass('${names.fences}');
 ${schemaSql({ namespace })}
 ${protectHeldLocksSql(names)}`;
-    await session.query({ scope: 'session', text }, {}, { limitMs: CREATE_TABLES_LIMIT_MS });
+    await session.query({ scope: 'session', label: 'create_tables', text }, {}, { limitMs: CREATE_TABLES_LIMIT_MS });
   } catch (error) {
     if (!['42501', '3F000'].includes(codeOf(error))) throw error;
     throw missingTables(name, namespace, (error as Error).message);

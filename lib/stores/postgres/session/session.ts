@@ -238,8 +238,9 @@ export class Session {
     batch.limitTo(count);
     const { sql, values } = batch.nextQuery;
     const name = this.settings.prepare === false ? undefined : sql.name;
+    const label = sql.label ?? sql.name;
     // Before 8.13.1, `pg` ignores the type parsers of the client for a query with several statements.
-    return this.client.query({ text: this.#textOf(sql), values, types: TEXT_ONLY, name }).then(rowsOf);
+    return this.client.query({ text: this.#textOf(sql), values, types: TEXT_ONLY, name, label }).then(rowsOf);
   }
 
   #textOf(sql: Sql): string {

@@ -27,7 +27,7 @@ export class SharedQueries {
       const batch = this.#queue.take()!;
       const { sql, values } = batch.nextQuery;
       try {
-        batch.answered(await this.send({ scope: 'session', text: sql.text, boundValues: values }));
+        batch.answered(await this.send({ scope: 'session', label: sql.name, text: sql.text, boundValues: values }));
       } catch (error) {
         batch.failed(error as Error);
       }

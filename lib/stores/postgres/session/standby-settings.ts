@@ -5,6 +5,7 @@ import type { SessionStatement } from './statement.js';
 /** Every role sees the names of the connected standbys. */
 const READ_SETTINGS: SessionStatement = {
   scope: 'session',
+  label: 'read_settings',
   text: `
 select current_setting('synchronous_standby_names') as names, current_setting('synchronous_commit') as level,
   (select coalesce(json_agg(application_name), '[]') from pg_stat_replication) as connected`,

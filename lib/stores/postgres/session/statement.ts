@@ -26,6 +26,8 @@ export type Values<P extends ParameterTypes = ParameterTypes> = { readonly [Name
 /** The text of a query. One with a name is prepared once per connection. */
 export interface Sql {
   readonly name?: string | undefined;
+  /** Lets tests select a statement that must not be prepared. It is not sent to the server. */
+  readonly label?: string | undefined;
   /** A function if the text contains names that depend on the namespace. */
   readonly text: string | ((names: SqlNames) => string);
 }

@@ -18,6 +18,7 @@ function beginWithLock(lock: AdvisoryId, limits: Limits, readsPromotion: boolean
   const lastCommit = readsPromotion ? `, ${LAST_REPLICATED_COMMIT} as last_commit` : '';
   return {
     scope: 'session',
+    label: 'begin_with_lock',
     text: `begin isolation level read committed; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${lastCommit}`,
   };
@@ -30,6 +31,7 @@ select pg_try_advisory_xact_lock(${lock}) as locked, pg_backend_pid() as pid${la
 function commitWithLock(lock: AdvisoryId, limits: Limits): SessionStatement {
   return {
     scope: 'session',
+    label: 'commit_with_lock',
     text: `select pg_try_advisory_lock(${lock}); commit and chain; ${setLimits(limits)};
 select pg_try_advisory_xact_lock(${lock}); select pg_advisory_unlock(${lock}); savepoint held;
 select pg_backend_pid() as pid`,
@@ -40,7 +42,7 @@ function setLimits({ idleMs, timeoutMs }: Limits): string {
   return `set local idle_in_transaction_session_timeout = ${idleMs}; ${limitLockWaits(timeoutMs, 'transaction')}`;
 }
 
-const COMMIT: SessionStatement = { scope: 'session', text: 'commit' };
+const COMMIT: SessionStatement = { scope: 'session', label: 'commit', text: 'commit' };
 
 /** Connections that hold one lock each, in an open transaction. Those without a lock are kept for the next one. */
 export class TransactionPool {
@@ -162,7 +164,7 @@ export class LockTransaction {
     await this.#inOrder(async () => {
       if (idleMs <= this.limits.idleMs) return;
       await this.session
-        .query({ scope: 'session', text: setLimits(limits) })
+        .query({ scope: 'session', label: 'set_limits', text: setLimits(limits) })
         .catch((error: Error) => this.session.abort(error));
       this.limits = limits;
     });
@@ -178,7 +180,7 @@ export class LockTransaction {
       const rows = await session.query(statement, values).catch(async (error: Error) => {
         // The first statement has no savepoint, so its error ends the attempt.
         const text = `rollback to savepoint held; ${setLimits(this.limits)}`;
-        await session.query({ scope: 'session', text }).catch(() => session.abort(error));
+        await session.query({ scope: 'session', label: 'rollback_to_held', text }).catch(() => session.abort(error));
         throw error;
       });
       await this.#commitWithLock();
@@ -208,7 +210,7 @@ export class LockTransaction {
       this.onLost?.();
       this.onLost = undefined;
       await session
-        .query({ scope: 'session', text: `rollback; select pg_advisory_unlock(${lock})` })
+        .query({ scope: 'session', label: 'rollback_and_unlock', text: `rollback; select pg_advisory_unlock(${lock})` })
         .catch(() => undefined);
       session.abort(error as Error);
       throw error;

@@ -165,12 +165,14 @@ returning place`,
 
 /** Like `ACQUIRE`, for a lock that is a transaction, and so has a session of its own. */
 export const WRITE_TOKEN = sessionStatement({
+  label: 'write_token',
   parameters: ATTEMPT_PARAMETERS,
   text: (names) => `with ${grantOne(names)} select (select token from granted) as token, ${keptMsOfOne(names)}`,
 });
 
 /** Keeps the key of a lock that is a transaction, before that ends. */
 export const KEEP = sessionStatement({
+  label: 'keep',
   parameters: { ...ATTEMPT_PARAMETERS, ms: 'float8' },
   text: (names) => `
 insert into ${names.fences} as fence (id, key, owner, token, kept_until)
@@ -178,7 +180,11 @@ values ($1::bigint, $2::text, $3::text, ${CLOCK_US}, ${inMs('$4::float8')})
 on conflict (id) do update set kept_until = excluded.kept_until`,
 });
 
-export const LISTEN_FOR_RELEASES: SessionStatement = { scope: 'session', text: (names) => `listen ${names.releases}` };
+export const LISTEN_FOR_RELEASES: SessionStatement = {
+  scope: 'session',
+  label: 'listen_for_releases',
+  text: (names) => `listen ${names.releases}`,
+};
 
 /** Shows other sessions that this one waits. It only tries, as another application may hold a lock with this number. */
 export const START_WAITING = forEachId('lock_start_waiting', 'pg_try_advisory_lock_shared(id) as locked', {

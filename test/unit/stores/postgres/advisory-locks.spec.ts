@@ -38,7 +38,7 @@ describe('A release by force', () => {
   it('is listened for on each session', async () => {
     server.connection.emit('end');
     await server.runtime.advance(RECONNECT_MS);
-    expect(server.received(`listen ${NAMES.forced}`)).toHaveLength(2);
+    expect(server.received('listen_for_force_releases')).toHaveLength(2);
   });
 
   it('is not caused by a notification alone', async () => {
@@ -197,12 +197,11 @@ describe('The mark of a lock that only Postgres has', () => {
 
 describe('A listener for changes of the failover state', () => {
   it('can be added without a connection, and survives a failure to listen', async () => {
-    const listen = `listen ${NAMES.stateChanges}`;
     server.connection.emit('end');
     store.onStateChange(() => undefined);
-    server.once(listen, CANCELED);
+    server.once('listen_for_state_changes', CANCELED);
     await server.runtime.advance(RECONNECT_MS);
-    expect(server.received(listen)).toHaveLength(1);
+    expect(server.received('listen_for_state_changes')).toHaveLength(1);
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
   });
 });
@@ -240,13 +239,12 @@ describe('A waiter', () => {
   });
 
   it('listens for releases if that has failed for an earlier waiter', async () => {
-    const listen = `listen ${NAMES.releases}`;
-    server.once(listen, CANCELED);
+    server.once('listen_for_releases', CANCELED);
     for (const key of ['first', 'second', 'third']) {
       store.onRelease(key, () => undefined);
       await server.settle();
     }
-    expect(server.received(listen)).toHaveLength(2);
+    expect(server.received('listen_for_releases')).toHaveLength(2);
   });
 
   it.each([

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { SharedLocks } from '../../../../lib/stores/lock-store.js';
-import { CANCELED, LONG_TTL_MS, ScriptedServer, SQL, TTL_MS } from './scripted-server.js';
+import { CANCELED, LONG_TTL_MS, ScriptedServer, TTL_MS } from './scripted-server.js';
 
 type Locks = Required<Pick<SharedLocks, 'acquire' | 'renew' | 'release' | 'onLoss'>>;
 
@@ -14,21 +14,21 @@ const EXCLUSIVE = {
   attempt: 'lock_acquire',
   lastOfGrant: 'lock_acquire',
   release: 'lock_release',
-};
+} as const;
 const SHARED = {
   kind: 'A shared lock',
   open: async (): Promise<Locks> => (await server.openStore()).shared as Locks,
   attempt: 'lock_acquire_shared',
   lastOfGrant: 'lock_acquire_shared',
   release: 'lock_release_shared',
-};
+} as const;
 const TRANSACTION = {
   kind: 'A lock that is a transaction',
   open: (): Promise<Locks> => server.openTransactionStore(),
-  attempt: SQL.begin,
-  lastOfGrant: SQL.commitWithLock,
+  attempt: 'begin_with_lock',
+  lastOfGrant: 'commit_with_lock',
   release: 'commit',
-};
+} as const;
 
 describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastOfGrant, release }) => {
   it('is not held if the connection ends just after the server has granted it', async () => {
@@ -67,7 +67,7 @@ describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastO
   it('ends with its connection if the server refuses to release it after its lease', async () => {
     const locks = await open();
     await locks.acquire('k', 'a', TTL_MS);
-    for (const statement of [release, 'lock_undo']) server.once(statement, CANCELED);
+    for (const statement of [release, 'lock_undo', 'lock_undo_shared'] as const) server.once(statement, CANCELED);
     await server.runtime.advance(TTL_MS);
     expect(server.connection.isEnded).toBe(true);
   });
@@ -87,7 +87,7 @@ describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastO
   it('is not renewed by an answer that arrives after its lease', async () => {
     const locks = await open();
     await locks.acquire('k', 'a', TTL_MS);
-    const answer = server.delay(SQL.ping);
+    const answer = server.delay('lock_ping');
     const renewed = locks.renew('k', 'a', TTL_MS);
     await server.settle();
     server.runtime.pause(TTL_MS);
@@ -111,7 +111,7 @@ describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastO
     await locks.acquire('k', 'a', TTL_MS);
     const onLoss = jest.fn();
     locks.onLoss('k', 'a', onLoss);
-    server.once(SQL.ping, [{ pid: '999' }]);
+    server.once('lock_ping', [{ pid: '999' }]);
     await expect(locks.renew('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
     expect(onLoss).toHaveBeenCalledTimes(1);
   });
@@ -120,7 +120,7 @@ describe.each([EXCLUSIVE, SHARED, TRANSACTION])('$kind', ({ open, attempt, lastO
 describe.each([EXCLUSIVE, SHARED])('$kind', ({ open, release }) => {
   it('is not granted if the server would end the idle session before the lease', async () => {
     const locks = await open();
-    server.always("set_config('idle_session_timeout', $1", CANCELED);
+    server.always('set_idle_limit', CANCELED);
     expect(await server.outcomeOf(locks.acquire('k', 'a', LONG_TTL_MS))).toBeInstanceOf(LockUnavailableError);
   });
 

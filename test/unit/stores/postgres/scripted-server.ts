@@ -3,7 +3,6 @@ import { toPostgresSettings, type PostgresOptions } from '../../../../lib/stores
 import { PostgresStore } from '../../../../lib/stores/postgres/postgres.store.js';
 import type { PgClient, PgQuery, PgResult, Row } from '../../../../lib/stores/postgres/session/pg-client.js';
 import { TransactionStore } from '../../../../lib/stores/postgres/transaction.store.js';
-import { PROTOCOL_VERSION } from '../../../../lib/stores/support/protocol-version.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 
@@ -14,17 +13,6 @@ export const HEARTBEAT_MS = 10_000;
 export const TIMEOUT_MS = 20_000;
 /** Enough time for a store to replace a lost session. */
 export const RECONNECT_MS = 500;
-
-/** Parts of the texts of statements that have no name. */
-export const SQL = {
-  ping: 'as synchronous',
-  backendPid: 'select pg_backend_pid() as pid',
-  begin: 'begin isolation level',
-  writeToken: 'on conflict (id) do update\n    set token',
-  commitWithLock: 'commit and chain',
-  isReadOnly: '::boolean) as read_only',
-  promotion: 'as last_commit, extract',
-};
 
 /** The statement may or may not have had its effect. */
 export const CANCELED = serverError('57014');
@@ -37,6 +25,44 @@ export function serverError(code: string): Error {
 
 type Reply = readonly Row[] | Error;
 type Responder = (client: ScriptedClient) => Reply | Promise<Reply>;
+
+const GRANT = [{ token: '7', permitted: 't', marked: 't' }];
+const ownPid: Responder = ({ pid }) => [{ pid }];
+
+/** What the server answers unless a test says otherwise, by the name or the label of the statement. */
+const REPLIES = {
+  begin_with_lock: ({ pid }) => [{ locked: 't', pid }],
+  commit_with_lock: ownPid,
+  lock_acquire: GRANT,
+  lock_acquire_in_state: GRANT,
+  lock_acquire_shared: GRANT,
+  lock_mark_postgres_only: [{ marked: 't' }],
+  lock_migrate: GRANT,
+  lock_pass_on: GRANT,
+  lock_ping: ownPid,
+  lock_release: [{ released: 't' }],
+  lock_release_counting: [{ released: 't' }],
+  lock_release_keeping: [{ released: 't' }],
+  lock_release_shared: [{ released: 't' }],
+  lock_start_waiting: [{ locked: 't' }],
+  read_pid: ownPid,
+  write_token: GRANT,
+} satisfies Record<string, Reply | Responder>;
+
+// prettier-ignore
+const WITHOUT_ROWS = [
+  'read_product', 'pin', 'server_info', 'check_locks', 'configure', 'create_tables', 'read_settings',
+  'find_blocked_commits', 'find_promotion', 'find_read_only', 'find_risks', 'lock_find_obstacle', 'count_locks',
+  'set_idle_limit', 'set_limits', 'commit_a_write', 'commit_a_message', 'keep',
+  'commit', 'rollback_to_held', 'rollback_and_unlock',
+  'listen_for_releases', 'listen_for_force_releases', 'listen_for_state_changes',
+  'lock_undo', 'lock_undo_shared', 'lock_stop_waiting', 'lock_announce_writer', 'lock_stop_announcing',
+  'lock_end_lock', 'lock_end_readers', 'lock_notify_holder', 'lock_find_end', 'lock_find_ended',
+  'lock_inspect', 'lock_is_done', 'lock_mark_done', 'lock_unmark_postgres_only',
+  'become_cleaner', 'lock_delete_old_rows', 'lock_delete_forgotten_work', 'delete_expired_logs',
+] as const;
+
+export type StatementName = keyof typeof REPLIES | (typeof WITHOUT_ROWS)[number];
 
 export class ScriptedClient extends EventEmitter {
   readonly host = 'scripted';
@@ -72,7 +98,7 @@ export class ScriptedClient extends EventEmitter {
 
 /**
  * Stands in for `pg` where a test needs an error or an order of events that a real server gives only by chance. It
- * runs no SQL: by default, it grants and confirms everything. A statement is given by its name or a part of its text.
+ * runs no SQL: by default, it grants and confirms everything. A statement that it doesn't know fails the test.
  */
 export class ScriptedServer {
   readonly runtime = new ManualRuntime();
@@ -81,19 +107,12 @@ export class ScriptedServer {
   isDown = false;
   readonly #received: PgQuery[] = [];
   /** The first one that matches answers. */
-  readonly #rules: { readonly statement: string; readonly respond: Responder; readonly isOnce?: true }[] = [];
+  readonly #rules: { readonly statement: StatementName; readonly respond: Responder; readonly isOnce?: true }[] = [];
   #lastPid = 0;
 
   constructor() {
-    const tables = { tables: 't', newer_tables: 't', protocol: String(PROTOCOL_VERSION) };
-    const grant = { token: '7', permitted: 't', marked: 't' };
-    this.always('as newer_tables', [{ version: '170000', ...tables }]);
-    for (const statement of [SQL.ping, SQL.backendPid]) this.always(statement, ({ pid }) => [{ pid }]);
-    this.always(SQL.begin, ({ pid }) => [{ locked: 't', pid }]);
-    for (const statement of [SQL.writeToken, 'lock_acquire_shared']) this.always(statement, [grant]);
-    this.always('as released', [{ released: 't' }]);
-    this.always('lock_mark_postgres_only', [{ marked: 't' }]);
-    this.always('lock_start_waiting', [{ locked: 't' }]);
+    for (const statement of WITHOUT_ROWS) this.always(statement, []);
+    for (const [statement, reply] of Object.entries(REPLIES)) this.always(statement as StatementName, reply);
   }
 
   /** The connection that was opened last. */
@@ -101,9 +120,8 @@ export class ScriptedServer {
     return this.connections.at(-1)!;
   }
 
-  /** The text of the statement that has arrived last. */
   get lastStatement(): string | undefined {
-    return this.#received.at(-1)?.text;
+    return this.#received.at(-1)?.label;
   }
 
   readonly createClient = (): PgClient => new ScriptedClient(this, ++this.#lastPid) as unknown as PgClient;
@@ -116,16 +134,16 @@ export class ScriptedServer {
     return this.#open(TransactionStore, { mode: 'transaction', ...options });
   }
 
-  always(statement: string, reply: Reply | Responder): void {
+  always(statement: StatementName, reply: Reply | Responder): void {
     this.#rules.unshift({ statement, respond: typeof reply === 'function' ? reply : () => reply });
   }
 
-  once(statement: string, reply: Reply | Responder): void {
+  once(statement: StatementName, reply: Reply | Responder): void {
     this.#rules.unshift({ statement, respond: typeof reply === 'function' ? reply : () => reply, isOnce: true });
   }
 
   /** Leaves the next such statement unanswered. Returns the function that answers it. */
-  delay(statement: string): (reply: Reply) => void {
+  delay(statement: StatementName): (reply: Reply) => void {
     let answer!: (reply: Reply) => void;
     const reply = new Promise<Reply>((resolve) => (answer = resolve));
     this.once(statement, () => reply);
@@ -133,15 +151,26 @@ export class ScriptedServer {
   }
 
   /** Returns the values of each such statement that has arrived. */
-  received(statement: string): (readonly unknown[] | undefined)[] {
+  received(statement: StatementName): (readonly unknown[] | undefined)[] {
     return this.#received.filter((query) => matches(query, statement)).map(({ values }) => values);
+  }
+
+  /** Returns the text of each such statement that has arrived, for values that are a part of it. */
+  textsOf(statement: StatementName): string[] {
+    return this.#received.filter((query) => matches(query, statement)).map(({ text }) => text);
   }
 
   receive(query: PgQuery, client: ScriptedClient): Reply | Promise<Reply> {
     this.#received.push(query);
     const rule = this.#rules.find(({ statement }) => matches(query, statement));
-    if (rule?.isOnce) this.#rules.splice(this.#rules.indexOf(rule), 1);
-    return rule?.respond(client) ?? [];
+    if (!rule) {
+      const error = new Error(`ScriptedServer doesn't know the statement ${query.label ?? query.text}`);
+      // The store catches the errors of many statements.
+      onTestFinished(() => Promise.reject(error));
+      return error;
+    }
+    if (rule.isOnce) this.#rules.splice(this.#rules.indexOf(rule), 1);
+    return rule.respond(client);
   }
 
   /** Resolves when the store has done all that needs no time. */
@@ -171,6 +200,6 @@ export class ScriptedServer {
   }
 }
 
-function matches({ name, text }: PgQuery, statement: string): boolean {
-  return name === statement || text.includes(statement);
+function matches({ label }: PgQuery, statement: StatementName): boolean {
+  return label === statement || label === `${statement}_many`;
 }

@@ -13,7 +13,7 @@ const limitFor = (ttlMs: number): number => ttlMs + HEARTBEAT_MS + TIMEOUT_MS;
 
 async function changes(): Promise<number[]> {
   await server.settle();
-  return server.received("set_config('idle_session_timeout', $1").map((values) => Number(values![0]));
+  return server.received('set_idle_limit').map((values) => Number(values![0]));
 }
 
 describe('The idle limit of a session', () => {

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockBudget, LockTableFullError } from '../../../../../lib/stores/postgres/session/lock-budget.js';
 import { ScriptedServer, serverError, TTL_MS } from '../scripted-server.js';
 
-const COUNT = 'as per_process';
+const COUNT = 'count_locks';
 /** More than a session may take without a count. */
 const MANY = 100;
 

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { LockOptionsError, LockUnavailableError } from '../../../../../lib/common/errors.js';
+import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import { PostgresStore } from '../../../../../lib/stores/postgres/postgres.store.js';
 import { TransactionPoolError } from '../../../../../lib/stores/postgres/session/pooler-check.js';
 import { CANCELED, HEARTBEAT_MS, RECONNECT_MS, ScriptedServer, serverError } from '../scripted-server.js';
-import { LOCK_TIMEOUT, LONG_TTL_MS, SQL, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
+import { LOCK_TIMEOUT, LONG_TTL_MS, TIMEOUT_MS, TTL_MS } from '../scripted-server.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -14,7 +14,7 @@ describe('A new session', () => {
   it('is replaced if its connection ends at any moment after the last check', async () => {
     for (let steps = 0; steps < 20; steps++) {
       server = new ScriptedServer();
-      server.once(`select (current_setting('transaction_read_only')`, (client) => {
+      server.once('find_read_only', (client) => {
         let moment = Promise.resolve();
         for (let step = 0; step < steps; step++) moment = moment.then();
         void moment.then(() => client.emit('end'));
@@ -33,7 +33,7 @@ describe('A new session', () => {
       server.runtime.pause(TIMEOUT_MS - TTL_MS);
       return serverError('57P01');
     });
-    server.delay('as newer_tables');
+    server.delay('server_info');
     const attempt = store.acquire('k', 'a', TTL_MS).catch((error: unknown) => error);
     await server.settle();
     await server.runtime.advance(TTL_MS);
@@ -42,7 +42,7 @@ describe('A new session', () => {
 
   it('grants nothing on a promoted standby until the holders on the old primary have noticed that', async () => {
     const store = await server.openStore();
-    server.always(SQL.promotion, [{ last_commit: '1000', now: '1000' }]);
+    server.always('find_promotion', [{ last_commit: '1000', now: '1000' }]);
     server.connection.emit('end');
     await server.runtime.advance(HEARTBEAT_MS + TIMEOUT_MS);
     const attempt = store.acquire('k', 'a', LONG_TTL_MS);
@@ -65,52 +65,20 @@ describe('A new session', () => {
 
   it('logs each error that someone has to fix, but only once', async () => {
     await server.openStore();
-    server.always('as newer_tables', serverError('28P01'));
+    server.always('server_info', serverError('28P01'));
     server.connection.emit('end');
     await server.runtime.advance(60_000);
     expect(server.log.filter((line) => line.includes('28P01'))).toHaveLength(1);
   });
 
-  it.each([
-    { statement: 'as product', row: { product: 'CockroachDB CCL v25' } },
-    { statement: 'as newer_tables', row: { version: '130000' } },
-    { statement: 'as works', row: { works: 'f' } },
-  ])('is refused on a server whose locks are not safe: $row', async ({ statement, row }) => {
-    server.always(statement, [row]);
-    await expect(server.openStore()).rejects.toThrow(LockOptionsError);
-  });
-
   it('is tried again after the server has refused the login', async () => {
     const store = await server.openStore();
-    server.once('as newer_tables', serverError('28P01'));
+    server.once('server_info', serverError('28P01'));
     server.connection.emit('end');
     await server.runtime.advance(RECONNECT_MS);
     await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
     await server.runtime.advance(10_000);
     expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
-  });
-
-  it.each(['as obstacle', 'from pg_stat_replication', SQL.promotion])(
-    'grants locks without a warning if the server withholds a catalog: %s',
-    async (statement) => {
-      server.always(statement, serverError('42501'));
-      const store = await server.openStore();
-      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
-      expect(server.log).toEqual([]);
-    },
-  );
-
-  it.each(['done', 'logs', 'growing', 'functions', 'tables'])('warns about the rights on %s', async (column) => {
-    server.always('with exposed', [{ [column]: 'the_object' }]);
-    await server.openStore();
-    expect(server.log).toEqual([expect.stringContaining('the_object')]);
-  });
-
-  it('warns, and counts as down, if the server would refuse every lock', async () => {
-    server.always('as obstacle', [{ obstacle: 'the obstacle' }]);
-    const store = await server.openStore();
-    expect(server.log).toEqual([expect.stringContaining('the obstacle')]);
-    expect(await store.checkHealth()).toMatchObject({ nodes: [{ state: 'down', reason: 'the obstacle' }] });
   });
 });
 
@@ -126,7 +94,7 @@ describe('A store that is closed', () => {
 
   it('ends a session that is still being opened', async () => {
     const store = await server.openStore();
-    server.delay('as newer_tables');
+    server.delay('server_info');
     server.connection.emit('end');
     await server.runtime.advance(RECONNECT_MS);
     await store.close();
@@ -152,12 +120,10 @@ describe('Sessions that end at once', () => {
 });
 
 describe('Tables that were dropped', () => {
-  const CREATE = 'create table';
-
   it('are created by one connection at a time, with a pause after a failure', async () => {
     const store = await server.openStore();
     server.always('lock_acquire', serverError('42P01'));
-    const answer = server.delay(CREATE);
+    const answer = server.delay('create_tables');
     const attempts = [];
     for (const key of ['first', 'second']) {
       attempts.push(store.acquire(key, 'a', TTL_MS).catch(() => undefined));
@@ -173,8 +139,8 @@ describe('Tables that were dropped', () => {
 describe('Behind a proxy', () => {
   /** Lets these backends answer, beginning with the first query of the session. The probe sends the second one. */
   function answerFrom(pids: readonly string[]): void {
-    for (const pid of pids.toReversed()) server.once(SQL.backendPid, [{ pid }]);
-    server.once(SQL.ping, [{ pid: 'not the id of the connection' }]);
+    for (const pid of pids.toReversed()) server.once('read_pid', [{ pid }]);
+    server.once('lock_ping', [{ pid: 'not the id of the connection' }]);
   }
 
   it.each([
@@ -182,7 +148,7 @@ describe('Behind a proxy', () => {
     { sign: 'two backends answer one client', pids: ['10', '20', '30'] },
     { sign: 'the backend changes in a later round', pids: ['10', '20', '10', '20', '10', '30'] },
   ])('a store refuses to open if $sign, and does not try again', async ({ pids }) => {
-    server.always(SQL.backendPid, (client) => [{ pid: client === server.connections[0] ? '10' : '20' }]);
+    server.always('read_pid', (client) => [{ pid: client === server.connections[0] ? '10' : '20' }]);
     answerFrom(pids);
     await expect(server.openStore()).rejects.toThrow(TransactionPoolError);
     expect(server.runtime.pendingTimers).toBe(0);
@@ -191,7 +157,7 @@ describe('Behind a proxy', () => {
   /** Lets the probe wait for a backend until the session has sent another query. Then it gets this one, if any. */
   async function openWithQueuedProbe(probePid: string | undefined): Promise<unknown> {
     let answerProbe: ((rows: [{ pid: string }]) => void) | undefined;
-    server.always(SQL.backendPid, (client) => {
+    server.always('read_pid', (client) => {
       if (client !== server.connections[0]) return new Promise((resolve) => (answerProbe ??= resolve));
       if (probePid !== undefined) answerProbe?.([{ pid: probePid }]);
       return [{ pid: '10' }];
@@ -236,8 +202,8 @@ describe('With a synchronous standby', () => {
   ])('a renewal needs a commit, unless its table is missing: $error', async ({ error, outcome }) => {
     const store = await server.openStore();
     await store.acquire('k', 'a', TTL_MS);
-    server.once(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
-    server.once('for key share skip locked', error);
+    server.once('lock_ping', ({ pid }) => [{ pid, synchronous: 't' }]);
+    server.once('commit_a_write', error);
     expect(await server.outcomeOf(store.renew('k', 'a', TTL_MS))).toEqual(outcome);
   });
 
@@ -246,16 +212,19 @@ describe('With a synchronous standby', () => {
     await store.acquire('k', 'a', TTL_MS);
     const onLoss = jest.fn();
     store.onLoss('k', 'a', onLoss);
-    server.once(SQL.ping, ({ pid }) => [{ pid, synchronous: 't' }]);
-    server.once('for key share skip locked', LOCK_TIMEOUT);
-    server.once('pg_logical_emit_message', serverError('42501'));
+    server.once('lock_ping', ({ pid }) => [{ pid, synchronous: 't' }]);
+    server.once('commit_a_write', LOCK_TIMEOUT);
+    server.once('commit_a_message', serverError('42501'));
     await expect(store.renew('k', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
     expect(onLoss).toHaveBeenCalledTimes(1);
   });
 });
 
 describe('A session that is read-only from its start', () => {
-  beforeEach(() => server.always(SQL.isReadOnly, ({ pid }) => [{ pid, read_only: 't' }]));
+  beforeEach(() => {
+    server.always('find_read_only', [{ read_only: 't' }]);
+    server.always('lock_ping', ({ pid }) => [{ pid, read_only: 't' }]);
+  });
 
   it.each([
     { probe: 't', session: 't', isEnded: false },
@@ -264,16 +233,14 @@ describe('A session that is read-only from its start', () => {
   ])('ends only if it stays so while a new one can write: %j', async ({ probe, session, isEnded }) => {
     await server.openStore();
     const { connection } = server;
-    server.always(SQL.isReadOnly, (client) => [{ read_only: client === connection ? session : probe }]);
-    server.always(SQL.ping, ({ pid }) => [{ pid, read_only: 't' }]);
+    server.always('find_read_only', (client) => [{ read_only: client === connection ? session : probe }]);
     await server.runtime.advance(HEARTBEAT_MS);
     expect(server.connections.map((client) => client.isEnded)).toEqual([isEnded, true]);
   });
 
   it('opens no second probe while the first one waits, and another one after it has failed', async () => {
     await server.openStore();
-    const answer = server.delay(SQL.isReadOnly);
-    server.always(SQL.ping, ({ pid }) => [{ pid, read_only: 't' }]);
+    const answer = server.delay('find_read_only');
     await server.runtime.advance(2 * HEARTBEAT_MS);
     expect(server.connections).toHaveLength(2);
     answer(CANCELED);
@@ -284,7 +251,7 @@ describe('A session that is read-only from its start', () => {
 
   it('loses its locks if it becomes writable, and then read-only again', async () => {
     const store = await server.openStore();
-    server.once(SQL.ping, ({ pid }) => [{ pid, read_only: 'f' }]);
+    server.once('lock_ping', ({ pid }) => [{ pid, read_only: 'f' }]);
     await server.runtime.advance(HEARTBEAT_MS);
     await store.acquire('k', 'a', TTL_MS);
     const onLoss = jest.fn();
@@ -295,17 +262,15 @@ describe('A session that is read-only from its start', () => {
 });
 
 describe('The deletion of old rows', () => {
-  const BECOME_CLEANER = 'select pg_try_advisory_lock(';
-
   it.each([
     { mode: 'session', elections: 1 },
     { mode: 'transaction', elections: 0 },
   ])('runs each hour in $mode mode, also after a failure', async ({ mode, elections }) => {
     await (mode === 'session' ? server.openStore() : server.openTransactionStore());
-    server.always(BECOME_CLEANER, [{ locked: 't' }]);
-    server.once('unused as materialized', CANCELED);
+    server.always('become_cleaner', [{ locked: 't' }]);
+    server.once('lock_delete_old_rows', CANCELED);
     await server.runtime.advance(2 * HOUR_MS);
-    expect(server.received('unused as materialized')).toHaveLength(2);
-    expect(server.received(BECOME_CLEANER)).toHaveLength(elections);
+    expect(server.received('lock_delete_old_rows')).toHaveLength(2);
+    expect(server.received('become_cleaner')).toHaveLength(elections);
   });
 });
