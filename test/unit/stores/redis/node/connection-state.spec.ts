@@ -1,37 +1,13 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
 import { ConnectionState } from '../../../../../lib/stores/redis/node/connection-state.js';
-import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-
-class Client extends EventEmitter {
-  status = 'ready';
-  /** With a path, nothing opens a socket to ask why a connection was closed. */
-  readonly options = { path: 'unused' };
-  readonly copies: Client[] = [];
-  readonly disconnect = jest.fn();
-  readonly quit = async (): Promise<void> => undefined;
-  readonly nodes = (): Client[] => [this];
-  readonly duplicate = (): Client => this.copies[this.copies.push(new Client()) - 1]!;
-
-  become(status: string, event = status): void {
-    this.status = status;
-    this.emit(event);
-  }
-}
+import { fakeIoredis } from '../../../../support/fake-ioredis.js';
 
 function setUp(own: boolean, clientMembers: object = {}) {
   const runtime = new ManualRuntime();
-  const client = Object.assign(new Client(), clientMembers);
+  const client = fakeIoredis(clientMembers);
   const log = jest.fn();
-  const state: ConnectionState = new ConnectionState(
-    'n',
-    client as unknown as RedisClient,
-    own,
-    runtime.timers,
-    log,
-    () => state.recovered(),
-  );
+  const state: ConnectionState = new ConnectionState('n', client, own, runtime.timers, log, () => state.recovered());
   state.connect();
   const events: string[] = [];
   state.reachability.observe({ nodeDown: () => events.push('down'), nodeUp: () => events.push('up') });
@@ -51,48 +27,47 @@ describe('A connection', () => {
     expect(events).toEqual(['down', 'up']);
   });
 
-  it('is not up when the replicas are back while the client is disconnected', () => {
+  it('is not up when the replicas are back while the client is disconnected', async () => {
     const { client, state, events } = setUp(false);
     state.setObstacle('no replica');
-    client.become('reconnecting', 'close');
+    await client.loseConnection();
     state.setObstacle(undefined);
     expect(events).not.toContain('up');
   });
 
-  it('is not reported as down because of an error while it works, or when the application closes it', () => {
+  it('is not reported as down because of an error while it works, or when the application closes it', async () => {
     const { client, events } = setUp(false);
     client.emit('error', new Error('WRONGPASS invalid'));
-    client.become('ready');
-    client.become('end', 'close');
+    await client.become('ready');
+    await client.loseConnection('end');
     expect(events).toEqual([]);
   });
 
   it('of the module ends with QUIT, so that open releases arrive, and ignores later errors', async () => {
-    const quit = jest.fn(async () => undefined);
-    const { client, state } = setUp(true, { quit });
+    const { client, state } = setUp(true);
     await state.close();
-    expect(quit).toHaveBeenCalled();
+    expect(client.quit).toHaveBeenCalled();
     expect(() => client.emit('error', new Error('read ECONNRESET'))).not.toThrow();
   });
 
-  it('is logged once for each outage and its end, but not for an idle connection that the server closes', () => {
+  it('is logged once for each outage and its end, but not for an idle connection that the server closes', async () => {
     const { client, log } = setUp(false);
-    const reconnectAfter = (closes: number): void => {
-      for (let count = 0; count < closes; count++) client.become('reconnecting', 'close');
-      client.become('ready');
+    const reconnectAfter = async (closes: number): Promise<void> => {
+      for (let count = 0; count < closes; count++) await client.loseConnection();
+      await client.become('ready');
     };
-    reconnectAfter(1);
+    await reconnectAfter(1);
     expect(log).not.toHaveBeenCalled();
-    reconnectAfter(3);
-    reconnectAfter(3);
+    await reconnectAfter(3);
+    await reconnectAfter(3);
     expect(log).toHaveBeenCalledTimes(4);
   });
 
-  it('does not name the error of an earlier outage', () => {
+  it('does not name the error of an earlier outage', async () => {
     const { client, state } = setUp(false, { status: 'connecting' });
     client.emit('error', new Error('WRONGPASS invalid'));
-    client.become('ready');
-    client.become('reconnecting', 'close');
+    await client.become('ready');
+    await client.loseConnection();
     expect(state.disconnectReason).not.toContain('WRONGPASS');
   });
 
@@ -103,19 +78,18 @@ describe('A connection', () => {
     const { runtime, client, state } = setUp(own);
     state.requestTimedOut();
     await runtime.advance(200);
-    client.copies[0]?.emit('ready');
+    await client.copies[0]?.become('ready');
     await runtime.advance(200);
     expect(client.disconnect.mock.calls).toEqual(disconnects);
   });
 
   it('behind Sentinels is not opened again after the node is closed', async () => {
-    const connect = jest.fn(async () => undefined);
-    const { runtime, client, state } = setUp(true, { connect, options: { path: 'unused', sentinels: [] } });
+    const { runtime, client, state } = setUp(true, { options: { path: 'unused', sentinels: [] } });
     state.requestTimedOut();
     await state.close();
-    client.become('end');
+    await client.become('end');
     expect(client.disconnect).toHaveBeenCalled();
-    expect(connect).not.toHaveBeenCalled();
+    expect(client.connect).not.toHaveBeenCalled();
     expect(runtime.pendingTimers).toBe(0);
   });
 
@@ -136,7 +110,7 @@ describe('A connection', () => {
 
 describe('A Cluster whose client only says that its connection is closed', () => {
   function setUpCluster() {
-    const parts = setUp(false, { isCluster: true, status: 'connecting' });
+    const parts = setUp(false, { isCluster: true, status: 'connecting', nodes: (): unknown[] => [parts.client] });
     const failToConnect = (): void => void parts.client.emit('error', new Error('Connection is closed.'));
     failToConnect();
     return { ...parts, failToConnect, probes: parts.client.copies };
@@ -153,16 +127,16 @@ describe('A Cluster whose client only says that its connection is closed', () =>
     expect(probes.map(({ disconnect }) => disconnect.mock.calls.length)).toEqual([1, 0]);
   });
 
-  it.each(['ready', 'end'])('is probed again after the event `%s` of the probe', (status) => {
+  it.each(['ready', 'end'] as const)('is probed again after the event `%s` of the probe', async (status) => {
     const { failToConnect, probes } = setUpCluster();
-    probes[0]!.become(status);
+    await probes[0]!.become(status);
     failToConnect();
     expect(probes).toHaveLength(2);
   });
 
   it('keeps no probe open when the client is ready, or the node is closed', async () => {
     const [connected, closed] = [setUpCluster(), setUpCluster()];
-    connected.client.become('ready');
+    await connected.client.become('ready');
     await closed.state.close();
     for (const { probes } of [connected, closed]) expect(probes[0]!.disconnect).toHaveBeenCalled();
   });

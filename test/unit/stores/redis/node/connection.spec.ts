@@ -1,6 +1,5 @@
-import { describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
-import { EventEmitter } from 'node:events';
 import {
   connect,
   connectCluster,
@@ -9,7 +8,7 @@ import {
   reconnectAfterFailover,
 } from '../../../../../lib/stores/redis/node/connection.js';
 import { ignoreFurtherSocketErrors } from '../../../../../lib/stores/redis/node/socket-errors.js';
-import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
+import { fakeIoredis } from '../../../../support/fake-ioredis.js';
 import { freePort } from '../../../../support/free-port.js';
 
 describe('A connection that the lock module opens', () => {
@@ -57,9 +56,9 @@ describe('A connection that the lock module opens', () => {
   it('to a Cluster ends no process by an error of the client, or of the socket to a server', async () => {
     const client = (await connectCluster([{ host: '127.0.0.1', port: await freePort() }], {})) as unknown as Cluster;
     client.disconnect();
-    const server = Object.assign(new EventEmitter(), { stream: new EventEmitter() });
+    const server = fakeIoredis();
     client.emit('+node', server);
-    server.emit('connect');
+    await server.become('connect');
     for (const emitter of [client, server.stream]) expect(emitter.emit('error', new Error('write EPROTO'))).toBe(true);
   });
 
@@ -74,27 +73,24 @@ describe('A connection that the lock module opens', () => {
 });
 
 describe('A client behind Sentinels', () => {
-  class Client extends EventEmitter {
-    readonly options = { sentinels: [{ host: 'sentinel', port: 26379 }] };
-    readonly connect = jest.fn(async () => undefined);
-  }
+  const options = { sentinels: [{ host: 'sentinel', port: 26379 }] };
 
-  it('reconnects each time it ends after it was ready', () => {
-    const client = new Client();
+  it('reconnects each time it ends after it was ready', async () => {
+    const client = fakeIoredis({ options });
     reconnectAfterFailover(client);
-    for (const event of ['ready', 'end', 'ready', 'end']) client.emit(event);
+    for (const event of ['ready', 'end', 'ready', 'end'] as const) await client.become(event);
     expect(client.connect).toHaveBeenCalledTimes(2);
   });
 
-  it('stays closed when its own retry strategy gives up, or when it is closed', () => {
-    const givingUp = new Client();
+  it('stays closed when its own retry strategy gives up, or when it is closed', async () => {
+    const givingUp = fakeIoredis({ options });
     reconnectAfterFailover(givingUp);
-    for (const event of ['ready', 'end', 'end']) givingUp.emit(event);
+    for (const event of ['ready', 'end', 'end'] as const) await givingUp.become(event);
     expect(givingUp.connect).toHaveBeenCalledTimes(1);
 
-    const closed = new Client();
+    const closed = fakeIoredis({ options });
     reconnectAfterFailover(closed)();
-    closed.emit('end');
+    await closed.become('end');
     expect(closed.connect).not.toHaveBeenCalled();
   });
 
@@ -102,8 +98,8 @@ describe('A client behind Sentinels', () => {
     [{ failoverDetector: true }, true],
     [{ sentinelCommandTimeout: 2000 }, true],
     [{ failoverDetector: true, sentinelCommandTimeout: 2000 }, false],
-  ])('with the options %j causes a warning: %s', (options, warns) => {
-    expect(findSentinelRisk({ options: { ...new Client().options, ...options } }) !== undefined).toBe(warns);
+  ])('with the options %j causes a warning: %s', (given, warns) => {
+    expect(findSentinelRisk({ options: { ...options, ...given } }) !== undefined).toBe(warns);
   });
 
   it('does not reconnect without Sentinels', async () => {
@@ -117,20 +113,20 @@ describe('A client behind Sentinels', () => {
 
 it('The copy of a Cluster client follows a new password, except for a server with its own', () => {
   const redisOptions = { password: 'first' };
-  const copy = new EventEmitter();
-  followLogin(copy as unknown as RedisClient, { isCluster: true, options: { redisOptions } } as RedisClient);
+  const copy = fakeIoredis();
+  followLogin(copy, fakeIoredis({ isCluster: true, options: { redisOptions } }));
   const servers = ['first', 'own'].map((password) => ({ options: { password } }));
   for (const server of servers) copy.emit('+node', server);
   redisOptions.password = 'second';
   expect(servers.map(({ options }) => options.password)).toEqual(['second', 'own']);
 });
 
-it.each(['connecting', 'connect'])(
+it.each(['connecting', 'connect'] as const)(
   'A further error of a socket ends no process after the event `%s`',
   async (event) => {
-    const client = Object.assign(new EventEmitter(), { stream: new EventEmitter() });
+    const client = fakeIoredis();
     ignoreFurtherSocketErrors(client);
-    client.emit(event);
+    await client.become(event);
     await new Promise((resolve) => setImmediate(resolve));
     expect(() => client.stream.emit('error', new Error('write EPROTO'))).not.toThrow();
   },

@@ -2,9 +2,9 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { PING, type NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { OverdueScripts } from '../../../../../lib/stores/redis/node/overdue-scripts.js';
 import type { InFlightBatch } from '../../../../../lib/stores/redis/node/request-batcher.js';
-import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { fakeIoredis } from '../../../../support/fake-ioredis.js';
 
 const requestFor = (key: string): NodeRequest => ({ verb: 'acquire', key, owner: 'o', ttlMs: 1000, minToken: 1 });
 const scriptFor = (key: string) => ({ awaited: [{ request: requestFor(key) }] }) as unknown as InFlightBatch;
@@ -14,7 +14,7 @@ function setUp(client: object, own = false) {
   const runtime = new ManualRuntime();
   const log: string[] = [];
   const settings = { name: 'n', own, root: 'lock:', log: (line: string) => void log.push(line) };
-  const overdue = new OverdueScripts({ status: 'ready', ...client } as RedisClient, settings, runtime.timers);
+  const overdue = new OverdueScripts(fakeIoredis(client), settings, runtime.timers);
   const script = scriptFor('a');
   overdue.add(script);
   return { runtime, log, overdue, script };

@@ -1,17 +1,16 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
 import { LockOptionsError } from '../../../../../lib/common/errors.js';
 import { protocolName } from '../../../../../lib/stores/redis/node/key-names.js';
 import { PreflightChecks } from '../../../../../lib/stores/redis/node/preflight.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { PROTOCOL_VERSION } from '../../../../../lib/stores/support/protocol-version.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { FakeIoredis } from '../../../../support/fake-ioredis.js';
 
 const ROOT = 'lock:';
 
 /** A client of the application that is connected. */
-class Client extends EventEmitter {
-  status = 'ready';
+class Client extends FakeIoredis {
   fields = '';
   isSharded = false;
   /** The commands that fail in the probe, each with its error. */
@@ -64,7 +63,7 @@ describe('The check of a node', () => {
     const [first, second] = [add({ fields }), add({})];
     await checks.check();
     second.client.fields = fields;
-    second.client.emit('ready');
+    await second.client.reconnect();
     await runtime.advance(0);
     expect([first.check.error, second.check.error]).toEqual([undefined, expect.any(String)]);
     expect(log).toHaveBeenCalledTimes(1);

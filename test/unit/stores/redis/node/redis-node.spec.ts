@@ -1,5 +1,4 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
 import { dataIdName } from '../../../../../lib/stores/redis/node/key-names.js';
 import {
   IGNORE_REPLY,
@@ -13,6 +12,7 @@ import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.j
 import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import type { PrimariesListener } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
 import { ask } from '../promised.js';
 
 const TIMEOUT_MS = 100;
@@ -27,10 +27,7 @@ interface Script {
 }
 
 /** A client of the application whose scripts get a reply only from the test. */
-class Client extends EventEmitter {
-  status = 'ready';
-  /** With a path, the node opens no socket to ask why a connection was closed. */
-  readonly options = { path: 'unused' };
+class Client extends FakeIoredis {
   readonly scripts: Script[] = [];
   readonly script = async (): Promise<void> => undefined;
   readonly evalsha = (_script: string, _keyCount: number, ...args: string[]): Promise<unknown> =>
@@ -38,11 +35,6 @@ class Client extends EventEmitter {
       this.scripts.push({ args, answer: (reply) => (reply instanceof Error ? reject(reply) : resolve(reply)) });
     });
   readonly eval = this.evalsha;
-
-  become(status: string, event = status): void {
-    this.status = status;
-    this.emit(event);
-  }
 }
 
 function setUp(clientMembers: object = {}, parts: object = {}) {
@@ -118,7 +110,7 @@ describe('The renewal of many locks on a node', () => {
 
   it('fails without a request if the node is disconnected, but only after the call has returned', async () => {
     const { client, renewTwo, scriptsFor, pass, outcomes } = setUp();
-    client.become('reconnecting', 'close');
+    await client.loseConnection();
     renewTwo();
     expect(outcomes).toEqual([]);
     await pass(0);
@@ -214,8 +206,7 @@ describe('A node', () => {
       await pass(0);
     };
     await identify('first');
-    client.become('reconnecting', 'close');
-    client.become('ready');
+    await client.reconnect();
     send('acquire', 'a');
     await answer('a', 1);
     await identify('second');
@@ -244,8 +235,7 @@ describe('A node', () => {
   });
 
   it('keeps its own connection after a late reply, and stays down while another reply is overdue', async () => {
-    const disconnect = jest.fn();
-    const { node, send, answer, pass } = setUp({ disconnect }, { own: true });
+    const { client, node, send, answer, pass } = setUp({}, { own: true });
     for (const key of ['a', 'b']) {
       send('acquire', key);
       await pass(TIMEOUT_MS);
@@ -255,7 +245,7 @@ describe('A node', () => {
     await answer('c', 1);
     expect(node.isDown).toBe(true);
     await pass(5000);
-    expect(disconnect).not.toHaveBeenCalled();
+    expect(client.disconnect).not.toHaveBeenCalled();
   });
 
   it('stays up if a reply arrives just after its timer, as it does after a blocked event loop', async () => {
@@ -270,22 +260,20 @@ describe('A node', () => {
     expect(node.isDown).toBe(false);
   });
 
-  it('opens its connection for subscriptions again with each new connection', () => {
-    const subscriber = Object.assign(new Client(), { disconnect: jest.fn(), subscribe: async () => 1 });
+  it('opens its connection for subscriptions again with each new connection', async () => {
+    const subscriber = fakeIoredis({ subscribe: async () => 1 });
     const { client, node } = setUp({ duplicate: () => subscriber });
     node.onRelease('a', () => undefined);
-    client.become('reconnecting', 'close');
-    client.become('ready');
+    await client.reconnect();
     expect(subscriber.disconnect.mock.calls).toEqual([[true]]);
   });
 
   it('leaves no connection, check or listener behind on a client of the application', async () => {
-    const subscriber = Object.assign(new EventEmitter(), { disconnect: jest.fn() });
     const primaries = { observe: jest.fn(), clientConnected: jest.fn(), close: jest.fn() };
-    const { runtime, client, node } = setUp({ duplicate: () => subscriber }, { primaries });
+    const { runtime, client, node } = setUp({}, { primaries });
     node.onRelease('a', () => undefined)();
     await node.close();
-    expect(subscriber.disconnect).toHaveBeenCalled();
+    expect(client.copies[0]!.disconnect).toHaveBeenCalled();
     expect(primaries.close).toHaveBeenCalled();
     expect(client.eventNames()).toEqual([]);
     expect(runtime.pendingTimers).toBe(0);
@@ -335,14 +323,14 @@ describe('When the connection of a node breaks', () => {
   async function breakDuring(verb: NodeVerb) {
     const parts = setUp();
     parts.send(verb, 'a');
-    parts.client.become('reconnecting', 'close');
+    await parts.client.loseConnection();
     await parts.answer('a', CLOSED);
     return parts;
   }
 
   it('an attempt is sent again on the next one', async () => {
     const { client, answer, outcomes } = await breakDuring('acquire');
-    client.become('ready');
+    await client.become('ready');
     await answer('a', 1);
     expect(outcomes).toEqual(['a yes']);
   });
@@ -350,7 +338,7 @@ describe('When the connection of a node breaks', () => {
   it('an attempt is not sent again after its timeout', async () => {
     const { client, pass, scriptsFor, outcomes } = await breakDuring('acquire');
     await pass(TIMEOUT_MS);
-    client.become('ready');
+    await client.become('ready');
     await pass(0);
     expect(scriptsFor('a')).toHaveLength(1);
     expect(outcomes).toEqual(['a failed']);
@@ -366,19 +354,19 @@ describe('When the connection of a node breaks', () => {
   it('a release fails, and is repeated on the next one', async () => {
     const { client, pass, scriptsFor, outcomes } = await breakDuring('release');
     expect(outcomes).toEqual(['a failed']);
-    client.become('ready');
+    await client.become('ready');
     await pass(0);
     expect(scriptsFor('a')).toHaveLength(2);
   });
 
   it('a new attempt waits for the next one, and a new release fails and is sent there', async () => {
     const { client, send, answer, pass, scriptsFor, outcomes } = setUp();
-    client.become('reconnecting', 'close');
+    await client.loseConnection();
     send('acquire', 'a');
     send('release', 'b');
     await pass(0);
     expect([...scriptsFor('a'), ...scriptsFor('b')]).toEqual([]);
-    client.become('ready');
+    await client.become('ready');
     await answer('a', 1);
     expect(outcomes).toEqual(['b failed', 'a yes']);
     expect(scriptsFor('b')).toHaveLength(1);
@@ -387,9 +375,9 @@ describe('When the connection of a node breaks', () => {
   it('a release is repeated after any error, because the client may name the cause', async () => {
     const { client, send, answer, pass, scriptsFor } = setUp();
     send('release', 'a');
-    client.become('reconnecting', 'close');
+    await client.loseConnection();
     await answer('a', new Error('Command aborted due to connection close'));
-    client.become('ready');
+    await client.become('ready');
     await pass(0);
     expect(scriptsFor('a')).toHaveLength(2);
   });
@@ -415,8 +403,7 @@ describe('When the connection of a node breaks', () => {
   ])('and the client itself sends a %s again, the reply %j means "%s"', async (verb, reply, outcome) => {
     const { client, send, answer, outcomes } = setUp();
     send(verb, 'a');
-    client.become('reconnecting', 'close');
-    client.become('ready');
+    await client.reconnect();
     await answer('a', reply);
     expect(outcomes).toEqual([outcome]);
   });
@@ -488,14 +475,14 @@ describe('The logs of a node', () => {
 
   it('make a silent server count as down, also in a process that takes no locks', async () => {
     const { node, pass } = setUp();
-    await Promise.all([expect(node.logs.read()).rejects.toThrow(), pass(5000)]);
+    await Promise.all([expect(node.logs.read()).rejects.toThrow('no answer'), pass(5000)]);
     expect(node.isDown).toBe(true);
   });
 
   it('make the client of a Cluster look for the successor of a silent primary', async () => {
     const refreshSlotsCache = jest.fn();
     const { node, pass } = setUp({ isCluster: true, refreshSlotsCache });
-    await Promise.all([expect(node.logs.read()).rejects.toThrow(), pass(1000)]);
+    await Promise.all([expect(node.logs.read()).rejects.toThrow('no answer'), pass(1000)]);
     expect(refreshSlotsCache).toHaveBeenCalledTimes(1);
   });
 });

@@ -1,14 +1,13 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
 import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { ReleaseNotifications } from '../../../../../lib/stores/redis/pubsub/release-notifications.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
-import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
 
 /** A fake connection for subscriptions. */
-class Subscriber extends EventEmitter {
-  status = 'connecting';
+class Subscriber extends FakeIoredis {
+  override status = 'connecting';
   readonly commands: string[] = [];
   refuses = false;
   /** The reply to SUBSCRIBE: the number of subscriptions. */
@@ -22,15 +21,6 @@ class Subscriber extends EventEmitter {
 
   async unsubscribe(channel: string): Promise<void> {
     this.commands.push(`not ${channel}`);
-  }
-
-  disconnect(): void {
-    this.become('close');
-  }
-
-  become(status: string): void {
-    this.status = status;
-    this.emit(status);
   }
 }
 
@@ -46,13 +36,13 @@ describe('Subscriptions', () => {
     connections = [];
     messages = [];
     const duplicate = (): Subscriber => connections[connections.push(new Subscriber()) - 1]!;
-    subscriptions = new Subscriptions({ duplicate } as unknown as RedisClient, systemRuntime.timers);
+    subscriptions = new Subscriptions(fakeIoredis({ duplicate }), systemRuntime.timers);
   });
 
   async function opened(): Promise<Subscriber> {
     subscriptions.subscribe('c', listener);
     const [subscriber] = connections;
-    subscriber!.become('ready');
+    await subscriber!.become('ready');
     await settled();
     return subscriber!;
   }
@@ -63,7 +53,7 @@ describe('Subscriptions', () => {
     expect(subscriber!.commands).toEqual([]);
     expect(subscriptions.hasSubscription('c')).toBe(true);
     expect(subscriptions.isConfirmed('c')).toBe(false);
-    subscriber!.become('ready');
+    await subscriber!.become('ready');
     await settled();
     expect(subscriptions.isConfirmed('c')).toBe(true);
     subscriber!.emit('message', 'c', 'something');
@@ -75,11 +65,14 @@ describe('Subscriptions', () => {
 
   it('are not confirmed from the end of the connection until the server confirms them again', async () => {
     const subscriber = await opened();
-    subscriber.become('close');
+    await subscriber.loseConnection();
     expect(subscriptions.isConfirmed('c')).toBe(false);
     expect(subscriptions.hasSubscription('c')).toBe(true);
-    subscriber.become('ready');
+    let confirm!: (count: number) => void;
+    subscriber.reply = new Promise((resolve) => (confirm = resolve));
+    await subscriber.become('ready');
     expect(subscriptions.isConfirmed('c')).toBe(false);
+    confirm(1);
     await settled();
     expect(subscriptions.isConfirmed('c')).toBe(true);
     expect(messages).toEqual([undefined, undefined]);
@@ -88,7 +81,7 @@ describe('Subscriptions', () => {
   it.each([[0], [undefined], ['OK']])('are not confirmed by the reply %s', async (reply) => {
     subscriptions.subscribe('c', listener);
     connections[0]!.reply = reply;
-    connections[0]!.become('ready');
+    await connections[0]!.become('ready');
     await settled();
     expect(subscriptions.isConfirmed('c')).toBe(false);
     expect(messages).toEqual([]);
@@ -97,7 +90,7 @@ describe('Subscriptions', () => {
   it('without permission are never confirmed', async () => {
     subscriptions.subscribe('c', listener);
     connections[0]!.refuses = true;
-    connections[0]!.become('ready');
+    await connections[0]!.become('ready');
     await settled();
     expect(subscriptions.isConfirmed('c')).toBe(false);
     expect(messages).toEqual([]);
@@ -138,13 +131,12 @@ describe('The connection for subscriptions', () => {
     const subscriber = Object.assign(new Subscriber(), {
       isCluster,
       options: { ...options },
-      connect: jest.fn(async () => undefined),
       refreshSlotsCache: jest.fn(),
     });
     const duplicate = (): Subscriber => subscriber;
-    const client = Object.assign(new EventEmitter(), { isCluster, options, status: 'ready', duplicate });
+    const client = fakeIoredis({ isCluster, options, duplicate });
     const onDenied = jest.fn();
-    const subscriptions = new Subscriptions(client as unknown as RedisClient, systemRuntime.timers, onDenied);
+    const subscriptions = new Subscriptions(client, systemRuntime.timers, onDenied);
     subscriptions.subscribe('c', () => undefined);
     return { subscriber, client, onDenied, subscriptions };
   }
@@ -162,21 +154,20 @@ describe('The connection for subscriptions', () => {
     ['stays when the client of a Cluster connects again', true, []],
   ])('%s', async (_, isCluster, disconnects) => {
     const { subscriber, subscriptions } = setUp(isCluster);
-    const disconnect = jest.spyOn(subscriber, 'disconnect').mockImplementation(() => undefined);
-    subscriber.become('ready');
+    await subscriber.become('ready');
     await settled();
     subscriptions.followClient();
-    expect(disconnect.mock.calls).toEqual(disconnects);
+    expect(subscriber.disconnect.mock.calls).toEqual(disconnects);
     expect(subscriptions.isConfirmed('c')).toBe(isCluster);
   });
 
-  it('behind Sentinels is opened again after a failover, but not after it is closed', () => {
+  it('behind Sentinels is opened again after a failover, but not after it is closed', async () => {
     const { subscriber, subscriptions } = setUp(false, { sentinels: [] });
-    subscriber.become('end');
+    await subscriber.become('end');
     expect(subscriber.connect).toHaveBeenCalledTimes(1);
-    subscriber.become('ready');
+    await subscriber.become('ready');
     subscriptions.close();
-    subscriber.become('end');
+    await subscriber.become('end');
     expect(subscriber.connect).toHaveBeenCalledTimes(1);
   });
 
@@ -187,20 +178,19 @@ describe('The connection for subscriptions', () => {
     expect(subscriber.options).toEqual({ password: 'present' });
   });
 
-  it('does not end the process with a further error of its socket', () => {
+  it('does not end the process with a further error of its socket', async () => {
     const { subscriber, subscriptions } = setUp(false);
-    const stream = new EventEmitter();
-    Object.assign(subscriber, { stream }).become('connect');
+    await subscriber.become('connect');
     subscriptions.close();
-    expect(() => stream.emit('error', new Error('write EPROTO'))).not.toThrow();
+    expect(() => subscriber.stream.emit('error', new Error('write EPROTO'))).not.toThrow();
   });
 
-  it('leaves no timer behind if it is closed while its server hangs', () => {
+  it('leaves no timer behind if it is closed while its server hangs', async () => {
     const runtime = new ManualRuntime();
-    const subscriber = Object.assign(new Subscriber(), { disconnect: jest.fn() });
-    const subscriptions = new Subscriptions({ duplicate: () => subscriber } as unknown as RedisClient, runtime.timers);
+    const subscriber = new Subscriber();
+    const subscriptions = new Subscriptions(fakeIoredis({ duplicate: () => subscriber }), runtime.timers);
     subscriptions.subscribe('c', () => undefined);
-    subscriber.become('connect');
+    await subscriber.become('connect');
     expect(runtime.pendingTimers).toBeGreaterThan(0);
     subscriptions.close();
     expect(subscriber.disconnect).toHaveBeenCalled();
@@ -224,7 +214,7 @@ describe('The notifications about releases', () => {
   async function setUp() {
     const runtime = new ManualRuntime();
     const subscriber = Object.assign(new Subscriber(), { status: 'ready' });
-    const subscriptions = new Subscriptions({ duplicate: () => subscriber } as unknown as RedisClient, runtime.timers);
+    const subscriptions = new Subscriptions(fakeIoredis({ duplicate: () => subscriber }), runtime.timers);
     const notifications = new ReleaseNotifications(subscriptions, runtime.timers);
     const stop = notifications.listen('a', () => undefined);
     await settled();

@@ -1,20 +1,19 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { followMovedSlots } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { fakeIoredis } from '../../../../support/fake-ioredis.js';
 
 /** The client takes the hosts `one` and `two` for the primaries of the slots 0 and 1. The Cluster names these hosts. */
 function follow(...hosts: string[]) {
   const refreshSlotsCache = jest.fn((onEnd: () => void) => onEnd());
-  const client = {
+  const client = fakeIoredis({
     isCluster: true,
-    status: 'ready',
     slots: [['one:1'], ['two:1']],
     nodes: () => ['one', 'two'].map((host) => ({ options: { host, port: 1 } })),
     cluster: async () => hosts.map((host, slot) => [slot, slot, [host, 1]]),
     refreshSlotsCache,
-  };
-  const followed = followMovedSlots(client as unknown as RedisClient, 1000, new ManualRuntime().timers);
+  });
+  const followed = followMovedSlots(client, 1000, new ManualRuntime().timers);
   return { followed, refreshSlotsCache };
 }
 
@@ -29,6 +28,6 @@ describe('The client of a Cluster', () => {
   });
 
   it('causes an error if it lacks a primary after the update', async () => {
-    await expect(follow('one', 'two', 'three').followed).rejects.toThrow();
+    await expect(follow('one', 'two', 'three').followed).rejects.toThrow('not connected to all of its primaries');
   });
 });

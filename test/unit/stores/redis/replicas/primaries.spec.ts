@@ -1,5 +1,4 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
 import { pause } from '../../../../../lib/common/promises.js';
 import { lockName } from '../../../../../lib/stores/redis/node/key-names.js';
 import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
@@ -7,11 +6,13 @@ import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.j
 import { NO_SERVER_FOR_SLOT, slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
 import { watch } from '../../../../support/manual-locks.js';
 
 const TIMEOUT_MS = 1000;
 const ROOT = 'locks';
 const MINUTE_MS = 60_000;
+const NOT_ACKNOWLEDGED = 'no replica has acknowledged';
 const NO_ANSWER = new Promise<never>(() => undefined);
 
 /** A primary that has one replica at first. */
@@ -21,7 +22,7 @@ class Server {
   replicas = 1;
   replicationId = 'first';
   writeError: Error | undefined;
-  openConnections = 0;
+  readonly #connections: FakeIoredis[] = [];
   readonly options;
   readonly writtenKeys: string[] = [];
   readonly info = jest.fn(
@@ -32,18 +33,21 @@ class Server {
     this.options = { host, port: 1 };
   }
 
-  duplicate({ keyPrefix = '' } = {}): EventEmitter {
-    this.openConnections++;
-    const connection = Object.assign(new EventEmitter(), {
+  get openConnections(): number {
+    return this.#connections.filter(({ disconnect }) => disconnect.mock.calls.length === 0).length;
+  }
+
+  duplicate({ keyPrefix = '' } = {}): FakeIoredis {
+    const connection = fakeIoredis({
       eval: async (_script: string, _keyCount: number, key: string) => {
         if (this.writeError) throw this.writeError;
         this.writtenKeys.push(keyPrefix + key);
         return 0;
       },
       wait: async () => this.acknowledgments,
-      disconnect: () => this.openConnections--,
     });
-    queueMicrotask(() => connection.emit('ready'));
+    this.#connections.push(connection);
+    void connection.become('ready');
     return connection;
   }
 }
@@ -56,7 +60,7 @@ const [KEY_ON_EVEN, KEY_ON_ODD] = [0, 1].map((rest) => KEYS.find((key) => slotOf
 ];
 
 /** Opens the primaries of a Cluster in which one has the even slots, and one the odd ones. */
-async function open(replicas = 1, replicasOfEven = 1) {
+async function openCluster({ requiredReplicas = 1, replicasOfEven = 1 } = {}) {
   const [even, odd] = [new Server('even'), new Server('odd')];
   even.replicas = replicasOfEven;
   const client = {
@@ -69,15 +73,15 @@ async function open(replicas = 1, replicasOfEven = 1) {
     eval: async () => 0,
     refreshSlotsCache: jest.fn(),
   };
-  return { even, odd, client, ...(await connect(client, replicas, true)) };
+  return { even, odd, client, ...(await connect(client, { requiredReplicas })) };
 }
 
-async function connect(client: object, replicas: number, own: boolean) {
+async function connect(client: object, { requiredReplicas = 1, own = true } = {}) {
   const runtime = new ManualRuntime();
   const ignore = (): void => undefined;
   const warn = jest.fn();
   const messages = { name: 'node', warn, log: ignore, logOnce: ignore };
-  const settings = { ...messages, replicas, timeoutMs: TIMEOUT_MS, own, root: ROOT };
+  const settings = { ...messages, replicas: requiredReplicas, timeoutMs: TIMEOUT_MS, own, root: ROOT };
   const primaries = new Primaries(client as RedisClient, settings, runtime.timers);
   primaries.clientConnected();
   await primaries.whenChecked();
@@ -92,7 +96,7 @@ async function connect(client: object, replicas: number, own: boolean) {
 }
 
 /** Opens a single primary. After `failOver`, only new connections lead to its successor. */
-async function openSingle(replicas = 1, own = true) {
+async function openSingle(settings: Parameters<typeof connect>[1] = {}) {
   const [first, successor] = [new Server('first'), new Server('successor')];
   successor.replicationId = 'second';
   let [behindAddress, ofClient] = [first, first];
@@ -111,23 +115,23 @@ async function openSingle(replicas = 1, own = true) {
       return ofClient.writtenKeys.includes(key) ? 1 : 0;
     }),
   };
-  const parts = await connect(client, replicas, own);
+  const parts = await connect(client, settings);
   const failOver = (): void => void (behindAddress = successor);
   return { first, successor, client, failOver, reconnect, ...parts };
 }
 
 describe('The primaries of a Cluster', () => {
   it('refuse only the keys of a shard whose replica is missing', async () => {
-    const { odd, primaries, write } = await open();
+    const { odd, primaries, write } = await openCluster();
     odd.acknowledgments = 0;
-    await expect(write(KEY_ON_ODD)).rejects.toThrow();
+    await expect(write(KEY_ON_ODD)).rejects.toThrow(NOT_ACKNOWLEDGED);
     expect(primaries.missingReasonFor(KEY_ON_ODD)).toContain('odd:1');
     expect(primaries.missingReasonFor(KEY_ON_EVEN)).toBeUndefined();
     expect(await write(KEY_ON_EVEN)).toBe(0);
   });
 
   it('report one outage for two shards, which ends when both have their replicas', async () => {
-    const { runtime, even, odd, events, write } = await open();
+    const { runtime, even, odd, events, write } = await openCluster();
     even.acknowledgments = odd.acknowledgments = 0;
     await Promise.allSettled([write(KEY_ON_EVEN), write(KEY_ON_ODD)]);
     even.acknowledgments = 1;
@@ -140,18 +144,18 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('end an outage when the slots have moved to another primary', async () => {
-    const { runtime, odd, client, events, write } = await open();
+    const { runtime, odd, client, events, write } = await openCluster();
     odd.acknowledgments = 0;
-    await expect(write(KEY_ON_ODD)).rejects.toThrow();
+    await expect(write(KEY_ON_ODD)).rejects.toThrow(NOT_ACKNOWLEDGED);
     client.addresses[1] = 'even:1';
     await runtime.advance(1000);
     expect([...events, odd.openConnections]).toEqual(['down', 'up', 0]);
   });
 
   it('do not end an outage while no primary is known', async () => {
-    const { runtime, odd, client, primaries, events, write } = await open();
+    const { runtime, odd, client, primaries, events, write } = await openCluster();
     odd.acknowledgments = 0;
-    await expect(write(KEY_ON_ODD)).rejects.toThrow();
+    await expect(write(KEY_ON_ODD)).rejects.toThrow(NOT_ACKNOWLEDGED);
     client.addresses = [];
     await runtime.advance(1000);
     expect(events).toEqual(['down']);
@@ -159,7 +163,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('confirm no write for a slot without a server, or whose server the client does not know', async () => {
-    const { client, write } = await open();
+    const { client, write } = await openCluster();
     client.addresses = [undefined, 'unknown:1'];
     for (const key of [KEY_ON_EVEN, KEY_ON_ODD]) await expect(write(key)).rejects.toThrow(NO_SERVER_FOR_SLOT);
   });
@@ -169,13 +173,13 @@ describe('The primaries of a Cluster', () => {
     ['MOVED 1 even:1', undefined],
     ['OOM', 'OOM'],
   ])('pass a check whose write gets "%s" only if that means a moving slot', async (error, problem) => {
-    const { odd, primaries } = await open();
+    const { odd, primaries } = await openCluster();
     odd.writeError = new Error(error);
     expect(await primaries.check(TIMEOUT_MS)).toBe(problem);
   });
 
   it('notice a replaced primary after a release, and stop looking after about a minute', async () => {
-    const { runtime, odd, primaries, events } = await open(0, 0);
+    const { runtime, odd, primaries, events } = await openCluster({ requiredReplicas: 0, replicasOfEven: 0 });
     primaries.releaseSent();
     await runtime.advance(MINUTE_MS / 4);
     odd.replicationId = 'second';
@@ -185,7 +189,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('notice the successor of a demoted primary only when the client has followed it', async () => {
-    const { odd, primaries, events } = await open(0);
+    const { odd, primaries, events } = await openCluster({ requiredReplicas: 0 });
     Object.assign(odd, { role: 'slave', replicationId: 'second' });
     await primaries.check(TIMEOUT_MS);
     expect(events).toEqual([]);
@@ -195,7 +199,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('keep looking for a replaced primary while releases follow each other', async () => {
-    const { runtime, odd, primaries, events } = await open(0);
+    const { runtime, odd, primaries, events } = await openCluster({ requiredReplicas: 0 });
     odd.replicationId = 'second';
     for (let count = 0; count < 10; count++) {
       primaries.releaseSent();
@@ -205,7 +209,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('make the client look for the successor of a primary that does not answer a check', async () => {
-    const { runtime, odd, client, primaries } = await open(0);
+    const { runtime, odd, client, primaries } = await openCluster({ requiredReplicas: 0 });
     odd.info.mockReturnValue(NO_ANSWER);
     void primaries.check(TIMEOUT_MS);
     await runtime.advance(2 * TIMEOUT_MS);
@@ -213,7 +217,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('are each checked with a key of their own after slots have moved', async () => {
-    const { even, odd, client, primaries } = await open();
+    const { even, odd, client, primaries } = await openCluster();
     const [keyOfEven, keyOfOdd] = [even.writtenKeys.at(-1), odd.writtenKeys.at(-1)];
     client.addresses.reverse();
     await primaries.check(TIMEOUT_MS);
@@ -221,7 +225,7 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('include a new shard in a health check, although no command has led the client to it', async () => {
-    const { client, primaries } = await open();
+    const { client, primaries } = await openCluster();
     Object.assign(client, {
       cluster: async () => [[1, 1, ['added', 1]]],
       refreshSlotsCache(onEnd: () => void): void {
@@ -234,41 +238,41 @@ describe('The primaries of a Cluster', () => {
   });
 
   it('are all listed in a health check if only one has a replica', async () => {
-    const { primaries } = await open(0, 0);
+    const { primaries } = await openCluster({ requiredReplicas: 0, replicasOfEven: 0 });
     expect(primaries.health).toHaveLength(2);
     expect(primaries.health).toContainEqual({ primary: 'even:1', connected: 0, required: 0 });
   });
 
   it('are chosen with the `keyPrefix` of the client, whose hash tag decides the slot', async () => {
-    const { client } = await open();
-    const { primaries } = await connect({ ...client, options: { keyPrefix: `{${KEY_ON_EVEN}}` } }, 1, true);
+    const { client } = await openCluster();
+    const { primaries } = await connect({ ...client, options: { keyPrefix: `{${KEY_ON_EVEN}}` } });
     expect(primaries.primaryOf(lockName(KEY_ON_ODD, ROOT)).address).toBe('even:1');
   });
 
   it('get writes with the `keyPrefix` of the client, which its servers lack', async () => {
-    const { even, odd, client, primaries } = await open();
+    const { even, odd, client, primaries } = await openCluster();
     primaries.close();
     even.writtenKeys.length = odd.writtenKeys.length = 0;
-    await connect({ ...client, options: { keyPrefix: 'app:' } }, 1, true);
+    await connect({ ...client, options: { keyPrefix: 'app:' } });
     const prefixed = [expect.stringMatching(/^app:/)];
     expect([even.writtenKeys, odd.writtenKeys]).toEqual([prefixed, prefixed]);
   });
 
   it('let a renewal pass while slots have no server', async () => {
-    const { client, primaries } = await open();
+    const { client, primaries } = await openCluster();
     client.addresses = [];
     expect(() => primaries.renewalSent()).not.toThrow();
   });
 
   it('wait for no replica without the option', async () => {
-    const { even, odd, primaries } = await open(0);
+    const { even, odd, primaries } = await openCluster({ requiredReplicas: 0 });
     odd.acknowledgments = 0;
     expect(await primaries.check(TIMEOUT_MS)).toBeUndefined();
     expect([even.openConnections, odd.openConnections]).toEqual([0, 0]);
   });
 
   it('open no connection and ask no server after they are closed', async () => {
-    const { runtime, even, odd, client, primaries, write } = await open();
+    const { runtime, even, odd, client, primaries, write } = await openCluster();
     primaries.releaseSent();
     primaries.close();
     even.info.mockClear();
@@ -297,12 +301,12 @@ describe('A single primary that is replaced', () => {
   });
 
   it('grants nothing and causes a warning while a client of the application stays with it', async () => {
-    const { runtime, first, client, primaries, failOver, events, write, warn } = await openSingle(1, false);
+    const { runtime, first, client, primaries, failOver, events, write, warn } = await openSingle({ own: false });
     failOver();
     first.acknowledgments = 0;
     primaries.renewalSent();
     await runtime.advance(1000);
-    await expect(write('a')).rejects.toThrow();
+    await expect(write('a')).rejects.toThrow(NOT_ACKNOWLEDGED);
     expect(events).toEqual(['down']);
     expect(warn).toHaveBeenCalled();
     expect(client.disconnect).not.toHaveBeenCalled();
@@ -331,7 +335,7 @@ describe('A single primary that is replaced', () => {
   });
 
   it('is left by an idle client after a release, if it has become a replica', async () => {
-    const { runtime, first, primaries, failOver, events } = await openSingle(0);
+    const { runtime, first, primaries, failOver, events } = await openSingle({ requiredReplicas: 0 });
     primaries.releaseSent();
     failOver();
     first.role = 'slave';
@@ -340,7 +344,7 @@ describe('A single primary that is replaced', () => {
   });
 
   it('is noticed again after a release, although the successor had no replica at first', async () => {
-    const { runtime, successor, primaries, failOver, reconnect, events } = await openSingle(0);
+    const { runtime, successor, primaries, failOver, reconnect, events } = await openSingle({ requiredReplicas: 0 });
     successor.replicas = 0;
     failOver();
     reconnect();
@@ -352,7 +356,7 @@ describe('A single primary that is replaced', () => {
   });
 
   it('is assumed with each connection if the server hides its id behind zeros', async () => {
-    const { first, primaries, reconnect, events } = await openSingle(0);
+    const { first, primaries, reconnect, events } = await openSingle({ requiredReplicas: 0 });
     first.replicationId = '0'.repeat(40);
     for (let count = 0; count < 2; count++) {
       reconnect();
@@ -403,7 +407,7 @@ describe('The replicas of a single primary', () => {
   it('are not checked while the client would only queue the commands, and are checked again afterwards', async () => {
     const { runtime, first, client, events, write } = await openSingle();
     first.acknowledgments = 0;
-    await expect(write('a')).rejects.toThrow();
+    await expect(write('a')).rejects.toThrow(NOT_ACKNOWLEDGED);
     client.status = 'reconnecting';
     client.eval.mockClear();
     first.acknowledgments = 1;
@@ -417,7 +421,7 @@ describe('The replicas of a single primary', () => {
   it('end an outage also if a connection could not be opened during it', async () => {
     const { runtime, first, events, write } = await openSingle();
     first.acknowledgments = 0;
-    await expect(write('a')).rejects.toThrow();
+    await expect(write('a')).rejects.toThrow(NOT_ACKNOWLEDGED);
     Object.assign(first, { acknowledgments: 1, writeError: new Error('OOM') });
     await runtime.advance(1000);
     expect(events).toEqual(['down']);
@@ -430,12 +434,14 @@ describe('The replicas of a single primary', () => {
     ['connected_slaves:0', false],
     ['', true],
   ])('may exist if INFO contains "%s": %s', async (line, mayExist) => {
-    const { primaries } = await connect({ status: 'ready', info: async () => `role:master\n${line}` }, 0, true);
+    const { primaries } = await connect(fakeIoredis({ info: async () => `role:master\n${line}` }), {
+      requiredReplicas: 0,
+    });
     expect(primaries.mayHaveReplicas).toBe(mayExist);
   });
 
   it('are not asked after a renewal without the option', async () => {
-    const { first, primaries } = await openSingle(0);
+    const { first, primaries } = await openSingle({ requiredReplicas: 0 });
     primaries.renewalSent();
     expect(first.openConnections).toBe(0);
   });

@@ -1,14 +1,15 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { EventEmitter } from 'node:events';
+import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { WaitConnection } from '../../../../../lib/stores/redis/replicas/wait-connection.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { FakeIoredis } from '../../../../support/fake-ioredis.js';
 
 const TIMEOUT_MS = 1000;
 
 /** Replies to each write with its text, except to the write `refused`. The test answers WAIT. */
-class Client extends EventEmitter {
+class Client extends FakeIoredis {
+  override status = 'connecting';
   readonly writes: string[] = [];
-  readonly disconnect = jest.fn();
   answerWait!: (count: unknown) => void;
 
   async eval(text: string): Promise<string> {
@@ -40,7 +41,7 @@ async function open() {
   );
   const opened = connection.open();
   const client = clients[0]!;
-  client.emit('ready');
+  await client.become('ready');
   await opened;
   const outcomes: string[] = [];
   const pass = async (ms: number): Promise<void> => {
@@ -104,10 +105,11 @@ describe('A write that waits for two replicas', () => {
     expect(client.writes).toEqual(['a']);
   });
 
-  it.each(['close', 'end', 'error'])('fails after the event `%s` of its connection', async (event) => {
+  it.each(['close', 'end', 'error'] as const)('fails after the event `%s` of its connection', async (event) => {
     const { write, pass, outcomes, client } = await open();
     await write('a');
-    client.emit(event, new Error('read ECONNRESET'));
+    if (event === 'error') client.emit(event, new Error('read ECONNRESET'));
+    else await client.become(event);
     await pass(0);
     expect(outcomes).toEqual(['a failed']);
   });
@@ -122,8 +124,8 @@ describe('A write that waits for two replicas', () => {
     const { connection, clients, client, write, pass, outcomes } = await open();
     connection.disconnect();
     await write('a');
-    client.emit('close');
     await pass(0);
+    expect(client.status).toBe('end');
     expect(outcomes).toEqual([]);
     expect(clients[1]!.disconnect).not.toHaveBeenCalled();
   });
@@ -138,9 +140,8 @@ describe('A write that waits for two replicas', () => {
 
   it('does not end the process with a further error of its socket', async () => {
     const { client } = await open();
-    const stream = new EventEmitter();
-    Object.assign(client, { stream }).emit('connect');
-    expect(() => stream.emit('error', new Error('write EPROTO'))).not.toThrow();
+    await client.become('connect');
+    expect(() => client.stream.emit('error', new Error('write EPROTO'))).not.toThrow();
   });
 
   it('fails immediately after `close`, and opens no connection', async () => {
@@ -150,6 +151,6 @@ describe('A write that waits for two replicas', () => {
     expect(outcomes).toEqual(['a failed']);
     const opened = connection.open();
     expect(clients).toHaveLength(1);
-    await expect(opened).rejects.toThrow();
+    await expect(opened).rejects.toThrow(CONNECTION_LOST);
   });
 });
