@@ -154,7 +154,7 @@ export function describeStreamedResponses(adapter: () => object, controller: Typ
     it('releases the lock when the body fails', async () => {
       const response = await open(path);
       end.reject(new Error('the database is gone'));
-      await expect(response.rest).rejects.toThrow();
+      await expect(response.rest).rejects.toThrow(/^aborted$|^The response ended/);
       await untilFree();
     });
   });

@@ -218,7 +218,7 @@ describe.each([
     'is released after streamTimeout, and the connection is closed (%s)',
     async (path) => {
       const response = await fetch(`${url}/${path}`);
-      await expect(response.text()).rejects.toThrow();
+      await expect(response.text()).rejects.toThrow('terminated');
       await untilFree('slow');
     },
   );
@@ -226,7 +226,7 @@ describe.each([
   it('closes the connection when it is lost', async () => {
     const response = await fetch(`${url}/lost`);
     await store.forceRelease('lost');
-    await expect(response.text()).rejects.toThrow();
+    await expect(response.text()).rejects.toThrow('terminated');
   });
 
   it.each(['purchase', 'purchase-in-observable'])(

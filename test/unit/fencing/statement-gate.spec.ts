@@ -102,7 +102,9 @@ describe('The gate for the statements of the work', () => {
   ])('refuses `commit()` of the work, which is a failure unless the work has ended (%s)', async (hasEnded, reason) => {
     const gate = new StatementGate('postgres');
     if (hasEnded) await gate.close(() => true);
-    await expect(gate.ending(String, [])).rejects.toThrow();
+    await expect(gate.ending(String, [])).rejects.toThrow(
+      hasEnded ? 'after the end of its work' : ONLY_THE_GUARD_MAY_END,
+    );
     expect(gate.failure?.reason).toBe(reason);
   });
 
@@ -148,7 +150,7 @@ describe('The guard of an SQL transaction', () => {
   it('sends nothing to identify SQLite, and no claim after the transaction has ended', async () => {
     const [guard, sent] = createGuard('sqlite');
     await guard.identify();
-    expect(() => (guard.tx as StatementGate).check('ROLLBACK')).toThrow();
+    expect(() => (guard.tx as StatementGate).check('ROLLBACK')).toThrow(ONLY_THE_GUARD_MAY_END);
     await expect(guard.claim(toClaim({ resource: 'a', token: 1 }))).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
     expect(sent).toEqual([]);
   });

@@ -106,9 +106,9 @@ describe('bindLockManagers', () => {
     }).compile();
     await module.init();
     await using _ = await new LockManager(one).acquire('made');
-    await expect(module.get<Service>('one').run()).rejects.toThrow();
+    await expect(module.get<Service>('one').run()).rejects.toMatchObject({ code: 'LOCK_BUSY' });
     await expect(module.get<Service>('two').run()).resolves.toEqual(expect.any(Number));
-    await expect(module.get<Service>('reexported').run()).rejects.toThrow();
+    await expect(module.get<Service>('reexported').run()).rejects.toMatchObject({ code: 'LOCK_BUSY' });
     await module.close();
   });
 

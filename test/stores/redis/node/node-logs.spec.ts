@@ -50,8 +50,8 @@ describe('Logs on Redis', () => {
   it('reject if no node responds', async () => {
     const store = await open(1);
     await servers[0].kill();
-    await expect(store.readLogs!()).rejects.toThrow();
-    await expect(store.appendToLog!('log', 'entry', HOUR_MS)).rejects.toThrow();
+    await eventually(() => expect(store.readLogs!()).rejects.toThrow('not connected'));
+    await expect(store.appendToLog!('log', 'entry', HOUR_MS)).rejects.toThrow('not connected');
   });
 
   it('are separate for each namespace, and are not listed as locks', async () => {
