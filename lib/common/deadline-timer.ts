@@ -15,6 +15,8 @@ export interface DeadlineTimerOptions {
  */
 export class DeadlineTimer {
   #firesAt = Number.POSITIVE_INFINITY;
+  /** Later than `#firesAt` if that deadline had passed when it was scheduled. */
+  #expectedAt = Number.POSITIVE_INFINITY;
   #cancelTimer: (() => void) | undefined = undefined;
 
   constructor(
@@ -22,6 +24,13 @@ export class DeadlineTimer {
     private readonly onDue: () => void,
     private readonly options: DeadlineTimerOptions = {},
   ) {}
+
+  /** The least time for which the event loop has been blocked until now, or was blocked a moment ago. */
+  get blockedMs(): number {
+    const { clock, timers } = this.runtime;
+    const overdueMs = this.#cancelTimer ? clock.monotonic() - this.#expectedAt : 0;
+    return Math.max(overdueMs, timers.eventLoop?.recentBlockMs ?? 0);
+  }
 
   /** Makes the timer fire at `dueAt` on the monotonic clock, unless it fires earlier. Infinity means never. */
   schedule(dueAt: number): void {
@@ -31,6 +40,7 @@ export class DeadlineTimer {
     const now = this.runtime.clock.monotonic();
     const delayMs = Math.min(Math.max(shortestDelayMs, Math.ceil(dueAt - now)), longestDelayMs);
     this.#firesAt = Math.min(dueAt, now + longestDelayMs);
+    this.#expectedAt = now + delayMs;
     this.#cancelTimer = this.runtime.timers.start(this.#fire, delayMs, keepAlive);
   }
 
@@ -42,6 +52,7 @@ export class DeadlineTimer {
   }
 
   readonly #fire = (): void => {
+    this.runtime.timers.eventLoop?.timerFired(this.#expectedAt);
     this.cancel();
     this.onDue();
   };

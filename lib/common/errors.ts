@@ -1,3 +1,4 @@
+import { AVOID_BLOCKS, BLOCKED } from './event-loop.js';
 import { formatDuration } from './format-duration.js';
 import { describeValue, messageOf, quote } from './redact.js';
 import { isFromFuture, timeOfToken } from './token-time.js';
@@ -234,9 +235,8 @@ const AFTER_RETURN =
   "The work has returned normally, so what it has committed is saved. If all its writes are guarded, set `onLost: 'ignore'` to get its result instead of this error.";
 
 /** Returns the message for one or more lost locks. `subject` names them. */
-export function describeLoss(subject: string, reason: LossReason, count = 1): string {
-  const [event, remedy] = LOSSES[reason];
-  return `${subject} ${count === 1 ? 'is' : 'are'} not held any more: ${event}. ${remedy}`;
+export function describeLoss(subject: string, reason: LossReason, count = 1, explanation?: string): string {
+  return `${subject} ${count === 1 ? 'is' : 'are'} not held any more: ${explanation ?? LOSSES[reason].join('. ')}`;
 }
 
 /**
@@ -250,6 +250,7 @@ export class LockLostError extends LockError {
   readonly fencingToken: number;
   /** Private, because loggers print the fields of an error, and this can be customer data. */
   readonly #result: unknown;
+  readonly #explanation: string | undefined;
 
   /** @param explanation replaces the usual explanation of the reason in the message */
   constructor(
@@ -260,11 +261,17 @@ export class LockLostError extends LockError {
     explanation?: string,
   ) {
     const subject = `Lock ${quote(lock.key)} (token ${lock.fencingToken})`;
-    const loss = explanation ? `${subject} is not held any more: ${explanation}` : describeLoss(subject, reason);
+    const loss = describeLoss(subject, reason, 1, explanation);
     super(hasReturned ? `${loss} ${AFTER_RETURN}` : loss);
     this.key = lock.key;
     this.fencingToken = lock.fencingToken;
     this.#result = result;
+    this.#explanation = explanation;
+  }
+
+  /** @internal */
+  get explanation(): string | undefined {
+    return this.#explanation;
   }
 
   /** The return value of the method, if it returned normally. Loggers don't print it. */
@@ -274,7 +281,7 @@ export class LockLostError extends LockError {
 
   /** Returns this error with the return value of the work under the lock. */
   withResult(result: unknown): LockLostError {
-    return new LockLostError(this, this.reason, result, true);
+    return new LockLostError(this, this.reason, result, true, this.#explanation);
   }
 }
 
@@ -435,6 +442,8 @@ export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
   const hasEnd = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
   if (hasEnd) return `${reasons}. Try again after that.`;
+  const followsBlock = causes.length > 0 && causes.every(({ reason }) => reason.includes(BLOCKED));
+  if (followsBlock) return `${reasons}. ${AVOID_BLOCKS}.`;
   const needsNoAdvice = causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason));
   return needsNoAdvice ? `${reasons}.` : `${reasons}. Check these nodes.`;
 }

@@ -1,4 +1,5 @@
 import { startPause, type Runtime, type Timers } from './runtime.js';
+import { ServerTimeout } from './server-timeout.js';
 
 /** Returns false if any result is false. Otherwise rejects if any promise has rejected. */
 export async function allTrue(promises: readonly Promise<boolean>[]): Promise<boolean> {
@@ -18,13 +19,13 @@ export async function anyResults<T>(promises: readonly Promise<T>[]): Promise<T[
   return results;
 }
 
-/** Returns the result of a promise, or rejects after `limitMs`. */
+/** Returns the result of a promise, or rejects after `limitMs`, in which a blocked event loop doesn't count. */
 export function withTimeout<T>(promise: Promise<T>, limitMs: number, timers: Timers): Promise<T> {
-  let cancel: () => void = () => undefined;
+  let timeout: ServerTimeout;
   const late = new Promise<never>((_, reject) => {
-    cancel = timers.start(() => reject(new Error(`no answer within ${limitMs} ms`)), limitMs, true);
+    timeout = new ServerTimeout(timers, limitMs, () => reject(new Error(timeout.explain())));
   });
-  return Promise.race([promise, late]).finally(cancel);
+  return Promise.race([promise, late]).finally(() => timeout.cancel());
 }
 
 /** Resolves after `ms`, or when the signal aborts. In the background, it keeps no process alive and follows fake timers. */

@@ -2,6 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { performance as nodePerformance } from 'node:perf_hooks';
 import * as nodeTimers from 'node:timers';
+import { EventLoop } from './event-loop.js';
 
 /** Two clocks in ms. Leases are measured on the monotonic clock. The wall clock can only shorten them. */
 export interface Clock {
@@ -15,6 +16,8 @@ export interface Clock {
 export interface Timers {
   /** Returns the cancel function. `keepAlive` keeps the process alive, which is right only while a caller awaits it. */
   start(callback: () => void, delayMs: number, keepAlive?: boolean): () => void;
+  /** @internal Without it, timeouts still outlast a blocked event loop, but no message names the block. */
+  readonly eventLoop?: EventLoop;
 }
 
 /** The source of random ids and delays. */
@@ -75,7 +78,7 @@ export function runInBackground<T>(callback: () => T): T {
 // With a longer delay, setTimeout calls back at once.
 const LONGEST_DELAY_MS = 2 ** 31 - 1;
 
-function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeout'>): Timers {
+function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeout'>, now: () => number): Timers {
   const start: Timers['start'] = (callback, delayMs, keepAlive = false) => {
     if (delayMs > LONGEST_DELAY_MS) return startLong(callback, delayMs, keepAlive);
     const { setTimeout, clearTimeout } = functions();
@@ -91,23 +94,25 @@ function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeou
     let cancel = start(next, LONGEST_DELAY_MS, keepAlive);
     return () => cancel();
   };
-  return { start };
+  return { start, eventLoop: new EventLoop(now) };
 }
 
 const random: Random = { fraction: () => Math.random(), id: () => randomUUID() };
 
+/** Reads the global on each call, because fake timers can be installed at any time. */
+const monotonic = (): number => performance.now();
+
 /** The clock and timers of the process. Leases and waits follow the fake timers of a test, if there are any. */
 export const systemRuntime: Runtime = {
-  // Reads the globals on each call, because fake timers can be installed at any time.
-  clock: { monotonic: () => performance.now(), wall: () => Date.now() },
-  timers: timersOf(() => globalThis),
+  clock: { monotonic, wall: () => Date.now() },
+  timers: timersOf(() => globalThis, monotonic),
   random,
 };
 
 /** The wall clock may be the fake one of a test, because no module exports the real `Date`. */
 const realRuntime: Runtime = {
   clock: { monotonic: real.now, wall: () => Date.now() },
-  timers: timersOf(() => real),
+  timers: timersOf(() => real, real.now),
   random,
 };
 

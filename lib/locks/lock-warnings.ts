@@ -49,9 +49,9 @@ export class LockWarnings {
 
   constructor(private readonly log: (message: string) => void) {}
 
-  lost({ key, reason, fencingToken }: LockLostError): void {
-    this.#add(`lost ${reason}`, key, (locks, count) => {
-      return describeLoss(count === 1 ? `${locks} (token ${fencingToken})` : locks, reason, count);
+  lost({ key, reason, fencingToken, explanation }: LockLostError): void {
+    this.#add(`lost ${reason} ${explanation === undefined}`, key, (locks, count) => {
+      return describeLoss(count === 1 ? `${locks} (token ${fencingToken})` : locks, reason, count, explanation);
     });
   }
 

@@ -1,3 +1,4 @@
+import { EventLoop } from '../common/event-loop.js';
 import { setImmediate, type Clock, type Random, type Runtime, type Timers } from '../common/runtime.js';
 
 interface ManualTimer {
@@ -22,7 +23,10 @@ const settle = (): Promise<void> => new Promise((resolve) => void setImmediate(r
  */
 export class ManualRuntime implements Runtime {
   readonly clock: Clock = { monotonic: () => this.#monotonic, wall: () => this.#wall };
-  readonly timers: Timers = { start: (callback, delayMs) => this.#start(callback, delayMs) };
+  readonly timers: Timers = {
+    start: (callback, delayMs) => this.#start(callback, delayMs),
+    eventLoop: new EventLoop(() => this.#monotonic),
+  };
   readonly random: Random;
   readonly #timers = new Set<ManualTimer>();
   #monotonic = 0;

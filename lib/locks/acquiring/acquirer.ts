@@ -1,6 +1,7 @@
 import { Backoff } from '../../common/backoff.js';
 import { monotonicEnd, now, validityMs, type Timestamp } from '../../common/deadline.js';
 import { backlogMsOf, isPermanent, LockBusyError, toUnavailableError, type LockError } from '../../common/errors.js';
+import { withBlock } from '../../common/event-loop.js';
 import { allTrue, pause } from '../../common/promises.js';
 import { type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../stores/lock-store.js';
@@ -143,7 +144,7 @@ export class Acquirer {
       const onTimeout = (): void => {
         isPending = false;
         this.#owners.recordUnanswered(owner);
-        resolve(unavailable(key, 'no answer within the ttl'));
+        resolve(unavailable(key, withBlock('no answer within the ttl', this.context.watchdog.blockedMs)));
       };
       const endsAt = sentAt.monotonic + validityMs(settings.ttlMs);
       const timeout = new Timeout(this.context.watchdog, endsAt, onTimeout, sentAt);
@@ -194,7 +195,8 @@ export class Acquirer {
     if (monotonicEnd(sentAt, validityMs(settings.ttlMs), at) <= at.monotonic) {
       this.#owners.recordUnanswered(owner);
       this.#undo(keys, owners ?? owner, settings);
-      return unavailable(keys[0], 'it granted the lock, but its answer arrived after the lease had expired');
+      const reason = 'it granted the lock, but its answer arrived after the lease had expired';
+      return unavailable(keys[0], withBlock(reason, this.context.watchdog.blockedMs));
     }
     return new HeldLock({ keys, owner, owners, fencingToken, sentAt }, settings, this.context, at);
   }

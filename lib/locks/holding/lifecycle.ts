@@ -1,5 +1,6 @@
-import { now, type Timestamp } from '../../common/deadline.js';
+import { now, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
 import type { LockLostError, LossReason } from '../../common/errors.js';
+import { AVOID_BLOCKS, SHORTEST_BLOCK_MS, withBlock } from '../../common/event-loop.js';
 import { runInBackground } from '../../common/runtime.js';
 import type { HoldingContext } from './holding-context.js';
 import { KeyRetention } from './key-retention.js';
@@ -44,7 +45,7 @@ const INTERRUPTED: LifecycleState = { name: 'interrupted' };
 /** What the life of a lock needs from its handle. */
 export interface LivingLock extends RenewableLock {
   readonly isReported: boolean;
-  toLostError(reason: LossReason): LockLostError;
+  toLostError(reason: LossReason, explanation?: string): LockLostError;
 }
 
 /** The call that has received a lock. */
@@ -118,7 +119,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   /** The lock must not have ended. */
   lose(reason: LossReason): void {
     const { clock, listener } = this.context;
-    const loss = this.lock.toLostError(reason);
+    const loss = this.toLoss(reason);
     const keepsKey = reason === 'shutdown' && this.lock.autoRenew;
     const retention = keepsKey ? new KeyRetention(this.lock, this.lease, this.context) : undefined;
     this.#state = { name: 'lost', loss, endedAt: clock.monotonic(), retention };
@@ -203,12 +204,26 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   /** Also returns an error if the lease has expired, but no timer has noticed that yet. */
   get loss(): LockLostError | undefined {
     const reason = this.hasEnded ? undefined : this.endReason(now(this.context.clock));
-    return reason ? this.lock.toLostError(reason) : this.#state.loss;
+    return reason ? this.toLoss(reason) : this.#state.loss;
   }
 
   /** Why the lock is no longer valid, or undefined while it is. */
   private endReason(at: Timestamp): LossReason | undefined {
     return this.lease.endReason(at) ?? (this.context.client.sessionRemainingMs > 0 ? undefined : 'disconnected');
+  }
+
+  /** A blocked event loop can outlast the lease, or the session of the store. */
+  private toLoss(reason: LossReason): LockLostError {
+    const { lock } = this;
+    const { client, watchdog } = this.context;
+    const { blockedMs } = watchdog;
+    const explain = (event: string, option: string): string =>
+      `${withBlock(event, blockedMs)}. Stop the work and guard its writes with the fencing token. ${AVOID_BLOCKS}, or raise \`${option}\`.`;
+    if (reason === 'expired' && blockedMs >= Math.max(SHORTEST_BLOCK_MS, lock.ttlMs / RENEWALS_PER_TTL))
+      return lock.toLostError(reason, explain('its lease ran out before it was renewed', 'ttl'));
+    if (reason === 'disconnected' && blockedMs >= SHORTEST_BLOCK_MS && Number.isFinite(client.sessionRemainingMs))
+      return lock.toLostError(reason, explain('its session was not confirmed in time', 'sessionTimeout'));
+    return lock.toLostError(reason);
   }
 
   private awaitRelease(request: Promise<boolean>, expiresAt: number, at: Timestamp): Promise<boolean> {
@@ -220,8 +235,9 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
         timeout.cancel();
         resolve(this.finishRelease(isOwner, error));
       };
-      const onTimeout = (): void => finish(false, new Error('no answer in time'));
-      const timeout = new Timeout(this.context.watchdog, expiresAt, onTimeout, at);
+      const { watchdog } = this.context;
+      const onTimeout = (): void => finish(false, new Error(withBlock('no answer in time', watchdog.blockedMs)));
+      const timeout = new Timeout(watchdog, expiresAt, onTimeout, at);
       request.then(finish, (error: unknown) => finish(false, error ?? 'unknown'));
     });
   }

@@ -1,5 +1,6 @@
 import { now, type Timestamp } from '../../common/deadline.js';
 import type { LossReason } from '../../common/errors.js';
+import { withBlock } from '../../common/event-loop.js';
 import type { HoldingContext } from './holding-context.js';
 import type { Lease } from './lease.js';
 import type { RenewedLock, StoredLock } from './store-client.js';
@@ -40,8 +41,9 @@ export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLo
   renewNow(): Promise<unknown> {
     const at = now(this.context.clock);
     return new Promise((resolve) => {
-      const onTimeout = (): void => resolve(new Error('no answer in time'));
-      const timeout = new Timeout(this.context.watchdog, this.lease.expiresAt(at), onTimeout, at);
+      const { watchdog } = this.context;
+      const onTimeout = (): void => resolve(new Error(withBlock('no answer in time', watchdog.blockedMs)));
+      const timeout = new Timeout(watchdog, this.lease.expiresAt(at), onTimeout, at);
       (this.#callers ??= []).push((error) => {
         timeout.cancel();
         resolve(error);

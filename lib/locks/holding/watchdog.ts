@@ -57,6 +57,11 @@ export class Watchdog {
     this.#clockDifference = clockDifference(now(runtime.clock));
   }
 
+  /** The least length of a block of the event loop that still lasts, or has just ended. */
+  get blockedMs(): number {
+    return this.#timer.blockedMs;
+  }
+
   watch(watchable: Watchable, at = now(this.runtime.clock)): void {
     this.#count++;
     this.#insert(watchable, at);

@@ -1,4 +1,5 @@
 import type { Runtime } from '../../common/runtime.js';
+import { ServerTimeout } from '../../common/server-timeout.js';
 import { Reachability } from '../support/reachability.js';
 import { ReconnectGate } from '../support/reconnect-gate.js';
 import { requireLeader, type Grpc, type GrpcClient, type GrpcError, type Metadata } from './grpc.js';
@@ -8,9 +9,9 @@ import { Message, type Encoded } from './protobuf.js';
 const CHECK_INTERVAL_MS = 1000;
 /** How often it opens another connection to a server that accepts connections, but does not answer. */
 const RECONNECT_INTERVAL_MS = 30_000;
-const DEADLINE_EXCEEDED = 4;
+const CANCELLED = 1;
 /** CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL and UNAVAILABLE. With other codes, the cluster refuses a request. */
-const CONNECTION_CODES = [1, 2, DEADLINE_EXCEEDED, 13, 14];
+const CONNECTION_CODES = [CANCELLED, 2, 4, 13, 14];
 const NOT_SENT = 'No connection established';
 const BROKEN = /Connection dropped|Call cancelled|RST_STREAM|ECONNRESET|EPIPE|Write error/;
 /** A learner serves no clients. The code is UNAVAILABLE up to etcd 3.5, and FAILED_PRECONDITION from 3.6 on. */
@@ -37,14 +38,15 @@ export class MemberError extends Error {
   /** Whether an open connection has broken. `@grpc/grpc-js` pauses only after those that it could not open. */
   readonly hasBrokenConnection: boolean;
 
-  constructor({ code, details, message }: GrpcError) {
+  /** @param noAnswer the reason if the store has cancelled the request after its timeout */
+  constructor({ code, details, message }: GrpcError, noAnswer?: string) {
     // `@grpc/grpc-js` adds the time and advice that does not help here.
     const cause = /Last error: (.*?)(?: \(\d{4}-[^)]*\))?(?:\. Resolution note|$)/s.exec(details)?.[1];
-    super(code === DEADLINE_EXCEEDED ? 'no answer in time' : (cause ?? (details || message)));
+    super(noAnswer ?? cause ?? (details || message));
     const isLearner = details.includes(LEARNER);
     this.isTemporary = isLearner || CONNECTION_CODES.includes(code);
     this.mayHaveRun = this.isTemporary && !isLearner && !details.startsWith(NOT_SENT);
-    this.hasBrokenConnection = this.mayHaveRun && BROKEN.test(details);
+    this.hasBrokenConnection = this.mayHaveRun && noAnswer === undefined && BROKEN.test(details);
   }
 }
 
@@ -56,6 +58,8 @@ export class EtcdMember {
   /** When a client that does not work may be replaced, on the monotonic clock. */
   #reconnectAt = 0;
   #cancelCheck: (() => void) | undefined;
+  /** Each function ends a watch on the present client. */
+  readonly #watches = new Set<() => void>();
   #isClosed = false;
 
   constructor(
@@ -85,14 +89,15 @@ export class EtcdMember {
     const decode = (bytes: Buffer): T => read(new Message(bytes));
     const client = this.#client;
     const path = `/etcdserverpb.${method}`;
-    const options = { deadline: Date.now() + this.timeoutMs };
     const onReply = this.reachability.requestSent();
     return new Promise((resolve, reject) => {
-      client.makeUnaryRequest(path, toBytes, decode, request, metadata, options, (grpcError, reply) => {
-        const error = grpcError && new MemberError(grpcError);
+      let noAnswer: string | undefined;
+      const call = client.makeUnaryRequest(path, toBytes, decode, request, metadata, (grpcError, reply) => {
+        timeout.cancel();
+        const error = grpcError && new MemberError(grpcError, grpcError.code === CANCELLED ? noAnswer : undefined);
         if (error?.isTemporary) {
           // The connection may be broken without being closed.
-          if (grpcError!.code === DEADLINE_EXCEEDED && client === this.#client) this.#reconnect();
+          if (noAnswer !== undefined && client === this.#client) this.#reconnect();
           this.#onFailure(error.message);
         } else {
           onReply?.();
@@ -102,27 +107,31 @@ export class EtcdMember {
         if (error) reject(error);
         else resolve(reply!);
       });
+      // A deadline of gRPC would count a blocked event loop against the server.
+      const timeout = new ServerTimeout(this.runtime.timers, this.timeoutMs, () => {
+        noAnswer = timeout.explain('no answer in time');
+        call.cancel();
+      });
     });
   }
 
   /** Calls `onEvent` for each event, and `onEnd` if the server ends the watch. Returns the function that ends it. */
   watch(request: Encoded, metadata: Metadata, onEvent: () => void, onEnd: () => void): () => void {
-    let isActive = true;
     const stream = this.#client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', toBytes, toWatchReply, metadata);
     const end = (): void => {
-      if (isActive) onEnd();
-      isActive = false;
+      if (this.#watches.delete(end)) onEnd();
       stream.cancel();
     };
+    this.#watches.add(end);
     stream.on('data', ({ wasCanceled, hasEvents }: WatchReply) => {
       if (wasCanceled) end();
-      else if (isActive && hasEvents) onEvent();
+      else if (this.#watches.has(end) && hasEvents) onEvent();
     });
     stream.on('error', end);
     stream.on('end', end);
     stream.write(request);
     return () => {
-      isActive = false;
+      this.#watches.delete(end);
       stream.cancel();
     };
   }
@@ -140,6 +149,8 @@ export class EtcdMember {
     this.#reconnectAt = now + RECONNECT_INTERVAL_MS;
     this.#client.close();
     this.#client = this.grpc.connect(this.endpoint);
+    // A watch has no timeout of its own.
+    for (const end of [...this.#watches]) end();
   }
 
   #onFailure(reason: string): void {

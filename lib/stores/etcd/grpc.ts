@@ -28,9 +28,8 @@ export interface GrpcClient {
     decode: Decode<T>,
     request: Encoded,
     metadata: Metadata,
-    options: { readonly deadline: number },
     callback: (error: GrpcError | null, reply?: T) => void,
-  ): unknown;
+  ): { cancel(): void };
   makeBidiStreamRequest(path: string, encode: Encode, decode: Decode<unknown>, metadata: Metadata): GrpcStream;
   close(): void;
 }
@@ -74,7 +73,7 @@ export function requireLeader(metadata: Metadata): Metadata {
 }
 
 /** @throws LockOptionsError if `@grpc/grpc-js` is not installed or does not accept the certificates. */
-export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<Grpc> {
+export async function loadGrpc({ tls = {} }: EtcdSettings): Promise<Grpc> {
   const loaded = await importGrpc();
   const { Client, Metadata, credentials } = ('Client' in loaded
     ? loaded
@@ -85,7 +84,6 @@ export async function loadGrpc({ tls = {}, timeoutMs }: EtcdSettings): Promise<G
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 1000,
     'grpc.keepalive_time_ms': PING_INTERVAL_MS,
-    'grpc.keepalive_timeout_ms': timeoutMs,
     'grpc.max_receive_message_length': MAX_REPLY_BYTES,
   };
   const toBuffer = (pem: string | Buffer | undefined): Buffer | null => (pem === undefined ? null : Buffer.from(pem));

@@ -181,7 +181,9 @@ export class FailoverCoordinator {
   /** Reads the failover state for an operation on this key, or throws a `LockUnavailableError`. */
   async readState(key: string): Promise<FailoverState> {
     try {
-      return (await this.refresh()).state;
+      const { state } = await this.refresh();
+      // A blocked event loop can outlast the lease that this report has brought.
+      return this.lease.hasRecentReport || this.#stopped ? state : (await this.refresh()).state;
     } catch (error) {
       if (this.lease.ignoresLease) return 'REDIS';
       throw failoverError(key, `the failover state in PostgreSQL can't be read: ${(error as Error).message}`);

@@ -48,11 +48,11 @@ export class RedisHealth {
     return (this.#probing ??= this.#probe().finally(() => (this.#probing = undefined)));
   }
 
-  async #probe(): Promise<void> {
+  async #probe(isRepeated = false): Promise<void> {
     const owner = `${this.instance}/${this.runtime.random.id()}`;
     const key = probeKey(this.instance);
-    const acquire = (): Promise<AcquireResult> =>
-      this.redis.acquire(key, owner, Math.min(LONGEST_PROBE_TTL_MS, this.ttlMs));
+    const ttlMs = Math.min(LONGEST_PROBE_TTL_MS, this.ttlMs);
+    const acquire = (): Promise<AcquireResult> => this.redis.acquire(key, owner, ttlMs);
     const release = (): void => void this.redis.release(key, owner).catch(() => undefined); // it expires
     const sentAt = this.runtime.clock.monotonic();
     try {
@@ -68,6 +68,8 @@ export class RedisHealth {
       this.#setResult(true, sentAt);
       this.downReason = undefined;
     } catch (error) {
+      // During a block, the lock can expire before the replicas are asked. A failure would also count from before it.
+      if (!isRepeated && this.#works && this.runtime.clock.monotonic() - sentAt >= ttlMs) return this.#probe(true);
       this.#setResult(false, sentAt);
       this.downReason = describeCauses(error);
     }

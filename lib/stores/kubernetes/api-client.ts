@@ -8,6 +8,7 @@ import { LockOptionsError, type NodeFailure } from '../../common/errors.js';
 import { pause } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
+import { ServerTimeout } from '../../common/server-timeout.js';
 import { Reachability } from '../support/reachability.js';
 import { ServerClock } from '../support/server-clock.js';
 import { ReconnectGate } from '../support/reconnect-gate.js';
@@ -197,12 +198,12 @@ export class ApiClient {
 
   /** Aborts a request after `limitMs`, unless the returned function is called before. */
   startTimeout(abort: AbortController, limitMs = this.settings.timeoutMs): () => void {
-    const onTimeout = (): void => {
-      const reason = new Error('no answer in time');
+    const timeout = new ServerTimeout(this.#runtime.timers, limitMs, () => {
+      const reason = new Error(timeout.explain('no answer in time'));
       this.reachability.down(reason.message);
       abort.abort(reason);
-    };
-    return this.#runtime.timers.start(onTimeout, limitMs, true);
+    });
+    return () => timeout.cancel();
   }
 
   toFailure(error: unknown): NodeFailure {

@@ -42,7 +42,10 @@ export class ServerClock {
       const now = clock.monotonic();
       // The server has read its clock between the request and the reply, most likely in the middle.
       const errorMs = (now - sentAt) / 2;
-      this.#epochMs = serverMs + errorMs - now;
+      const epochMs = serverMs + errorMs - now;
+      // A reply that is read late, as after a blocked event loop, is too vague to replace an earlier one that it fits.
+      if (errorMs > MAX_OFFSET_MS / 4 && Math.abs(epochMs - (this.#epochMs ?? Number.NaN)) <= errorMs) return;
+      this.#epochMs = epochMs;
       const offsetMs = this.offsetMs!;
       if (Math.abs(offsetMs) + errorMs <= MAX_OFFSET_MS) this.#isOff = false;
       if (this.#isOff || Math.abs(offsetMs) - errorMs <= MAX_OFFSET_MS) return;

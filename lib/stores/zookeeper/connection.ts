@@ -1,7 +1,8 @@
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import { withBlock } from '../../common/event-loop.js';
 import { withTimeout } from '../../common/promises.js';
-import type { Runtime } from '../../common/runtime.js';
+import { setImmediate, type Runtime } from '../../common/runtime.js';
 import type { TlsOptions } from '../support/option-checks.js';
 import type { ServerAddress } from './addresses.js';
 import { encode, JuteReader } from './jute.js';
@@ -111,12 +112,17 @@ export class Connection {
     }
   }
 
-  /** Closes the connection if a request has waited for an answer for longer than this. */
+  /**
+   * Closes the connection if a request has waited for longer than this, and the next read of the socket brings nothing.
+   * A blocked event loop doesn't extend the limit, because the session has to continue elsewhere before it expires.
+   */
   closeIfSilent(limitMs: number): void {
     const [oldest] = this.#pending.values();
-    if (oldest && this.runtime.clock.monotonic() - oldest.sentAt > limitMs) {
-      this.close(new Error(`no answer within ${Math.floor(limitMs)} ms`));
-    }
+    const { clock, timers } = this.runtime;
+    if (!oldest || clock.monotonic() - oldest.sentAt <= limitMs) return;
+    const { bytesRead } = this.socket;
+    const reason = withBlock(`no answer within ${Math.floor(limitMs)} ms`, timers.eventLoop?.recentBlockMs);
+    setImmediate(() => this.socket.bytesRead === bytesRead && this.close(new Error(reason)));
   }
 
   /** Rejects with a `ServerError` if the request is impossible, or with a `ConnectionError`. */

@@ -4,7 +4,7 @@ import { LockOptionsError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
-import { setImmediate, runInBackground, type Runtime } from '../../common/runtime.js';
+import { runInBackground, type Runtime } from '../../common/runtime.js';
 import { Reachability } from '../support/reachability.js';
 import { ServerClock } from '../support/server-clock.js';
 import { resolveEndpoint, type ServerAddress } from './addresses.js';
@@ -351,13 +351,16 @@ export class Session {
     if (this.remainingMs === 0) return this.abort(new Error('most servers have not confirmed the session in time'));
     const connection = this.#connection;
     if (connection) {
-      const silentMs = this.checkIntervalMs * MAX_SILENT_CHECKS;
-      // If the event loop was blocked, an answer may have arrived that was not read yet.
-      setImmediate(() => connection.closeIfSilent(silentMs));
+      connection.closeIfSilent(this.checkIntervalMs * MAX_SILENT_CHECKS);
       this.#confirm();
     }
     const delayMs = Math.ceil(Math.min(this.checkIntervalMs, this.remainingMs));
-    this.#cancelCheck = this.runtime.timers.start(() => this.#check(), delayMs);
+    const { clock, timers } = this.runtime;
+    const dueAt = clock.monotonic() + delayMs;
+    this.#cancelCheck = timers.start(() => {
+      timers.eventLoop?.timerFired(dueAt);
+      this.#check();
+    }, delayMs);
   }
 
   /** Shows the servers that this process is alive. While it holds locks, a majority has to confirm that. */

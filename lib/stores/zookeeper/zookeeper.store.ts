@@ -388,7 +388,14 @@ export class ZooKeeperStore implements LockStore {
     const path = `${this.#pathOf('keys')}/.health`;
     const requests = [this.#createNode(path, ''), remove(path)];
     // The first try repairs a missing folder.
-    if (!(await this.#run(...requests))) await this.#session.request(transaction(requests));
+    const send = async (): Promise<unknown> =>
+      (await this.#run(...requests)) || this.#session.request(transaction(requests));
+    const { id } = this.#session;
+    await send().catch((error: unknown) => {
+      // This process has given the session up, as after a blocked event loop. That says nothing about the servers.
+      if (id === 0n || id === this.#session.id) throw error;
+      return send();
+    });
   }
 
   clockCorrection(): number {

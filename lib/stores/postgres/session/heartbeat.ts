@@ -1,6 +1,7 @@
 import type { Runtime } from '../../../common/runtime.js';
+import { ServerTimeout, TIMEOUT_STEPS } from '../../../common/server-timeout.js';
 import type { ServerClock } from '../../support/server-clock.js';
-import type { Row } from './pg-client.js';
+import type { PgClient, Row } from './pg-client.js';
 import { sharedRead, type NoParameters, type Statement } from './statement.js';
 
 export interface HeartbeatSettings {
@@ -11,6 +12,7 @@ export interface HeartbeatSettings {
 }
 
 interface WatchedSession {
+  readonly client?: Pick<PgClient, 'connection'>;
   query(statement: Statement<NoParameters>): Promise<readonly Row[]>;
   abort(reason: Error): void;
 }
@@ -25,8 +27,6 @@ export const PING = sharedRead({
   text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
   ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
 });
-/** After the event loop was blocked, an answer may have arrived that was not read yet. */
-const RECHECK_DELAY_MS = 1;
 /** The error for a query that has waited behind a statement that failed within a transaction. */
 const IN_FAILED_TRANSACTION = '25P02';
 
@@ -38,7 +38,11 @@ export class Heartbeat {
   #lastPingAt = 0;
   #lastPing: { readonly rows: Promise<readonly Row[]>; readonly checked: Promise<void> } | undefined;
   #checkPing: ((ping: Row) => Promise<void>) | undefined;
-  #isOverdue = false;
+  /** Only for a query that is still under way at a check, so that most queries need no timer. */
+  #timeout: ServerTimeout | undefined;
+  /** How many bytes had been received when the present query was sent. */
+  #bytesBefore: number | undefined;
+  #isConnected = false;
   #checkAt = Number.POSITIVE_INFINITY;
   #cancelTimer: (() => void) | undefined;
   #expectedPid: string | undefined;
@@ -79,17 +83,25 @@ export class Heartbeat {
   querySent(limitMs: number): void {
     this.#answerLimitMs = limitMs;
     this.#lastSentAt = this.runtime.clock.monotonic();
-    const checkAt = this.#lastSentAt + Math.min(limitMs, this.settings.heartbeatMs);
+    this.#bytesBefore = this.#bytesRead;
+    const checkAt = this.#lastSentAt + Math.min(limitMs / TIMEOUT_STEPS, this.settings.heartbeatMs);
     if (this.#checkAt > checkAt) this.#scheduleCheck(checkAt);
   }
 
   queryAnswered(): void {
     this.#answerLimitMs = undefined;
-    this.#isOverdue = false;
+    this.#isConnected = true;
+    this.#timeout?.cancel();
+    this.#timeout = undefined;
   }
 
   stop(): void {
     this.#cancelTimer?.();
+    this.#timeout?.cancel();
+  }
+
+  get #bytesRead(): number | undefined {
+    return this.session.client?.connection?.stream?.bytesRead;
   }
 
   async #completePing(rows: Promise<readonly Row[]>): Promise<void> {
@@ -113,26 +125,31 @@ export class Heartbeat {
     return row;
   }
 
-  /** Starts the only timer of the session, for the answer that is due or for the next ping. */
+  /** Starts the timer of the session, for the answer that is due or for the next ping. */
   #scheduleCheck(at: number): void {
     this.#cancelTimer?.();
     this.#checkAt = at;
-    const delayMs = Math.max(RECHECK_DELAY_MS, Math.ceil(at - this.runtime.clock.monotonic()));
+    const delayMs = Math.max(1, Math.ceil(at - this.runtime.clock.monotonic()));
     this.#cancelTimer = this.runtime.timers.start(() => this.#checkConnection(), delayMs);
   }
 
   #checkConnection(): void {
     this.#checkAt = Number.POSITIVE_INFINITY;
     const now = this.runtime.clock.monotonic();
-    const sinceSentMs = now - this.#lastSentAt;
-    if (this.#answerLimitMs !== undefined && sinceSentMs >= this.#answerLimitMs) {
-      if (this.#isOverdue) return this.session.abort(new Error(`no answer within ${this.#answerLimitMs} ms`));
-      this.#isOverdue = true;
-      return this.#scheduleCheck(now + RECHECK_DELAY_MS);
-    }
+    if (this.#answerLimitMs !== undefined) this.#watchAnswer(this.#answerLimitMs, now - this.#lastSentAt);
     if (now >= this.#pingDueAt(now)) this.ping().catch(() => undefined); // the session reports the loss
     const answerDueAt = this.#lastSentAt + (this.#answerLimitMs ?? Number.POSITIVE_INFINITY);
-    this.#scheduleCheck(Math.min(this.#pingDueAt(now), answerDueAt));
+    // A ping that was just sent may have scheduled an earlier check.
+    const checkAt = Math.min(this.#pingDueAt(now), answerDueAt > now ? answerDueAt : Number.POSITIVE_INFINITY);
+    if (this.#checkAt > checkAt) this.#scheduleCheck(checkAt);
+  }
+
+  #watchAnswer(limitMs: number, waitedMs: number): void {
+    const abort = (): void => this.session.abort(new Error(timeout.explain()));
+    const timeout = (this.#timeout ??= new ServerTimeout(this.runtime.timers, limitMs, abort, false, waitedMs));
+    // A new primary waits only so long for the holders on the old one. So a block extends the limit only while
+    // connecting, or if the server has begun to answer.
+    if (this.#isConnected && waitedMs >= limitMs) timeout.expireIf(() => this.#bytesRead === this.#bytesBefore);
   }
 
   #pingDueAt(now: number): number {

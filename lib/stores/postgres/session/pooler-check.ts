@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
+import { ServerTimeout } from '../../../common/server-timeout.js';
 import type { Session } from './session.js';
 import type { SessionStatement } from './statement.js';
 
@@ -71,8 +72,7 @@ async function backendOf(session: Session): Promise<string> {
 
 function unlessQueued(answer: Promise<string>, timers: Timers): Promise<string | undefined> {
   return new Promise((resolve, reject) => {
-    // After a blockage, timers run before sockets are read.
-    const cancel = timers.start(() => void setImmediate(resolve, undefined), QUEUED_AFTER_MS, true);
-    answer.then(resolve, reject).finally(cancel);
+    const timeout = new ServerTimeout(timers, QUEUED_AFTER_MS, () => resolve(undefined));
+    answer.then(resolve, reject).finally(() => timeout.cancel());
   });
 }

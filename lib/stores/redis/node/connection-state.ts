@@ -1,15 +1,18 @@
+import { withBlock } from '../../../common/event-loop.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
+import { ServerTimeout } from '../../../common/server-timeout.js';
 import { Reachability } from '../../support/reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { ClusterProbe, findRefusal, findStartupProblem, inTime } from './connection-problems.js';
-import { reconnectAfterFailover } from './connection.js';
+import { reconnectAfterFailover, socketTimeoutOf } from './connection.js';
 import { HangDetector } from './hang-detector.js';
 import {
   adviseOnLocalRedis,
   CLIENT_CLOSED,
   CONNECTION_LOST,
   IN_MONITOR_MODE,
+  isClientTimeout,
   isConnectionError,
   isRefusedDatabase,
   reasonOf,
@@ -18,6 +21,8 @@ import {
 } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
+/** An error and a closed connection for two attempts. After that, a busy process reports a silent server, too. */
+const MOST_IGNORED_TIMEOUTS = 4;
 const CONNECTION_CLOSED = 'connection closed';
 const NOT_ANSWERING = 'not answering';
 
@@ -43,6 +48,8 @@ export class ConnectionState {
   #wasReady = false;
   /** 1 during the first attempt to replace a connection that worked. */
   #closesSinceReady = Number.POSITIVE_INFINITY;
+  /** How many timeouts of the client have followed a blocked event loop since it was ready. */
+  #ignoredTimeouts = 0;
   readonly #reconnectListeners: (() => void)[] = [];
   readonly #hangDetector: HangDetector | undefined;
   readonly #clusterProbe: ClusterProbe | undefined;
@@ -93,7 +100,7 @@ export class ConnectionState {
   get disconnectReason(): string {
     if (this.client.status === 'end') return CLIENT_CLOSED;
     if (this.client.status === 'monitoring') return IN_MONITOR_MODE;
-    return this.#downReason ? `not connected (${this.#downReason})` : this.#withHint('not connected');
+    return this.explainLoss(this.#downReason ? `not connected (${this.#downReason})` : this.#withHint('not connected'));
   }
 
   /** The options of a client that has been ready are right. */
@@ -135,11 +142,11 @@ export class ConnectionState {
     if (this.isConnected || this.client.status === 'monitoring') return Promise.resolve(this.isConnected);
     return new Promise((resolve) => {
       const settle = (): void => {
-        cancel();
+        timeout.cancel();
         this.client.off('ready', settle);
         resolve(this.isConnected);
       };
-      const cancel = this.timers.start(settle, limitMs, true);
+      const timeout = new ServerTimeout(this.timers, limitMs, settle);
       this.client.on('ready', settle);
     });
   }
@@ -165,6 +172,12 @@ export class ConnectionState {
     this.#obstacle = reason;
     if (reason !== undefined) this.reachability.down(reason);
     else if (this.isConnected && !this.isHanging) this.reachability.up();
+  }
+
+  /** With `socketTimeout`, ioredis drops a connection if the event loop is blocked while it waits for a reply. */
+  explainLoss(reason: string): string {
+    const leastMs = (socketTimeoutOf(this.client) ?? Number.POSITIVE_INFINITY) / 2;
+    return withBlock(reason, this.timers.eventLoop?.recentBlockMs, leastMs);
   }
 
   recordError(reason: string): void {
@@ -207,6 +220,7 @@ export class ConnectionState {
     this.#isStarting = false;
     this.#wasReady = true;
     this.#closesSinceReady = 0;
+    this.#ignoredTimeouts = 0;
     this.onReady(() => this.#notifyReconnectListeners());
   };
 
@@ -270,6 +284,10 @@ export class ConnectionState {
 
   readonly #setDown = (reason: string | undefined): void => {
     if (reason === undefined || this.isConnected) return;
+    const blockedMs = isClientTimeout(reason) ? (this.timers.eventLoop?.recentBlockMs ?? 0) : 0;
+    // The client connects again, and that attempt shows whether the server is to blame.
+    if (blockedMs > 0 && this.#ignoredTimeouts++ < MOST_IGNORED_TIMEOUTS) return;
+    reason = withBlock(reason, blockedMs);
     const { node } = this.reachability;
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
     const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);

@@ -57,6 +57,10 @@ export function timeoutsForCopy({ options }: Pick<RedisClient, 'options'>): obje
   };
 }
 
+export function socketTimeoutOf({ options = {} }: Pick<RedisClient, 'options'>): number | undefined {
+  return ((Reflect.get(options, 'redisOptions') ?? options) as { socketTimeout?: number }).socketTimeout || undefined;
+}
+
 const LOGIN_OPTIONS = ['username', 'password', 'sentinelUsername', 'sentinelPassword'];
 
 /**

@@ -1,4 +1,5 @@
 import type { Timers } from '../../../common/runtime.js';
+import { ServerTimeout } from '../../../common/server-timeout.js';
 import type { RedisClient } from '../redis-client.js';
 import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
@@ -25,7 +26,7 @@ export class HangDetector {
   }
 
   readonly start = (): void => {
-    this.#cancelTimer ??= this.timers.start(this.#reconnect, MAX_HANG_MS);
+    this.#cancelTimer ??= this.#reconnectAfter(MAX_HANG_MS);
     // By then, the address may lead to another server, which only a new connection reaches.
     this.#cancelHalfTime ??= this.timers.start(() => this.#openSecondClient(), MAX_HANG_MS / 2);
   };
@@ -57,8 +58,13 @@ export class HangDetector {
     second?.on('ready', () => {
       if (second !== this.#secondClient) return;
       this.#cancelGrace?.();
-      this.#cancelGrace = this.timers.start(this.#reconnect, GRACE_MS);
+      this.#cancelGrace = this.#reconnectAfter(GRACE_MS);
     });
+  }
+
+  #reconnectAfter(limitMs: number): () => void {
+    const timeout = new ServerTimeout(this.timers, limitMs, this.#reconnect, false);
+    return () => timeout.cancel();
   }
 
   readonly #reconnect = (): void => {

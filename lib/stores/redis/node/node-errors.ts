@@ -90,6 +90,11 @@ export function isConnectionError(reason: string): boolean {
   return reason === CONNECTION_LOST || /\b(?:ECONNRESET|EPIPE|ETIMEDOUT)\b/.test(reason);
 }
 
+/** Whether a timer of the client has ended a connection or a command. It also does that after a blocked event loop. */
+export function isClientTimeout(reason: string): boolean {
+  return /timed? ?out\b/i.test(reason);
+}
+
 /** Whether a sharded server has refused a script, without running it, because its keys are in different slots. */
 export function isCrossSlot(reason: string): boolean {
   return /^(?:ERR )?CROSSSLOT\b/.test(reason);

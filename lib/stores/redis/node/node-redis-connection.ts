@@ -39,8 +39,9 @@ export function connectionOptions(options: ClientOptions = {}): ClientOptions {
     ...options,
     disableOfflineQueue: true,
     commandsQueueMaxLength: undefined,
-    // They can change the types of replies, and reject a command that Redis still runs.
-    commandOptions: {},
+    // They can change the types of replies, and reject a command that Redis still runs. The default timeout of
+    // version 6 also rejects one that has waited for a blocked event loop.
+    commandOptions: { timeout: undefined },
     clientSideCache: undefined,
     emitInvalidate: false,
     // Otherwise, the client moves commands to another connection when the server announces maintenance.

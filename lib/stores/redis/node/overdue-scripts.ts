@@ -1,6 +1,7 @@
 import type { Timers } from '../../../common/runtime.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
 import { addressOfSlot, serverAt, slotOf } from '../replicas/cluster-slots.js';
+import { socketTimeoutOf } from './connection.js';
 import { lockName, probeName } from './key-names.js';
 import type { NodeRequest } from './lock-node.js';
 import type { InFlightBatch } from './request-batcher.js';
@@ -125,8 +126,9 @@ export class OverdueScripts {
 
   #warn(address: string): void {
     const { isCluster, options = {} } = this.client;
-    const { socketTimeout, sentinels } = (Reflect.get(options, 'redisOptions') ?? options) as Record<string, unknown>;
-    const leavesServer = Boolean(this.settings.own || socketTimeout || sentinels);
+    const leavesServer = Boolean(
+      this.settings.own || socketTimeoutOf(this.client) || Reflect.get(options, 'sentinels'),
+    );
     // The log reports the closed connection.
     if (!isCluster && leavesServer) return;
     const advice = leavesServer ? '' : CLUSTER_NEEDS_SOCKET_TIMEOUT;

@@ -1,4 +1,5 @@
-import { setImmediate, type Timers, nextTick } from '../../../common/runtime.js';
+import { type Timers, nextTick } from '../../../common/runtime.js';
+import { ServerTimeout } from '../../../common/server-timeout.js';
 import { TIMEOUTS_PER_TTL, type ReplyHandler, type LockNode, type NodeRequest } from './lock-node.js';
 
 export interface AwaitedReply {
@@ -105,7 +106,7 @@ export class InFlightBatch {
   hasTimedOut = false;
   #hasReply = false;
   #elapsedMs = 0;
-  #cancelTimer: () => void;
+  #timeout: ServerTimeout;
 
   constructor(
     readonly awaited: readonly AwaitedReply[],
@@ -116,7 +117,7 @@ export class InFlightBatch {
     /** Finds out why there is no reply. */
     private readonly diagnose?: () => Promise<string | undefined>,
   ) {
-    this.#cancelTimer = this.#startTimer();
+    this.#timeout = this.#startTimeout();
   }
 
   get allTimedOut(): boolean {
@@ -126,18 +127,17 @@ export class InFlightBatch {
   /** Stops the timeouts, because the script has a reply or an error. */
   settle(): void {
     this.#hasReply = true;
-    this.#cancelTimer();
+    this.#timeout.cancel();
   }
 
-  #startTimer(): () => void {
+  #startTimeout(): ServerTimeout {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { timeoutMs, timedOut } of this.awaited) if (!timedOut) nextMs = Math.min(nextMs, timeoutMs);
     const delayMs = nextMs - this.#elapsedMs;
     this.#elapsedMs = nextMs;
-    const expire = (): unknown =>
-      // After a blockage, timers run before sockets are read. So wait until then: the reply may be there.
-      this.diagnose ? this.diagnose().then((reason) => this.#expire(reason)) : setImmediate(() => this.#expire());
-    return this.timers.start(() => void expire(), delayMs, true);
+    return new ServerTimeout(this.timers, delayMs, () =>
+      this.diagnose ? void this.diagnose().then((reason) => this.#expire(reason)) : this.#expire(),
+    );
   }
 
   #expire(reason?: string): void {
@@ -146,12 +146,15 @@ export class InFlightBatch {
       if (pending.timedOut || pending.timeoutMs > this.#elapsedMs) continue;
       pending.timedOut = true;
       const noAnswer = `no answer within ${Math.round(pending.timeoutMs)} ms`;
-      const cause = reason === undefined ? `${noAnswer} (${timeoutOption(pending)})` : `${reason} (${noAnswer})`;
+      const cause =
+        reason === undefined
+          ? this.#timeout.explain(`${noAnswer} (${timeoutOption(pending)})`)
+          : `${reason} (${noAnswer})`;
       pending.handler.onFailure(this.node, cause);
     }
     if (!this.hasTimedOut) this.onTimeout(this, reason);
     this.hasTimedOut = true;
-    if (!this.allTimedOut) this.#cancelTimer = this.#startTimer();
+    if (!this.allTimedOut) this.#timeout = this.#startTimeout();
   }
 }
 

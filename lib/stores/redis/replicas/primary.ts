@@ -181,6 +181,10 @@ export class Primary {
     await newClient.eval(WRITE_PROBE, 1, name, String(PROBE_MS));
     const found = await client.eval(READ_PROBE, 1, name);
     if (String(found) !== '0') return;
+    // The probe has expired, because the event loop was blocked.
+    const hasExpired =
+      this.timers.eventLoop?.recentBlockMs && String(await newClient.eval(READ_PROBE, 1, name)) === '0';
+    if (hasExpired) return this.#compareServers(newClient);
     if (!settings.own) settings.warn(STILL_ON_OLD_PRIMARY);
     else if (client.status === 'ready' && !this.#checks.isClosed) client.disconnect(true);
     // Acknowledgments on this connection would say nothing about the writes of the client.

@@ -1,7 +1,8 @@
 import { withTimeout } from '../../../common/promises.js';
-import { setImmediate, runInBackground, type Timers } from '../../../common/runtime.js';
+import { runInBackground, type Timers } from '../../../common/runtime.js';
+import { ServerTimeout } from '../../../common/server-timeout.js';
 import type { ScriptCall } from '../node/lock-scripts.js';
-import { CONNECTION_LOST, isPermissionError, reasonOf } from '../node/node-errors.js';
+import { CONNECTION_LOST, isClientTimeout, isPermissionError, reasonOf } from '../node/node-errors.js';
 import { unexpectedReply } from '../node/reply-parser.js';
 import { ignoreFurtherSocketErrors } from '../node/socket-errors.js';
 import type { RedisClient } from '../redis-client.js';
@@ -87,25 +88,24 @@ export class WaitConnection {
 
   /** Connects in advance, so that the next write need not wait for that. */
   async open(): Promise<void> {
-    await this.#connect().ready;
+    await this.#connect().ready.catch((error: unknown) => this.#connectAfterBlock(error).ready);
   }
 
   /** Resolves with the reply to the write when enough replicas have it. Rejects with the reason otherwise. */
   replicate(write: Write, timeoutMs: number): Promise<unknown> {
     if (this.#state === 'closed') return Promise.reject(new Error(CONNECTION_LOST));
     const limitMs = ROUNDS_PER_WRITE * timeoutMs;
-    let cancelTimer: () => void;
+    let timeout: ServerTimeout;
     return new Promise((resolve, reject) => {
       const pending = { write, resolve, reject };
-      const expire = (): void => {
+      timeout = new ServerTimeout(this.timers, limitMs, () => {
         this.#pending.delete(pending);
-        reject(tooFewReplicas(this.settings.replicas, `within ${Math.round(limitMs)} ms`));
-      };
-      // After a blockage, timers run before sockets are read. So wait until then: the reply may be there.
-      cancelTimer = this.timers.start(() => void setImmediate(expire), limitMs, true);
+        const { message } = tooFewReplicas(this.settings.replicas, `within ${Math.round(limitMs)} ms`);
+        reject(new Error(timeout.explain(message)));
+      });
       this.#pending.add(pending);
       if (this.#state === 'idle') void this.#runRounds();
-    }).finally(() => cancelTimer());
+    }).finally(() => timeout.cancel());
   }
 
   /** Ends the present connection. The next round opens one to the server that the address leads to then. */
@@ -142,7 +142,7 @@ export class WaitConnection {
       let connection: Connection | undefined;
       try {
         connection = this.#connect();
-        await connection.ready;
+        await connection.ready.catch((error: unknown) => (connection = this.#connectAfterBlock(error)).ready);
         await this.#runRound(round, connection);
       } catch (error) {
         // The server may be a primary that was replaced.
@@ -193,6 +193,12 @@ export class WaitConnection {
     const ready = this.#await(checked, CONNECT_LIMIT_MS, onEnd);
     ready.catch(end);
     return (this.#connection = { client, ready, onEnd });
+  }
+
+  /** Connects again if the client has given up only because the event loop was blocked. Throws any other error. */
+  #connectAfterBlock(error: unknown): Connection {
+    if (!isClientTimeout(reasonOf(error)) || !this.timers.eventLoop?.recentBlockMs) throw error;
+    return this.#connect();
   }
 
   /** Settles like `step`, but rejects after `limitMs`, or when the connection ends. */

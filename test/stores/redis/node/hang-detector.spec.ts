@@ -5,6 +5,7 @@ import { HangDetector } from '../../../../lib/stores/redis/node/hang-detector.js
 import { connect } from '../../../../lib/stores/redis/node/connection.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
+import { TIMEOUT_STEPS } from '../../../../lib/common/server-timeout.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 import { eventually } from '../../../support/eventually.js';
 import { RedisServer } from '../../../support/redis-server.js';
@@ -45,6 +46,13 @@ describe('HangDetector', () => {
     client.emit('connect');
     await runtime.advance(LONGEST_MS);
     expect(client.given).toEqual([true]);
+  });
+
+  it('does not count a blocked event loop against a client that is getting ready', async () => {
+    client.emit('connect');
+    runtime.pause(2 * LONGEST_MS);
+    await runtime.advance(LONGEST_MS / 2);
+    expect(client.given).toEqual([]);
   });
 
   it.each(['ready', 'close'])('stops at the event `%s`', async (event) => {
@@ -90,7 +98,11 @@ describe('RedisNode on a dead connection', () => {
     const manual = new ManualRuntime();
     const timers = {
       start: (callback: () => void, ms: number, keepAlive?: boolean) =>
-        (ms === LONGEST_MS || ms === GRACE_MS ? manual : systemRuntime).timers.start(callback, ms, keepAlive),
+        (ms === LONGEST_MS / TIMEOUT_STEPS || ms === GRACE_MS ? manual : systemRuntime).timers.start(
+          callback,
+          ms,
+          keepAlive,
+        ),
     };
     const settings = { name, own, retentionMs: 60_000, quarantineMs: 0, log: () => undefined };
     const node = new RedisNode(client, settings, timers);

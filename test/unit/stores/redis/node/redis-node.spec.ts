@@ -251,7 +251,8 @@ describe('A node', () => {
   it('stays up if a reply arrives just after its timer, as it does after a blocked event loop', async () => {
     const { runtime, node, send, scriptsFor, pass, outcomes } = setUp();
     send('acquire', 'a');
-    void runtime.advance(TIMEOUT_MS);
+    await runtime.advance(TIMEOUT_MS - 1);
+    void runtime.advance(1);
     await new Promise((resolve) => setImmediate(resolve));
     expect(runtime.pendingTimers).toBe(0);
     scriptsFor('a')[0]!.answer(1);
