@@ -68,15 +68,14 @@ async function runsOfFirstMinute(): Promise<string[]> {
   return runs.sort();
 }
 
-/** Changes how the scheduler adds its jobs to the registry. It no longer stores them in its own table. */
+/** Changes how the scheduler adds its jobs to the registry. */
 function registerWith(addCronJob: (registry: SchedulerRegistry, name: string, job: any) => unknown): void {
   const { mountCron } = orchestrator;
   orchestrator.mountCron = () => {
     const schedulerRegistry = Object.create(orchestrator.schedulerRegistry);
     schedulerRegistry.addCronJob = (name: string, job: unknown) =>
       addCronJob(orchestrator.schedulerRegistry, name, job);
-    const copies = Object.entries<object>(orchestrator.cronJobs).map(([name, entry]) => [name, { ...entry }]);
-    mountCron.call({ cronJobs: Object.fromEntries(copies), schedulerRegistry });
+    mountCron.call({ cronJobs: orchestrator.cronJobs, schedulerRegistry });
   };
 }
 
@@ -112,6 +111,7 @@ function bypassFireOnTick(): void {
 describe('A later scheduler', () => {
   it.each([
     ['adds its jobs without `addCronJob`', [bypassRegistry]],
+    ['adds its jobs under other names', [renameJobs]],
     ['adds its jobs without `addCronJob`, before its last hook', [bypassRegistry, mountEarlier]],
     ['adds its jobs without `addCronJob`, after its last hook', [bypassRegistry, mountLater]],
     ['has a timer that bypasses `fireOnTick` of the job', [bypassFireOnTick]],
@@ -140,7 +140,10 @@ describe('A later scheduler', () => {
 
   it('causes a warning at startup if its jobs can not be found', async () => {
     await compile();
-    renameJobs();
+    registerWith((registry, name, job) => {
+      registry.addCronJob(`cron:${name}`, job);
+      delete orchestrator.cronJobs[name].ref;
+    });
     await app.init();
     expect(warnings).toEqual([
       expect.stringMatching(new RegExp(`schedule ${PHRASES.unsupportedVersion}\\. \`@Cron\` methods may never run`)),
@@ -158,7 +161,6 @@ describe('An application that wraps `addCronJob`', () => {
       ['locked'],
     ],
     ['stops each job and then adds it', (add) => (name, job) => void (job.stop(), add(name, job)), []],
-    ['renames its jobs', (add) => (name, job) => add(`worker:${name}`, job), ['locked', 'plain']],
   ];
 
   describe.each(['before', 'after'])('%s this package', (order) => {
