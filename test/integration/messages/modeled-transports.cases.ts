@@ -42,17 +42,18 @@ class OwnRabbitMq extends OwnServer {
   }
 }
 
-/** Tries a handler again while the test says so, and acknowledges the message after its success. */
+/** Tries a handler twice, with a pause that the test chooses, and then settles the message. */
 class RetryingRabbitMq extends OwnRabbitMq {
+  successes = 0;
   beforeRetry: () => Promise<unknown> = async () => undefined;
 
   override async setupChannel(channel: Channel): Promise<void> {
-    const handle = async (message: any): Promise<void> => {
+    const handle = async (message: any, isRetry = false): Promise<void> => {
       const context = new RmqContext([message, channel, 'ordered']);
       const result = await this.getHandlerByPattern('ordered at once')!({ id: String(message.content) }, context);
       await lastValueFrom(this.transformToObservable(result), { defaultValue: undefined }).then(
-        () => channel.ack(message),
-        () => this.beforeRetry().then(() => handle(message)),
+        () => (this.successes++, channel.ack(message)),
+        () => (isRetry ? channel.nack(message, false, false) : this.beforeRetry().then(() => handle(message, true))),
       );
     };
     await channel.consume(this.queue, (message) => void handle(message));
@@ -171,7 +172,8 @@ export function describeModeledTransports(urls: () => { rabbitMqUrl: string; nat
       channel.sendToQueue(queue, Buffer.from('first'));
       await eventually(() => expect([hasRetried, billed.length > 0]).toEqual([true, true]));
       await app.close();
-      expect([billed, nack.mock.calls.length, warnings]).toEqual([['first'], order === 'after' ? 1 : 0, []]);
+      expect([billed, server.successes, warnings]).toEqual([['first'], 1, []]);
+      expect(nack).toHaveBeenCalledTimes(order === 'after' ? 1 : 0);
       expect(await channel.checkQueue(queue)).toMatchObject({ messageCount: 0 });
     });
 
@@ -185,6 +187,24 @@ export function describeModeledTransports(urls: () => { rabbitMqUrl: string; nat
       await server.poll();
       await lock.release();
       await eventually(() => server.poll().then(() => expect(billed).toEqual(['first'])));
+      await app.close();
+    });
+
+    it('can acknowledge a batch whose last message the package has acknowledged as a duplicate', async () => {
+      const { channel, queue } = await openQueue(urls().rabbitMqUrl);
+      const server = new PollingRabbitMq(channel, queue);
+      const { app } = await start(server);
+      for (const id of ['first', 'second', 'first']) channel.sendToQueue(queue, Buffer.from(id));
+      await eventually(async () => expect(await channel.checkQueue(queue)).toMatchObject({ messageCount: 3 }));
+      let last: any;
+      for (let count = 0; count < 3; count++) {
+        last = await channel.get(queue);
+        const [data, context] = [{ id: String(last.content) }, new RmqContext([last, channel, 'ordered'])];
+        await server.handleEvent('ordered', { pattern: 'ordered', data }, context);
+      }
+      channel.ack(last, true);
+      await channel.recover();
+      expect(await channel.get(queue)).toBe(false);
       await app.close();
     });
 

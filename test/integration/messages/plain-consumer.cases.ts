@@ -14,7 +14,6 @@ export function describePlainConsumer(url: () => string): void {
     onTestFinished(() => connection.close());
     const channel = await connection.createChannel();
     await channel.assertQueue(queue);
-    for (let id = 0; id < ORDERS; id++) channel.sendToQueue(queue, Buffer.from(String(id)));
     const start = async () => {
       const consumer = await startTypeScript('test/integration/messages/plain-consumer.ts', [url(), queue]);
       onTestFinished(() => consumer.kill());
@@ -22,7 +21,8 @@ export function describePlainConsumer(url: () => string): void {
     };
 
     let output = '';
-    for (let deploys = 0; deploys < 2; deploys++) {
+    for (const firstId of [0, ORDERS / 2]) {
+      for (let id = firstId; id < firstId + ORDERS / 2; id++) channel.sendToQueue(queue, Buffer.from(String(id)));
       const consumer = await start();
       await consumer.waitForOutput('billed');
       await consumer.stop('SIGTERM', 60_000);
