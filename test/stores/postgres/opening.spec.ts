@@ -67,6 +67,25 @@ describe('connectPostgres', () => {
     expect(tables).toHaveLength(5);
   });
 
+  it('warns of tables in a second schema of the same owner only when an instance has used them', async () => {
+    const url = await database('tenants');
+    const { Client } = (await import('pg')).default;
+    const admin = new Client(url);
+    await admin.connect();
+    lab.onEnd(() => admin.end());
+    await admin.query(`create schema tenant; set search_path = tenant; ${schemaSql()}`);
+    const warningsOfStart = async (): Promise<string[]> => {
+      const warnings: string[] = [];
+      await (await lab.open({}, url, warnings)).close();
+      return warnings;
+    };
+    expect(await warningsOfStart()).toEqual([]);
+    const other = await lab.open({}, `${url}?options=-csearch_path%3Dtenant`);
+    await other.acquire('k', 'o', TTL_MS);
+    await other.close();
+    await eventually(async () => expect((await warningsOfStart()).join()).toContain('schemas tenant, public'));
+  });
+
   it('works with a role without CREATE after the migration, and asks for the migration before', async () => {
     const url = await database('bare');
     await lab.rows('create role app login');
