@@ -74,6 +74,7 @@ export interface Server {
   eval(script: string, keyCount: number, ...args: string[]): Promise<unknown>;
   evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
   info?(...sections: string[]): Promise<unknown>;
+  cluster?(subcommand: string): Promise<unknown>;
   scan?(cursor: string, ...args: string[]): Promise<unknown>;
   /** Opens another connection to this server. */
   duplicate?(options: { readonly keyPrefix: string }): unknown;

@@ -34,6 +34,11 @@ describe('A sharded Redis behind one address', () => {
   beforeAll(async () => void (cluster = await RedisCluster.start({ primaries: 1 })));
   afterAll(() => cluster?.stop());
 
+  it('is accepted as the only server of its Cluster if the prefix has a hash tag', async () => {
+    const { locks } = await openRedis([{ host: '127.0.0.1', port: cluster.servers[0]!.port, keyPrefix: '{app}:' }]);
+    expect(await locks.withLock('k', async () => 'ran')).toBe('ran');
+  });
+
   /** The server has all slots, and the client hides that it is a Cluster. */
   function proxied(): Redis {
     const client = clientOf(cluster.servers[0]!);

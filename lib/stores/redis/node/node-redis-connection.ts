@@ -86,6 +86,10 @@ export abstract class NodeRedisCommands extends EventEmitter {
     return this.send(['INFO', ...sections]);
   }
 
+  cluster(subcommand: string): Promise<unknown> {
+    return this.send(['CLUSTER', subcommand]);
+  }
+
   scan(cursor: string, ...args: string[]): Promise<unknown> {
     return this.send(['SCAN', cursor, ...args]);
   }

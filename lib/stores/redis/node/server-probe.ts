@@ -102,12 +102,21 @@ export type Topology = 'single' | 'sharded' | 'member';
 const PROBED_SLOTS = 16;
 
 /** The script touches no key, and a sharded server refuses it before it runs. Undefined after any other error. */
-export async function findTopology(server: Server, root: string): Promise<Topology | undefined> {
+export async function findTopology(server: Server, root: string, prefix = ''): Promise<Topology | undefined> {
   const errorFor = (...keys: string[]): Promise<string> =>
     server.eval('return 0', keys.length, ...keys).then(() => '', reasonOf);
   const names = Array.from({ length: PROBED_SLOTS }, (_, index) => probeName(root, String(index)));
   const refusal = await errorFor(...names);
+  // A hash tag in the prefix gives all names one slot, so that a member runs the script too.
+  if (refusal === '' && prefix.includes('{') && (await hasOtherMembers(server))) return 'member';
   if (!isCrossSlot(refusal)) return refusal === '' ? 'single' : undefined;
   const errors = await Promise.all(names.map((name) => errorFor(name)));
   return errors.some((error) => /^(?:MOVED|ASK)\b/.test(error)) ? 'member' : 'sharded';
+}
+
+/** A server that doesn't tell its members counts as one of several. Dragonfly may only report a Cluster. */
+async function hasOtherMembers(server: Server): Promise<boolean> {
+  const info = String(await server.info?.().catch(() => undefined));
+  if (!info.includes('cluster_enabled:1') || info.includes('dragonfly_version:')) return false;
+  return !/^cluster_known_nodes:1\b/m.test(String(await server.cluster?.('INFO').catch(() => undefined)));
 }
