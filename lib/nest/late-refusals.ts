@@ -1,12 +1,15 @@
-import { pause } from '../common/promises.js';
+import { pause, waitAtMost } from '../common/promises.js';
 import { systemRuntime } from '../common/runtime.js';
 import { describeLocks } from '../locks/lock-warnings.js';
+import type { Shutdown } from '../locks/shutdown/shutdown.js';
 import { createLogger } from './logger.js';
 
 const logger = createLogger('DistributedLockModule');
 
 /** Nest ends the process at once. Another handler of the signal may need a moment to do that, as after a flush. */
 const EXIT_DELAY_MS = 1000;
+/** If a lock from `acquire` is still held after this time, the refused caller may be its holder, and must release it. */
+const UNKNOWN_HOLDER_MS = 1000;
 
 const PROCESS_LIVES_ON =
   'The application has shut down after a signal, but its process still runs. Locked calls now fail with LockShutdownError, ' +
@@ -24,20 +27,34 @@ export class LateRefusals {
   #due: Promise<void> | undefined;
 
   /** @param closed resolves when all lock managers of the application have shut down */
-  constructor(private readonly closed: Promise<unknown>) {}
+  constructor(
+    private readonly shutdowns: readonly Shutdown[],
+    private readonly closed: Promise<unknown>,
+  ) {}
 
-  /** Resolves only if the process outlives the shutdown. */
-  delay(key: string): Promise<void> {
+  /** Resolves if the process outlives the shutdown, or if the shutdown may be waiting for the caller. */
+  async delay(key: string): Promise<void> {
     this.#keys?.add(key);
-    return (this.#due ??= this.#waitForExit());
+    const due = (this.#due ??= this.#waitForExit());
+    await waitAtMost(systemRuntime, UNKNOWN_HOLDER_MS, due);
+    if (this.shutdowns.some(({ hasUnknownHolder }) => hasUnknownHolder)) this.#keys?.delete(key);
+    else await due;
   }
 
   async #waitForExit(): Promise<void> {
     await this.closed;
-    // The process usually exits before the callers get their error, so this line is the only trace of their calls.
-    logger.log(`Calls for ${describeLocks([...this.#keys!])} came too late in the shutdown, and have not run.`);
+    const keys = [...this.#keys!];
     this.#keys = undefined;
+    // The process usually exits before the callers get their error, so this line is the only trace of their calls.
+    if (keys.length > 0) logger.log(describeLateCalls(keys));
     await pause(systemRuntime, EXIT_DELAY_MS);
     logger.warn(PROCESS_LIVES_ON);
   }
+}
+
+function describeLateCalls(keys: readonly string[]): string {
+  return (
+    `Calls for ${describeLocks(keys)} came too late in the shutdown, and have not run. ` +
+    'If no broker delivers such work again, stop its source in `onModuleDestroy`.'
+  );
 }

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, LockShutdownError, MemoryStore } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, LockShutdownError, MemoryStore, type Lock } from 'nestjs-fenced-lock';
 import { lockManagerToken } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 import { watch } from '../../support/manual-locks.js';
 
@@ -75,6 +75,24 @@ describe('A call in the last step of a shutdown', () => {
     let error: unknown;
     await finish(() => idle.acquire('inner').catch((reason: unknown) => (error = reason)));
     expect(error).toBeInstanceOf(LockShutdownError);
+  });
+
+  it('fails after a second if its caller may hold a lock from `acquire`, so that it can release that lock', async () => {
+    const { locks, finish } = await enterLastStep('SIGTERM');
+    const steps: string[] = [];
+    const acquireTwo = async (first: Lock): Promise<void> => {
+      await locks.acquire('second').catch(() => steps.push('refused'));
+      await first.release();
+    };
+    let first: Lock | undefined;
+    const finished = finish(async () => (first = await locks.acquire('first')));
+    await jest.advanceTimersByTimeAsync(10);
+    void acquireTwo(first!);
+    await jest.advanceTimersByTimeAsync(900);
+    expect(steps).toEqual([]);
+    await jest.advanceTimersByTimeAsync(200);
+    await finished;
+    expect([steps, warnings]).toEqual([['refused'], []]);
   });
 
   it('fails at once without a signal', async () => {
