@@ -1,7 +1,14 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { AsyncResource } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
-import { fencedTransaction, LockManager, MemoryStore, StaleTokenError, type Lock } from 'nestjs-fenced-lock';
+import {
+  fencedTransaction,
+  FencedTransactionError,
+  LockManager,
+  MemoryStore,
+  StaleTokenError,
+  type Lock,
+} from 'nestjs-fenced-lock';
 import { deferred } from '../nest/deferred.js';
 import { testPausedHolder } from './paused-holder.js';
 
@@ -69,7 +76,7 @@ export function testGuardedTransaction(subject: Subject): void {
           await subject.write(tx, 1);
           await (async () => end(tx))().catch(() => undefined);
         });
-        await expect(call).rejects.toThrow();
+        await expect(call).rejects.toThrow(FencedTransactionError);
         // The connections are usable again.
         await Promise.all([1, 2, 3].map(() => fenced(lock, (tx) => subject.write(tx, 7))));
         expect(await subject.total()).toBe(7);
@@ -86,7 +93,8 @@ export function testGuardedTransaction(subject: Subject): void {
             hasWorkEnded = true;
           }
         });
-        await expect(call).rejects.toThrow();
+        // Some libraries refuse the write themselves.
+        await expect(call).rejects.toThrow(/transaction.* (ended|complete|rolled back)|has been called on this/i);
         expect(hasWorkEnded).toBe(true);
         expect(await subject.total()).toBe(0);
       });
@@ -95,7 +103,7 @@ export function testGuardedTransaction(subject: Subject): void {
     it('succeeds after a caught error only if the work is saved', async () => {
       const call = fenced(lock, async (tx) => {
         await increment(tx);
-        await expect(subject.fail(tx)).rejects.toThrow();
+        await expect(subject.fail(tx)).rejects.toThrow(/missing|duplicate key/);
       });
       if (subject.survivesErrors) await call;
       else await expect(call).rejects.toMatchObject({ code: 'FENCED_TRANSACTION', reason: 'rolled-back' });

@@ -62,7 +62,7 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
   it('claimFence passes on other errors of the server', async () => {
     const tooLong = 'a'.repeat(3000) + Array.from({ length: 9000 }, (_, i) => (i * 7919).toString(36)).join('');
     const refusal = claimFence(library.direct, { resource: tooLong, token: OLD });
-    await expect(refusal).rejects.toThrow();
+    await expect(refusal).rejects.toThrow(/index row requires|Failed query: INSERT/);
     await expect(refusal).rejects.not.toThrow(LockOptionsError);
   });
 

@@ -119,7 +119,7 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
           await statements(sql)(tx).catch(() => undefined);
           await library.query(tx, 'UPDATE counter SET total = 99');
         });
-        await expect(call).rejects.toThrow();
+        await expect(call).rejects.toThrow(/ended before its work|was aborted|Failed query|Raw query failed/);
         // Some libraries refuse the write themselves.
         if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
       });
