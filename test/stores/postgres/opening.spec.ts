@@ -60,6 +60,7 @@ describe('connectPostgres', () => {
 
   it('creates its tables in the schema that the options of pg select', async () => {
     await lab.rows('create schema elsewhere');
+    lab.onEnd(() => lab.rows('drop schema elsewhere cascade'));
     const connection = { connectionString: lab.server.url };
     const store = await connectPostgres({ connection: { ...connection, options: '-c search_path=elsewhere' } });
     await store.close();
