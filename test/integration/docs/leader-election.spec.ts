@@ -1,8 +1,8 @@
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, MemoryStore, type Election } from 'nestjs-fenced-lock';
-import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { DistributedLockModule, LockManager, MemoryStore, type Election } from 'nestjs-fenced-lock';
+import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
 import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
 import { of } from 'rxjs';
@@ -68,6 +68,31 @@ describe('The page on leader elections', () => {
     await setImmediate();
     expect(log).not.toHaveBeenCalled();
     await app.close();
+  });
+
+  it('shows a leader that stops polling after a freeze, before any timer has aborted its signal', async () => {
+    const { FeedService } = await snippets.claim('class FeedService').load<{ FeedService: Type }>();
+    const runtime = new ManualRuntime();
+    let frozenMs = 0;
+    const clock = { ...runtime.clock, monotonic: () => frozenMs };
+    const locks = new LockManager(
+      new MemoryStore(runtime),
+      {},
+      { clock, timers: runtime.timers, random: runtime.random },
+    );
+    await using lock = await locks.acquire('price-feed');
+    const feed = Object.assign(new FeedService(), {
+      loadSettings: async () => ({ pauseMs: 1 }),
+      poll: jest.fn(async () => {
+        if (frozenMs > 0) throw new Error('The former leader has polled.');
+        // This timer fires during the pause that follows the poll.
+        setTimeout(() => (frozenMs = 60_000));
+      }),
+    });
+
+    await feed.onLeadershipAcquired(lock);
+
+    expect(feed.poll).toHaveBeenCalledTimes(1);
   });
 
   it('shows the tables and the module with which a leader relays an outbox', async () => {

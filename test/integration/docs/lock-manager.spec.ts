@@ -26,24 +26,6 @@ describe('The page on the LockManager', () => {
     expect(await new StockService(start().locks).reserve('pen')).toBe('Reserved under stock:pen');
   });
 
-  it('locks both accounts during a transfer, with one fencing token', async () => {
-    const { locks, store } = start();
-    const transfer = await example('transfer');
-    let seen: unknown;
-
-    await transfer(locks, 'b', 'a', async (token: number) => {
-      const states = await Promise.all(['account:a', 'account:b'].map((key) => store.inspect(key)));
-      seen = states.map(({ locked, fencingToken }) => [locked, fencingToken === token]);
-    });
-
-    const both = [true, true];
-    expect(seen).toEqual([both, both]);
-    expect(await Promise.all(['account:a', 'account:b'].map((key) => store.inspect(key)))).toEqual([
-      { locked: false },
-      { locked: false },
-    ]);
-  });
-
   it('closes an account and releases its lock, or fails if the account stays locked for five seconds', async () => {
     const { locks, elsewhere, runtime, store } = start();
     const close = await example('close');

@@ -1,5 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import type { Type } from '@nestjs/common';
+import { describe, expect, it } from '@jest/globals';
 import * as api from 'nestjs-fenced-lock';
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
@@ -21,19 +20,6 @@ const [ofLock, , ofModule] = optionTables.map(
 ) as [Rows, Rows, Rows];
 
 describe('The examples of the page on options', () => {
-  beforeAll(() => snippets.write());
-  afterAll(() => snippets.remove());
-
-  it('lock both seats to swap them', async () => {
-    const { SeatsService } = await snippets.claim('class SeatsService').load<{ SeatsService: Type }>();
-    const store = new api.MemoryStore();
-    const acquire = jest.spyOn(store, 'acquire');
-    const seats = withLocks(new SeatsService(), new api.LockManager(store));
-
-    expect(await seats.swap(7, 8)).toEqual([8, 7]);
-    expect(acquire.mock.calls.map(([key]) => key)).toEqual(['seat:7', 'seat:8']);
-  });
-
   it('return the body of a Response, because the Response itself is refused', async () => {
     class PricesService {
       @api.WithLock('prices')

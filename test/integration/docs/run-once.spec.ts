@@ -2,9 +2,8 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
-import { LockingTestingModule, ManualRuntime } from 'nestjs-fenced-lock/testing';
-import { createHmac } from 'node:crypto';
-import { onTestFinished } from '../../support/on-test-finished.js';
+import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
+import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/run-once.md');
@@ -31,34 +30,48 @@ describe('The page on work that runs once', () => {
     expect(await instances[0]![1].isDone('prices', 'import-2026-12')).toBe(true);
   });
 
-  it('shows a webhook that is processed once for each id, for three days, and only with a signature', async () => {
-    const { WebhooksController } = await snippets
-      .claim('class WebhooksController')
-      .load<{ WebhooksController: Type }>();
-    process.env.WEBHOOK_SECRET = 'secret';
-    const clock = new ManualRuntime();
-    const module = await Test.createTestingModule({
-      imports: [LockingTestingModule.forRoot({ clock })],
-      controllers: [WebhooksController],
-    }).compile();
-    const app = module.createNestApplication({ logger: false, rawBody: true });
-    onTestFinished(() => app.close());
-    await app.listen(0, '127.0.0.1');
-    const deliver = async (id: string, secret?: string): Promise<[number, string]> => {
-      const body = JSON.stringify({ id });
-      const headers = new Headers({ 'Content-Type': 'application/json' });
-      if (secret) headers.set('X-Signature', createHmac('sha256', secret).update(body).digest('hex'));
-      const response = await fetch(`${await app.getUrl()}/webhooks/payments`, { method: 'POST', headers, body });
-      return [response.status, await response.text()];
-    };
-    const forbidden = [403, expect.any(String)];
+  describe('shows a webhook', () => {
+    const event = (id: string) => ({ id, amount: '25.05' });
+    let database: PostgresFixture;
 
-    expect(await deliver('a', 'wrong')).toEqual(forbidden);
-    expect(await deliver('a', 'secret')).toEqual([200, '{"processed":"a"}']);
-    expect(await deliver('a')).toEqual(forbidden);
-    await clock.advance(3 * 86_400_000);
-    expect(await deliver('a', 'secret')).toEqual([200, '']);
-    expect(await deliver('b', 'secret')).toEqual([200, '{"processed":"b"}']);
+    beforeAll(async () => {
+      database = await PostgresFixture.start();
+      await database.pool.query('CREATE TABLE payments (event text UNIQUE, amount numeric(12, 2))');
+    });
+    afterAll(() => database.stop());
+
+    it('that skips repeats for three days, and saves a payment once even without its marker', async () => {
+      const { PaymentsService } = await snippets.claim('class PaymentsService').load<any>();
+      const clock = new ManualRuntime();
+      const payments = withLocks(
+        new PaymentsService(database.pool),
+        new LockManager(new MemoryStore(clock), {}, clock),
+      );
+      using query = jest.spyOn(database.pool, 'query');
+
+      await payments.process(event('a'));
+      await clock.advance(3 * 86_400_000);
+      await payments.process(event('a'));
+      expect(query).toHaveBeenCalledTimes(1);
+
+      await withLocks(new PaymentsService(database.pool)).process(event('a'));
+      expect(query).toHaveBeenCalledTimes(2);
+      expect((await database.pool.query('SELECT * FROM payments')).rows).toEqual([{ event: 'a', amount: '25.05' }]);
+    });
+
+    it('that processes one event again with another name, while the others stay done', async () => {
+      const before = await snippets.claim('class PaymentsService').load<any>();
+      const after = await snippets.loadChanged<any>('class PaymentsService', 'process-again');
+      const locks = new LockManager(new MemoryStore());
+      const processed: string[] = [];
+      const pool = { query: async (_sql: string, [id]: string[]) => processed.push(id!) };
+
+      for (const { PaymentsService } of [before, after, after]) {
+        for (const id of ['evt_16', 'evt_17']) await withLocks(new PaymentsService(pool), locks).process(event(id));
+      }
+
+      expect(processed).toEqual(['evt_16', 'evt_17', 'evt_17']);
+    });
   });
 
   it('shows a payment that is not repeated, although its first call never ends or throws', async () => {

@@ -158,7 +158,7 @@ describe('A connection whose certificate is refused', () => {
 });
 
 describe('The setup of docs/production.md for PostgreSQL', () => {
-  const { code } = page.claim('store: postgres');
+  const { code } = new Snippets('docs/postgres.md').claim('class AppModule');
 
   function databaseUrl(password = PASSWORD): string {
     return /DATABASE_URL='(.*)'/

@@ -148,54 +148,51 @@ describe('The recipe in the docs', () => {
   });
 });
 
-describe.each(['README.md', 'docs/get-started.md', 'docs/guarded-writes.md'])(
-  'The first guarded write of %s',
-  (page) => {
-    const snippets = new Snippets(page);
-    let dataSource: any;
-    let WalletsService: any;
+describe.each(['README.md', 'docs/guarded-writes.md'])('The first guarded write of %s', (page) => {
+  const snippets = new Snippets(page);
+  let dataSource: any;
+  let WalletsService: any;
 
-    beforeAll(async () => {
-      await snippets.write();
-      const { DataSource } = load('typeorm');
-      jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
-      ({ WalletsService } = await snippets.claim("from 'typeorm'").load<any>());
-      dataSource = await new DataSource({ type: 'postgres', url: database.server.url }).initialize();
-    });
-    afterAll(() => Promise.all([dataSource.destroy(), snippets.remove()]));
+  beforeAll(async () => {
+    await snippets.write();
+    const { DataSource } = load('typeorm');
+    jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
+    ({ WalletsService } = await snippets.claim("from 'typeorm'").load<any>());
+    dataSource = await new DataSource({ type: 'postgres', url: database.server.url }).initialize();
+  });
+  afterAll(() => Promise.all([dataSource.destroy(), snippets.remove()]));
 
-    const createTables = (id: string, money: string) =>
-      database.pool.query(`${fencingSchemaSql()}; CREATE TABLE entries (wallet ${id}, amount ${money})`);
-    const balance = async () => (await database.pool.query('SELECT sum(amount) FROM entries')).rows[0].sum;
+  const createTables = (id: string, money: string) =>
+    database.pool.query(`${fencingSchemaSql()}; CREATE TABLE entries (wallet ${id}, amount ${money})`);
+  const balance = async () => (await database.pool.query('SELECT sum(amount) FROM entries')).rows[0].sum;
 
-    it.each([
-      ['int', 'int', 1, [100, 5, -80], '25'],
-      ['bigint', 'bigint', '9007199254740993', ['100', 5, '-80'], '25'],
-      ['int', 'numeric(12, 2)', '7', [100, 0.1, '0.20', -80], '20.30'],
-    ])('is right with an id of type %s, and money of type %s', async (idType, moneyType, id, amounts, expected) => {
-      await createTables(idType, moneyType);
-      const wallets = withLocks(new WalletsService(dataSource));
-      await expect(wallets.add(id, -1)).rejects.toThrow(ConflictException);
-      for (const amount of amounts) await wallets.add(id, amount);
-      await expect(wallets.add(id, -80)).rejects.toThrow(ConflictException);
-      expect(await balance()).toBe(expected);
-    });
+  it.each([
+    ['int', 'int', 1, [100, 5, -80], '25'],
+    ['bigint', 'bigint', '9007199254740993', ['100', 5, '-80'], '25'],
+    ['int', 'numeric(12, 2)', '7', [100, 0.1, '0.20', -80], '20.30'],
+  ])('is right with an id of type %s, and money of type %s', async (idType, moneyType, id, amounts, expected) => {
+    await createTables(idType, moneyType);
+    const wallets = withLocks(new WalletsService(dataSource));
+    await expect(wallets.add(id, -1)).rejects.toThrow(ConflictException);
+    for (const amount of amounts) await wallets.add(id, amount);
+    await expect(wallets.add(id, -80)).rejects.toThrow(ConflictException);
+    expect(await balance()).toBe(expected);
+  });
 
-    it.each(['07', '0B5E6C1E-5D3A-4C57-9A53-0F4B8F6F1C2D'])(
-      'refuses the id %s, which has several spellings',
-      async (id) => {
-        await expect(withLocks(new WalletsService(dataSource)).add(id, 1)).rejects.toThrow(LockOptionsError);
-      },
-    );
+  it.each(['07', '0B5E6C1E-5D3A-4C57-9A53-0F4B8F6F1C2D'])(
+    'refuses the id %s, which has several spellings',
+    async (id) => {
+      await expect(withLocks(new WalletsService(dataSource)).add(id, 1)).rejects.toThrow(LockOptionsError);
+    },
+  );
 
-    it('pays out once if every withdrawal believes that it has the lock', async () => {
-      await createTables('int', 'numeric(12, 2)');
-      await withLocks(new WalletsService(dataSource)).add(1, 100);
-      // Each service has its own locks in memory, as if the lock store had lost its data.
-      const withdrawals = Array.from({ length: 8 }, () => withLocks(new WalletsService(dataSource)).add(1, -80));
-      const results = await Promise.allSettled(withdrawals);
-      expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
-      expect(await balance()).toBe('20.00');
-    });
-  },
-);
+  it('pays out once if every withdrawal believes that it has the lock', async () => {
+    await createTables('int', 'numeric(12, 2)');
+    await withLocks(new WalletsService(dataSource)).add(1, 100);
+    // Each service has its own locks in memory, as if the lock store had lost its data.
+    const withdrawals = Array.from({ length: 8 }, () => withLocks(new WalletsService(dataSource)).add(1, -80));
+    const results = await Promise.allSettled(withdrawals);
+    expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+    expect(await balance()).toBe('20.00');
+  });
+});

@@ -181,7 +181,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     expect((await database.pool.query('SELECT total FROM totals')).rows).toEqual([{ total: expected }]);
   });
 
-  const pages = ['README.md', 'docs/get-started.md', 'docs/guarded-writes.md'];
+  const pages = ['README.md', 'docs/guarded-writes.md'];
   it.each(pages)('leave the example of %s working outside of their transactions', async (page) => {
     const snippets = new Snippets(page);
     await snippets.write();
