@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { blockEventLoop } from '../../support/block-event-loop.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';
 import { refusal } from './api-proxy.js';
@@ -100,6 +101,15 @@ export function requestsCases(lab: KubernetesLab): void {
     lab.api.replyOnce('create', 'lost');
     await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(/no answer in time/);
     await eventually(async () => expect(await store.acquire('k', 'b', TTL_MS)).toMatchObject({ acquired: true }));
+  });
+
+  it('do not count a blocked event loop against the server', async () => {
+    const store = await lab.open({ timeout: '2s' });
+    const attempt = store.acquire('k', 'a', TTL_MS);
+    // This timer is due together with the timeout, and delays the next read of the sockets.
+    setTimeout(() => blockEventLoop(3), 2050);
+    setImmediate(() => blockEventLoop(2200));
+    expect(await attempt).toMatchObject({ acquired: true });
   });
 
   describe('to watch for changes', () => {

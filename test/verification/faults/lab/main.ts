@@ -2,6 +2,7 @@ import { parseArgs } from 'node:util';
 import { installPeers } from '../../../../bench/contenders/peers.js';
 import { describeMachine, PACKAGE_VERSION } from '../../../../bench/report.js';
 import createRunFolder from '../../../support/jest/run-folder.mjs';
+import { measureBlockedLoop } from '../blocked/report.js';
 import { LabServers } from '../lab-servers.js';
 import { measurePauses } from '../replicas/pauses.js';
 import { measureSilentServers } from '../silent/report.js';
@@ -32,7 +33,7 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead, and `--silent` those with silent servers.
+ * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead, `--silent` those with silent servers, and `--blocked` those with a blocked event loop.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
  *
  * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
@@ -54,6 +55,7 @@ const { values } = parseArgs({
     peers: flag,
     replicas: flag,
     silent: flag,
+    blocked: flag,
     write: flag,
     resume: flag,
     render: flag,
@@ -135,6 +137,8 @@ if (values.replicas) {
   if (!(await measurePauses(values.write))) process.exitCode = 1;
 } else if (values.silent) {
   if (!(await measureSilentServers(values))) process.exitCode = 1;
+} else if (values.blocked) {
+  if (!(await measureBlockedLoop(values))) process.exitCode = 1;
 } else {
   if (!values.render) await main();
   if (values.write || values.render) writePage();
