@@ -1,3 +1,10 @@
+/** How often all jobs are read. */
+export const IDLE_CHECK_MS = 60_000;
+/** How often a record is read while its job may have to start at any moment. */
+export const URGENT_CHECK_MS = 3000;
+/** Within this time, each running instance has read all jobs and stored what it has found. */
+export const CHECK_ROUND_MS = IDLE_CHECK_MS + 2 * URGENT_CHECK_MS;
+
 /** Runs don't always take the same time, and a deployment can skip a few runs of a frequent job. */
 export const OVERDUE_GRACE_MS = 60_000;
 /** For this long after a deployment begins, instances of the previous version can still run a job. */

@@ -1,12 +1,11 @@
 import type { JobSchedule } from '../job.js';
-import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { hasCommonTimes, isPaused, scheduleIdOf, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
-import { findLeftTime } from '../record/left-times.js';
 import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
 import { findRequest } from '../record/requested-runs.js';
-import { isWaiting } from '../record/time-entry.js';
+import { isWaiting, type TimeEntry } from '../record/time-entry.js';
 import {
   canRetry,
   decidingEntry,
@@ -25,7 +24,7 @@ import {
 export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined, now: number): JobRecord {
   // A job that is off has no `catchUp`, so nothing starts the backlog that it has left.
   const { catchesUpAll, isOff } = record.schedules[0] ?? {};
-  const spans = catchesUpAll || isOff ? [...findSpansOfEntries(record, now), ...findLeftSpan(record, own, now)] : [];
+  const spans = catchesUpAll || isOff ? [...findSpansOfEntries(record, now), ...findLeftSpans(record, own, now)] : [];
   const next = opened(record, spans, own, now);
   const complete = opened(next, findAbandonedSpan(next), own, now);
   return own && complete.ledger ? withTidyLedger(complete, own, now) : complete;
@@ -84,10 +83,28 @@ function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
 }
 
 /** An instance starts only the times of its own schedule, so those that the previous schedule has missed get no run. */
-function findLeftSpan(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
-  const left = own && !record.schedules[0]!.isOff && findLeftTime(record, own, now);
-  if (!left || !left.schedule.catchesUpAll) return [];
-  return [toMissedSpan(left.time, left.until, scheduleIdOf(left.schedule))];
+function findLeftSpans(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
+  if (!own || record.schedules[0]!.isOff) return [];
+  const spans: OpenSpan[] = [];
+  for (const { entry, first } of findLeftTimes(record, own, now).filter((each) => each.entry.backlog !== undefined)) {
+    const start = first < entry.time && spans.at(-1)?.last === first - 1 ? spans.pop()!.first : first;
+    spans.push(start < entry.time ? toMissedSpan(start, entry.time, entry.schedule) : toOpenSpan(entry));
+  }
+  return spans;
+}
+
+/**
+ * Returns the entries of other schedules that have had no run.
+ * `first` is the earliest moment that an entry stands for, because the inner times of a backlog have no entries.
+ */
+export function findLeftTimes(record: JobRecord, own: JobSchedule, now: number): { entry: TimeEntry; first: number }[] {
+  return record.times.flatMap((entry) => {
+    const { time, schedule, executions, aliveUntil = 0 } = entry;
+    if (executions > 0 || schedule === scheduleIdOf(own) || now < Math.max(time + START_GRACE_MS, aliveUntil))
+      return [];
+    const before = record.times.findLast((each) => each.time < time && each.schedule === schedule);
+    return { entry, first: before && enclosesBacklog(record, before, entry) ? before.time + 1 : time };
+  });
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */

@@ -81,14 +81,17 @@ export function spanOf({ scheduledAt, range }: IncompleteRun): Span {
 }
 
 /**
- * Returns the entries that count, oldest first. A time without a run counts only for the current schedule, and only when
- * no run can start for it any more. A time in a pause does not count.
+ * Returns the entries that count, oldest first. A time without a run counts only for the current schedule or on request,
+ * and only when no run can start for it any more. A time in a pause does not count.
  */
 export function owedEntries(record: JobRecord, now: number, graceMs = START_GRACE_MS): TimeEntry[] {
   const [current] = record.schedules;
   const schedule = current && scheduleIdOf(current);
+  const requestedTime = record.decision?.kind === 'retry' ? record.decision.time : undefined;
   const isOwed = (entry: TimeEntry): boolean =>
-    entry.schedule === schedule && entry.time + graceMs <= now && !isInPause(record, entry.time);
+    (entry.schedule === schedule || entry.time === requestedTime) &&
+    entry.time + graceMs <= now &&
+    !isInPause(record, entry.time);
   return record.times.filter((entry) => entry.executions > 0 || isOwed(entry));
 }
 

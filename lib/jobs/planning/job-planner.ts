@@ -1,5 +1,5 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { isFrequent } from '../job-periods.js';
+import { CHECK_ROUND_MS, IDLE_CHECK_MS, isFrequent, URGENT_CHECK_MS } from '../job-periods.js';
 import type { JobSchedule, TimedTick } from '../job.js';
 import { asRepeatSeesIt } from '../record/changing-keys.js';
 import {
@@ -34,14 +34,8 @@ import {
   type IncompleteRun,
 } from './incomplete-run.js';
 
-/** How often all jobs are read. */
-export const IDLE_CHECK_MS = 60_000;
-/** How often a record is read while its job may have to start at any moment. */
-export const URGENT_CHECK_MS = 3000;
 /** How often an instance asks for a key that another instance holds for a job. */
 export const WATCH_MS = 2000;
-/** Within this time, each running instance has read all jobs and stored what it has found. */
-export const CHECK_ROUND_MS = IDLE_CHECK_MS + 2 * URGENT_CHECK_MS;
 /** Instances check a resolved run for a retry every few seconds, for this long after the decision and before the next time. */
 const RECONSIDER_MS = 900_000;
 
@@ -81,7 +75,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const latest = latestEntry(record, now);
   const incomplete = latest && toIncompleteRun(record, latest, now);
   const next = findNextCatchUp(record, now);
-  const settledBefore = Math.min(findSettledTime(entries, now), next?.time ?? Infinity);
+  const settledBefore = Math.min(findSettledTime(record, entries, now), next?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
   const earlierEntries = [...earlierTimes]
     .map((time) => decidingEntry(entries, time))
@@ -232,13 +226,14 @@ function awaitsOtherSchedule(record: JobRecord, now: number): boolean {
   return findOtherInCharge(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
 }
 
-/** Only a time with a run settles earlier times, because a time without a run can belong to a removed canary. */
-function findSettledTime(entries: readonly TimeEntry[], now: number): number {
+/** Until its schedule is in charge, a time without a run settles nothing, because it can belong to a removed canary. */
+function findSettledTime(record: JobRecord, entries: readonly TimeEntry[], now: number): number {
   const past = entries.filter(({ time }) => time <= now);
-  const lastStart = past.findLast(({ executions }) => executions > 0);
-  if (!lastStart) return 0;
+  const isInCharge = !findOtherInCharge(record, now);
+  const last = past.findLast(({ executions }) => executions > 0 || isInCharge);
+  if (!last) return 0;
   const firstRunning = past.find(({ state }) => state === 'running');
-  return Math.min(lastStart.time + 1, past.at(-1)!.time, firstRunning?.time ?? Infinity);
+  return Math.min(last.time + 1, past.at(-1)!.time, firstRunning?.time ?? Infinity);
 }
 
 /** Returns when the next scheduled time is missed if no run has started. */

@@ -180,13 +180,20 @@ export function isDoneOrResolved(record: JobRecord, { state, time }: TimeEntry):
 }
 
 /**
- * Whether an operator has resolved this time, or the ledger has closed it. The last decision comes first, so that a run
- * that was resolved by mistake can still be retried.
+ * Whether a run on request has completed this time, an operator has resolved it, or the ledger has closed it. The last
+ * decision comes before the ledger, so that a run that was resolved by mistake can still be retried.
  */
-export function isClosed({ decision, ledger, forgottenAt }: JobRecord, time: number): boolean {
+export function isClosed({ requests, decision, ledger, forgottenAt }: JobRecord, time: number): boolean {
+  if (requests?.some((request) => request.time === time && request.state === 'done')) return true;
   if (decision?.time === time) return decision.kind === 'resolved';
   // The removal of a job closes all earlier times, but a run that ends after it registers the job again.
   return time > forgottenAt && ledger !== undefined && ledger.closed.some((span) => contains(span, spanAt(time)));
+}
+
+/** Whether the time is closed, or an operator has asked for a run, which has its own report. */
+export function isHandled(record: JobRecord, time: number): boolean {
+  const { decision, requests = [] } = record;
+  return isClosed(record, time) || decision?.time === time || requests.some((request) => request.time === time);
 }
 
 export function isPaused({ pause }: JobRecord): boolean {

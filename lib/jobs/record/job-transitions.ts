@@ -10,6 +10,8 @@ import {
   findSuspensions,
   findTime,
   hasCommonTimes,
+  isHandled,
+  isInPause,
   isPaused,
   isSameSchedule,
   isSuspended,
@@ -25,7 +27,7 @@ import {
 import { toLedger } from './ledger-facts.js';
 import { spanAt } from './ledger.js';
 import { merge } from './record-merge.js';
-import { findOffSchedules, findScheduleInCharge, isReplaced } from './replaced-schedules.js';
+import { findOffSchedules, findRival, isInCharge, findTimeAfter, isReplaced } from './replaced-schedules.js';
 import {
   asLost,
   firstKeyOf,
@@ -53,6 +55,8 @@ type CauseOf = (time: number) => MissCause | undefined;
 export interface ScheduledJob {
   readonly job: Job;
   readonly schedule: JobSchedule;
+  /** `since` is on the clock of the store. Undefined while it is not known whether the job is meant to run. */
+  readonly switch?: Switch | undefined;
   /** How far the clock of the instance is behind that of the store. Its ticks come so much later. */
   readonly lagMs?: number;
   /** The last scheduled time at which the instance has not got the lock, and why. */
@@ -65,36 +69,37 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   if (!isOn) {
     const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
-    const before = withPassedTimes(record, own, Math.min(since, dueUntil), now);
+    const before = withPassedTimes(withReturn(record, own, since, now), own.schedule, Math.min(since, dueUntil), now);
     const schedules = [...findOffSchedules(record, own.schedule, now), own.schedule];
     return schedules.reduce((each, schedule) => switchedOff(each, schedule, now), before);
   }
   // Another instance can have switched the job off, while this one has had it on all the time.
-  const stored = findSchedule(record, own);
+  const stored = findSchedule(record, own.schedule);
   const from = stored?.isOff ? Math.max(since, stored.since) : now;
   const knownSince = seemsNew(record) ? now : undefined;
+  const before = takenOver(record, own, since, now);
   const registered =
     stored && !stored.isOff
-      ? withReturn(record, own, now)
-      : confirmed(record, own, now, { ...newSchedule(own, from, now), knownSince });
+      ? before
+      : confirmed(before, own, now, { ...newSchedule(own.schedule, from, now), knownSince });
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
-  const passed = withPassedTimes(afterDowntime(registered, own, since, now), own, dueUntil, now, causeOf);
+  const passed = withPassedTimes(afterDowntime(registered, own, since, now), own.schedule, dueUntil, now, causeOf);
   const next = withCurrentBacklog(passed, own, now);
   const [current] = next.schedules;
   const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
-  const isCurrent = current === findSchedule(next, own) && hasRules;
-  return isCurrent ? next : confirmed(next, own, now, findSchedule(next, own)!);
+  const isCurrent = current === findSchedule(next, own.schedule) && hasRules;
+  const hasOutlastedRival = findRival(next) !== undefined && findRival(next, now) === undefined;
+  return isCurrent && !hasOutlastedRival ? next : confirmed(next, own, now, findSchedule(next, own.schedule)!);
 }
 
 /** No instance is known to have the job, so only its stored next time shows a missed run. */
 export function presumed(record: JobRecord, now: number): JobRecord {
-  const [current, ...others] = record.schedules;
-  if (current?.nextAt === undefined || !hasCommonTimes(record, current) || isSuspended(record, current)) return record;
+  const [current] = record.schedules;
+  if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return record;
+  if (isPaused(record) || isInPause(record, current.nextAt)) return record;
   const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
-  // Until one of two schedules has had a run, either of them can belong to a removed canary.
-  const undecided = others.filter(({ seenAt }) => seenAt > (current.lastRun ?? 0));
-  if (![current, ...undecided].every(isDue)) return record;
+  if (![current, findRival(record) ?? current].every(isDue)) return record;
   return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, () => 'absent') }], now);
 }
 
@@ -141,7 +146,7 @@ export function newEntry(record: JobRecord, own: ScheduledJob, time: number, now
 
 function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number {
   // An instance that has started in an outage has no record yet. Its ticks form one backlog, which needs only two entries.
-  const known = record.schedules.length === 0 ? record.times[0]?.backlog : findSchedule(record, own)?.since;
+  const known = record.schedules.length === 0 ? record.times[0]?.backlog : findSchedule(record, own.schedule)?.since;
   // A run can come before the first check, and then registers its schedule itself.
   return known ?? now;
 }
@@ -150,10 +155,11 @@ function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number 
 export function reached(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
   // A changed schedule can be due before the first check of its instance has registered it. Its run would then wait for
   // the backlog of the previous schedule, and get no entry.
-  const isChangedSchedule = !findSchedule(record, own) && !seemsNew(record);
+  const isChangedSchedule = !findSchedule(record, own.schedule) && !seemsNew(record);
   const from = Math.max(time, now - START_GRACE_MS);
-  const registered = isChangedSchedule ? confirmed(record, own, now, newSchedule(own, from, now)) : record;
-  return withCurrentBacklog(withPassedTimes(registered, own, time, now), own, now);
+  const before = takenOver(record, own, own.switch?.since ?? time, now);
+  const registered = isChangedSchedule ? confirmed(before, own, now, newSchedule(own.schedule, from, now)) : before;
+  return withCurrentBacklog(withPassedTimes(registered, own.schedule, time, now), own, now);
 }
 
 /** An execution has started, or a loop shows that it still runs. */
@@ -162,14 +168,11 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   const interrupted = record.times.filter(
     (each) => each.state === 'running' && key !== undefined && lockKeyOf(each) === key,
   );
-  const before = withPassedTimes(
-    interrupted.reduce((each, run) => lost(each, run, now), record),
-    own,
-    Math.min(time - 1, now),
-    now,
-  );
-  const found = findSchedule(before, own);
-  const stored = found && !found.isOff ? found : newSchedule(own, now, now);
+  const withLosses = interrupted.reduce((each, run) => lost(each, run, now), record);
+  const until = Math.min(time - 1, now);
+  const before = withPassedTimes(takenOver(withLosses, own, own.switch?.since ?? until, now), own.schedule, until, now);
+  const found = findSchedule(before, own.schedule);
+  const stored = found && !found.isOff ? found : newSchedule(own.schedule, now, now);
   const isPresent = time <= now + CLOCK_TOLERANCE_MS;
   const next = isPresent ? own.schedule.timeAfter?.(time) : undefined;
   const isFirst = seemsNew(before) || (stored.knownSince === stored.since && (stored.lastRun ?? 0) < stored.since);
@@ -291,7 +294,7 @@ export function resumed(record: JobRecord, now: number): JobRecord {
 
 /** Records that all incomplete runs before `settledBefore` have been reported. */
 export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
-  const ledger = toLedger(record, record.ledger ? [record.ledger] : [], settledBefore, now);
+  const ledger = toLedger(record, record.ledger ? [record.ledger] : [], settledBefore);
   return merge(record, [{ settledBefore, ledger }], now);
 }
 
@@ -310,7 +313,7 @@ export function emptied(record: JobRecord): JobRecord {
 }
 
 /** A schedule is not registered if the store has lost it, or if only a wrong clock has confirmed it. */
-function findSchedule({ schedules }: JobRecord, { schedule }: ScheduledJob): RecordedSchedule | undefined {
+function findSchedule({ schedules }: JobRecord, schedule: ScheduleName): RecordedSchedule | undefined {
   return schedules.find((each) => isSameSchedule(each, schedule) && each.seenAt > 0);
 }
 
@@ -319,7 +322,7 @@ function seemsNew({ schedules }: JobRecord): boolean {
   return schedules.every(({ seenAt }) => seenAt === 0);
 }
 
-function newSchedule({ schedule }: ScheduledJob, from: number, now: number): RecordedSchedule {
+function newSchedule(schedule: JobSchedule, from: number, now: number): RecordedSchedule {
   const { text, zone, timeAfter } = schedule;
   return { text, zone, since: now, seenAt: now, nextAt: timeAfter?.(from), overdueAt: overdueTime(schedule, now, 0) };
 }
@@ -348,12 +351,61 @@ function switchedOff(record: JobRecord, { text, zone }: ScheduleName, now: numbe
   return merge(record, [{ schedules: [{ text, zone, since: at, seenAt: at, isOff: true }] }], now);
 }
 
-/** Notes the return of a replaced schedule. Another one had the time in between, also if it was paused or down. */
-function withReturn(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
-  const stored = findSchedule(record, own);
-  const { timeAfter } = own.schedule;
-  if (!stored || !timeAfter || !isReplaced(record, stored, timeAfter, now)) return record;
-  return confirmed(record, own, now, { ...stored, returnedAt: now });
+/**
+ * Must be called before an instance registers or confirms its schedule. Only the schedule that was deployed last shows
+ * which times were due in a downtime, so the record gets these times before that schedule is replaced.
+ * @param since when the instance has started to run its schedule
+ */
+function takenOver(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
+  const [current] = record.schedules;
+  const stored = findSchedule(record, own.schedule);
+  if (!current || (stored === current && !stored.isOff)) return record;
+  const rival = findRival(record);
+  // After a visit or a rollback, the schedule in charge owes the same periods itself.
+  const isRollback =
+    stored &&
+    !stored.isOff &&
+    isInCharge(record, stored, now) &&
+    (stored === rival || (stored.nextAt ?? Infinity) < since);
+  const previous = isRollback ? [] : [...(rival ? [rival] : []), current].filter((each) => each !== stored);
+  const before = previous.reduce((each, other) => withTimesOfPrevious(each, other, own, since - 1, now), record);
+  if (!stored || stored.isOff) return before;
+  return confirmed(before, own, now, toReturned(record, stored, own.schedule, since, now));
+}
+
+function withTimesOfPrevious(
+  record: JobRecord,
+  previous: RecordedSchedule,
+  own: ScheduledJob,
+  until: number,
+  now: number,
+): JobRecord {
+  const { text, zone, nextAt = Infinity } = previous;
+  if (nextAt > until || !hasCommonTimes(record, previous)) return record;
+  const timeAfter = findTimeAfter(record, own.schedule, scheduleIdOf(previous));
+  if (timeAfter) return withPassedTimes(record, { text, zone: zone!, timeAfter }, until, now, () => 'absent');
+  // This instance can't read the schedule, so it knows only the first time.
+  return merge(record, [{ times: toMissedEntries(record, previous, [nextAt], now, () => 'absent') }], now);
+}
+
+function withReturn(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
+  const stored = findSchedule(record, own.schedule);
+  const returned = stored && !stored.isOff ? toReturned(record, stored, own.schedule, since, now) : stored;
+  return returned === stored ? record : confirmed(record, own, now, returned!);
+}
+
+/** A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down. */
+function toReturned(
+  record: JobRecord,
+  stored: RecordedSchedule,
+  schedule: JobSchedule,
+  since: number,
+  now: number,
+): RecordedSchedule {
+  if (!schedule.timeAfter || !isReplaced(record, stored, schedule.timeAfter, now)) return stored;
+  const startsAnew =
+    (stored.nextAt ?? Infinity) < since && !isInCharge(record, stored, now) && stored !== findRival(record);
+  return { ...(startsAnew ? newSchedule(schedule, since - 1, now) : stored), returnedAt: now };
 }
 
 /**
@@ -361,7 +413,7 @@ function withReturn(record: JobRecord, own: ScheduledJob, now: number): JobRecor
  * application that restarts again and again is still reported.
  */
 function afterDowntime(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
-  const stored = findSchedule(record, own)!;
+  const stored = findSchedule(record, own.schedule)!;
   const { nextAt = Infinity, overdueAt = Infinity } = stored;
   if (isSuspended(record, stored) || nextAt >= since || overdueAt > (record.success?.overdueAt ?? 0)) return record;
   if (!isFrequent(now, own.schedule.timeAfter!(now))) return record;
@@ -371,44 +423,52 @@ function afterDowntime(record: JobRecord, own: ScheduledJob, since: number, now:
 /** Adds the times of this schedule until `until` that the record does not cover. The end of a pause is a new registration. */
 function withPassedTimes(
   record: JobRecord,
-  own: ScheduledJob,
+  schedule: JobSchedule,
   until: number,
   now: number,
   causeOf?: CauseOf,
 ): JobRecord {
-  let current = withReturn(record, own, now);
-  const stored = findSchedule(current, own);
+  const stored = findSchedule(record, schedule);
   if (!stored || stored.isOff) return record;
   const pauses = findSuspensions(record, stored);
-  // The previous schedule owes its times until the change, so a new registration must keep the time of the change.
-  const isOtherInCharge = (findScheduleInCharge(current, now) ?? stored) !== stored;
-  const returnedAt = stored.returnedAt ?? (isOtherInCharge ? stored.since : undefined);
+  let current = record;
   for (const pause of pauses) {
-    current = withMisses(current, own, Math.min(until, pause.since), now, causeOf);
+    current = withMisses(current, schedule, Math.min(until, pause.since), now, causeOf);
     if (pause.until === undefined) return current;
     const since = pause === pauses.at(-1) ? Math.max(pause.until, now) : pause.until;
-    current = confirmed(current, own, now, { ...newSchedule(own, pause.until, now), since, returnedAt });
+    const from = Math.max(pause.until, (stored.nextAt ?? 0) - 1);
+    const resumed = { ...stored, ...newSchedule(schedule, from, now), since, seenAt: nextStamp(current, now) };
+    current = merge(current, [{ schedules: [resumed] }], now);
   }
-  return withMisses(current, own, until, now, causeOf);
+  return withMisses(current, schedule, until, now, causeOf);
 }
 
 /** Records only the first and the last missed time. If a backlog is too long, also records the two times at its limit. */
-function withMisses(record: JobRecord, own: ScheduledJob, until: number, now: number, causeOf?: CauseOf): JobRecord {
-  const stored = findSchedule(record, own);
-  const { timeAfter } = own.schedule;
+function withMisses(
+  record: JobRecord,
+  schedule: JobSchedule,
+  until: number,
+  now: number,
+  causeOf?: CauseOf,
+): JobRecord {
+  const stored = findSchedule(record, schedule);
+  const { timeAfter } = schedule;
   if (stored?.nextAt === undefined || stored.nextAt > until || !timeAfter || !hasCommonTimes(record, stored))
     return record;
   const last = timeAfter(stored.nextAt) > until ? stored.nextAt : latestTime(timeAfter, until);
   // A run of another schedule, or one that only the history shows, has not moved the next time on.
   const lastStart = record.times.findLast(({ time, executions }) => executions > 0 && time <= now)?.time ?? 0;
   const first = lastStart < stored.nextAt ? stored.nextAt : Math.min(timeAfter(lastStart), last);
+  // An operator can act on the first times during the downtime. Their entries then say nothing about the later ones.
+  let firstOpen = first;
+  while (firstOpen < last && isHandled(record, firstOpen)) firstOpen = timeAfter(firstOpen);
   const { start, before } = stored.catchesUpAll
     ? findBacklogStart(timeAfter, first, last)
     : { start: first, before: first };
-  const entries = toMissedEntries(record, stored, [first, before, start, last], now, causeOf);
+  const entries = toMissedEntries(record, stored, [first, firstOpen, before, start, last], now, causeOf);
   const times = entries.map((entry) => (entry.time < start ? leftOut(entry) : entry));
-  const schedule = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
-  return merge(record, [{ times, schedules: [schedule] }], now);
+  const passed = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
+  return merge(record, [{ times, schedules: [passed] }], now);
 }
 
 /** Leaves out the times that `catchUp` must not start, until the oldest one that remains has an entry. */
@@ -429,7 +489,7 @@ function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): 
  */
 function withoutCoveredTimes(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
   const { schedule } = own;
-  const returnedAt = findSchedule(record, own)?.returnedAt ?? 0;
+  const returnedAt = findSchedule(record, own.schedule)?.returnedAt ?? 0;
   const otherRuns = record.schedules.flatMap((other) => (isSameSchedule(other, schedule) ? [] : (other.lastRun ?? [])));
   const followsOtherRun = (time: number): boolean =>
     otherRuns.some((lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= time);

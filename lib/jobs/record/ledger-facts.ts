@@ -1,6 +1,5 @@
-import { isInPause, isDoneOrResolved, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isInPause, isDoneOrResolved, runOf, type JobRecord } from './job-record.js';
 import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
-import { findOtherInCharge } from './replaced-schedules.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
@@ -21,15 +20,10 @@ export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEn
  * Merges the copies of a ledger, and adds what the record knows, before it drops its entries.
  * @param keptFrom the record drops the earlier entries. Those that are not completed or resolved become open.
  */
-export function toLedger(
-  record: JobRecord,
-  copies: readonly Ledger[],
-  keptFrom: number,
-  now: number,
-): Ledger | undefined {
+export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom: number): Ledger | undefined {
   const isKnown = ({ first }: OpenSpan): boolean =>
     copies.some(({ open, closed }) => [...open, ...closed].some((span) => overlaps(span, spanAt(first))));
-  const dropped = findDroppedSpans(record, keptFrom, now).filter((span) => !isKnown(span));
+  const dropped = findDroppedSpans(record, keptFrom).filter((span) => !isKnown(span));
   if (copies.length === 0 && dropped.length === 0) return undefined;
   const open = [...copies.flatMap((copy) => copy.open), ...dropped];
   const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record).map(spanAt)];
@@ -37,13 +31,10 @@ export function toLedger(
   return mergeLedgers([...copies, { open: dropped, closed }], record.settledBefore);
 }
 
-function findDroppedSpans(record: JobRecord, keptFrom: number, now: number): OpenSpan[] {
+function findDroppedSpans(record: JobRecord, keptFrom: number): OpenSpan[] {
   if (!record.schedules[0]?.catchesUpAll) return [];
-  // A time without a run can belong to a removed canary.
-  const isOwed = ({ executions, schedule }: TimeEntry): boolean =>
-    executions > 0 || schedule === scheduleIdOf(findOtherInCharge(record, now) ?? record.schedules[0]!);
   return record.times
-    .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined && isOwed(entry))
+    .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined)
     .flatMap((entry) => toDroppedSpans(record, entry, keptFrom));
 }
 

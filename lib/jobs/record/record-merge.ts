@@ -4,6 +4,7 @@ import {
   CLOCK_TOLERANCE_MS,
   findTime,
   isDoneOrResolved,
+  isHandled,
   MOST_REQUESTS,
   REQUEST_STATES,
   type JobRecord,
@@ -79,7 +80,10 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     decision: latestFact('decision'),
     pause: latestFact('pause'),
     abandoned: latestFact('abandoned'),
-    requests: mergeRequests(requests.filter(({ requestedAt }) => requestedAt >= forgottenAt)),
+    requests: mergeRequests(
+      requests.filter(({ requestedAt }) => requestedAt >= forgottenAt),
+      times,
+    ),
     obstacle: latestFact('obstacle'),
     // `compact` merges the ledgers last, but must know before that which entries are resolved.
     ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
@@ -121,12 +125,20 @@ function withFewSchedules(all: readonly RecordedSchedule[]): RecordedSchedule[] 
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
 }
 
-function mergeRequests(copies: readonly RequestedRun[]): RequestedRun[] | undefined {
+function mergeRequests(copies: readonly RequestedRun[], times: readonly TimeEntry[]): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
   return groupBy(copies, ({ time }) => String(time))
     .map((same) => highest(same, ({ requestedAt, state }) => [requestedAt, REQUEST_STATES.indexOf(state)])!)
+    .map((request) => (isAnswered(request, times) ? { ...request, state: 'done' as const } : request))
     .sort((one, other) => one.requestedAt - other.requestedAt || one.time - other.time)
     .slice(-MOST_REQUESTS);
+}
+
+/** An operator can ask for a time that `catchUp` has yet to start. The run that completes it first is the only one. */
+function isAnswered({ time, state, requestedAt }: RequestedRun, times: readonly TimeEntry[]): boolean {
+  const isLaterSuccess = (entry: TimeEntry): boolean =>
+    entry.time === time && entry.state === 'done' && entry.at > requestedAt;
+  return state === 'waiting' && times.some(isLaterSuccess);
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
@@ -166,7 +178,7 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], now: number): Jo
     ...record,
     times,
     settledBefore,
-    ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore, now),
+    ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore),
   };
 }
 
@@ -183,7 +195,8 @@ function withoutInnerMisses(record: JobRecord, entries: readonly TimeEntry[]): T
       other?.executions === 0 &&
       other.schedule === entry.schedule &&
       other.backlog === entry.backlog &&
-      (entry.backlog === undefined || (isWaiting(other) === isWaiting(entry) && !isDoneOrResolved(record, other)));
+      (entry.backlog === undefined || isWaiting(other) === isWaiting(entry)) &&
+      !isHandled(record, other.time);
     return ![entries[index - 1], entry, entries[index + 1]].every(isMiss);
   });
 }

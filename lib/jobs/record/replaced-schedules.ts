@@ -1,3 +1,4 @@
+import { CHECK_ROUND_MS } from '../job-periods.js';
 import type { JobSchedule, OtherSchedule } from '../job.js';
 import type { TimeAfter } from '../scheduled-times.js';
 import {
@@ -32,6 +33,22 @@ export function isReplaced(record: JobRecord, schedule: RecordedSchedule, timeAf
   const current = record.schedules[0]!;
   if (schedule === current) return false;
   return !isInCharge(record, schedule, now) || (current.isOff === true && timeAfter(current.since) <= now);
+}
+
+/**
+ * Returns the schedule that can still be the deployed one, because the current one may belong to a removed canary. The
+ * current one ends that doubt with a run, or with a confirmation after all other instances have had their turn.
+ * @param confirmedAt the last confirmation of the current schedule
+ */
+export function findRival(
+  { schedules }: JobRecord,
+  confirmedAt = schedules[0]?.seenAt ?? 0,
+): RecordedSchedule | undefined {
+  const [current, other] = schedules;
+  if (!current || !other || !isOn(other) || other.seenAt <= (current.lastRun ?? 0)) return undefined;
+  return confirmedAt < Math.max(current.since, current.returnedAt ?? 0, other.seenAt) + CHECK_ROUND_MS
+    ? other
+    : undefined;
 }
 
 /** Returns the schedule in charge, if that is not the current one. */
@@ -89,7 +106,7 @@ export function findScheduleInCharge(record: JobRecord, now: number): RecordedSc
   return record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
 }
 
-function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
+export function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
   // A run in the future comes from a wrong clock.
   const lastRuns = record.schedules.flatMap(({ lastRun = Infinity }) => (lastRun <= now ? lastRun : []));
   if (lastRuns.length > 0) return (schedule.lastRun ?? 0) >= Math.max(...lastRuns);

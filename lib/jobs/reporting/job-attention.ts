@@ -1,7 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
-import { CHECK_ROUND_MS } from '../planning/job-planner.js';
 import { countSuspiciousInterruptions } from '../planning/restarting-run.js';
 import { isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';

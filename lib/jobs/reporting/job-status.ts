@@ -1,4 +1,5 @@
 import { JOB_KINDS } from '../job-kind.js';
+import { CHECK_ROUND_MS, OVERDUE_GRACE_MS } from '../job-periods.js';
 import { findGivenUpRuns } from '../planning/given-up-runs.js';
 import { findIncompleteRun, findRequestedRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findRestartingRun } from '../planning/restarting-run.js';
@@ -10,6 +11,7 @@ import {
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
+  type RecordedSchedule,
 } from '../record/job-record.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
@@ -177,10 +179,22 @@ export function overdueTimeOf(record: JobRecord): number {
     schedules: [current],
     success,
   } = record;
-  if (current?.overdueAt === undefined || isSuspended(record, current)) return Infinity;
+  if (current?.overdueAt === undefined || isPaused(record)) return Infinity;
   // During a deployment, an instance with the previous schedule can run the job after the change.
   const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;
-  return Math.max(current.overdueAt, afterSuccess);
+  const overdueAt = Math.max(current.overdueAt, afterSuccess);
+  return isSuspended(record, current) ? estimateTimeAfterPause(record, current) + CHECK_ROUND_MS : overdueAt;
+}
+
+/** Only an instance with the job can calculate its times. If none has seen the end of a pause, they count as regular. */
+function estimateTimeAfterPause({ pause, times }: JobRecord, schedule: RecordedSchedule): number {
+  const { nextAt = Infinity, overdueAt = Infinity, since } = schedule;
+  const resumedAt = pause!.until!;
+  if (nextAt >= resumedAt) return nextAt;
+  const previous = times.findLast(({ time }) => since <= time && time < nextAt);
+  // Until the first time has passed, `overdueAt` has the second one.
+  const periodMs = previous ? nextAt - previous.time : overdueAt - OVERDUE_GRACE_MS - nextAt;
+  return periodMs > 0 ? nextAt + Math.ceil((resumedAt - nextAt) / periodMs) * periodMs : resumedAt;
 }
 
 function findHangingRun(record: JobRecord, now: number): HangingRun | undefined {

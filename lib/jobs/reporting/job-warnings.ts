@@ -1,17 +1,19 @@
-import { isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
+import { findLeftTimes } from '../planning/given-up-runs.js';
 import { canRetry, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { CHECK_ROUND_MS } from '../planning/job-planner.js';
 import {
+  findTime,
   hasCommonTimes,
+  isHandled,
+  isInPause,
   isPaused,
   isSameSchedule,
   scheduleIdOf,
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
-import { findLeftTime } from '../record/left-times.js';
-import { describeDifference } from '../record/replaced-schedules.js';
+import { describeDifference, findTimeAfter } from '../record/replaced-schedules.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
@@ -68,7 +70,8 @@ interface Logged {
   /** The start of the last run that was reported as hanging. */
   hangingSince: number | undefined;
   hasZones: boolean;
-  hasLeftTimes: boolean;
+  /** The last time of another schedule that was named as missed. */
+  leftUntil: number;
   /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
   lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
   /** For a frequent job: while another schedule keeps getting runs, the time from which on such a run is reported. */
@@ -163,19 +166,30 @@ export class JobWarnings {
   /** Warns of the times that the previous schedule has missed, because an instance starts only those of its own schedule. */
   reportLeftTimes(id: string, name: string, record: JobRecord, schedule: JobSchedule, now: number): void {
     const logged = this.#loggedOf(id);
-    const left = logged.hasLeftTimes ? undefined : findLeftTime(record, schedule, now);
-    if (!left) return;
-    logged.hasLeftTimes = true;
-    const times = { name, first: left.time, canRetry: canRetry(record) };
-    this.context.log.warn(describeLeftTimes(times, left.schedule.text, this.context.warnings.commandFlags));
+    const left = findLeftTimes(record, schedule, now).filter(({ entry }) => entry.time > logged.leftUntil);
+    logged.leftUntil = left.at(-1)?.entry.time ?? logged.leftUntil;
+    for (const previous of record.schedules) {
+      const timeAfter = findTimeAfter(record, schedule, scheduleIdOf(previous));
+      const first = left
+        .filter(({ entry }) => entry.schedule === scheduleIdOf(previous))
+        .map((each) => timeAfter?.(each.first - 1) ?? each.entry.time)
+        .find((time) => !isHandled(record, time) && !isInPause(record, time));
+      if (first === undefined) continue;
+      const times = { name, first, canRetry: canRetry(record) };
+      this.context.log.warn(describeLeftTimes(times, previous.text, this.context.warnings.commandFlags));
+    }
   }
 
   /** With `times: 'all'`, no later run covers a time, so each one that is given up is named, however frequent the job is. */
   #findEarlierNews(finding: Finding): News[] {
     const { earlier, record } = finding;
     const isBacklog = record.schedules[0]?.catchesUpAll === true;
-    const isGivenUp = ({ attempts, retry }: IncompleteRun): boolean =>
-      isBacklog && attempts === 0 && retry !== 'requested';
+    // A time from before the job had that option does not enter the ledger.
+    const isGivenUp = ({ scheduledAt, attempts, retry }: IncompleteRun): boolean =>
+      isBacklog &&
+      attempts === 0 &&
+      retry !== 'requested' &&
+      findTime(record, Number(scheduledAt))?.backlog !== undefined;
     const others = earlier
       .filter((run) => !isGivenUp(run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
@@ -259,7 +273,7 @@ export class JobWarnings {
       overdue: undefined,
       hangingSince: undefined,
       hasZones: false,
-      hasLeftTimes: false,
+      leftUntil: 0,
       lastCheck: undefined,
       otherRunsReportedFrom: Infinity,
       times: new Map(),

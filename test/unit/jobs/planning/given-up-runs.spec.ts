@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
+import { toCatchUp } from '../../../../lib/jobs/catch-up.options.js';
 import { findGivenUpRuns, withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
 import { findWaitingSpans } from '../../../../lib/jobs/planning/waiting-runs.js';
 import { scheduleIdOf, type JobRecord, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
-import { decided, nextExecution, settled } from '../../../../lib/jobs/record/job-transitions.js';
+import { decided, nextExecution, observed, settled } from '../../../../lib/jobs/record/job-transitions.js';
 import { spanResolved } from '../../../../lib/jobs/record/ledger-transitions.js';
 import { contains, spanAt, type Span } from '../../../../lib/jobs/record/ledger.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
@@ -14,6 +15,7 @@ const NOW = T + HOUR;
 const ALL = schedule({ nextAt: T + DAY, seenAt: T, catchUpMs: 9 * DAY, catchesUpAll: true });
 const OFF = { text: 'daily', zone: 'UTC', since: NOW, seenAt: NOW, isOff: true };
 const OF_CANARY = { schedules: [ALL, schedule({ text: 'other', nextAt: T + DAY, lastRun: T - HOUR })] };
+const OWN_ALL = { ...OWN.job, ...toCatchUp({ within: '9d', times: 'all' }) };
 const LEFT_OUT = { catchUpUntil: undefined };
 const EASTERN = { schedule: scheduleIdOf(EAST) };
 
@@ -52,7 +54,7 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
       [],
     ],
     ['a run of another schedule', jobWith([on(-3, 'failed', EASTERN), on(0, 'missed')]), [0], [-3]],
-    ['no miss of another schedule', jobWith([on(0, 'missed', EASTERN)]), [], []],
+    ['a miss of another schedule', jobWith([on(0, 'missed', EASTERN)]), [], [0]],
     ['no failure from before the option', jobWith([on(0, 'failed', { backlog: undefined })]), [], []],
     ['no failure that a decorator still repeats', jobWith([on(0, 'failed', { aliveUntil: NOW + 1 })]), [], []],
     ['no miss of an interval', jobWith(leftOut, { schedules: [{ ...ALL, isInterval: true }] }), [], [-3]],
@@ -67,8 +69,9 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
     [undefined, []],
   ])('the missed times of a previous schedule, only if that had the option (%s)', (catchesUpAll, expected) => {
     const previous = schedule({ nextAt: day(-2), lastRun: day(-3), catchesUpAll });
-    const job = jobWith([], { schedules: [{ ...ALL, zone: 'East', since: NOW }, previous] });
     const own = { ...EAST, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: false }) };
+    const deployed = { job: OWN_ALL, schedule: own };
+    const job = observed(jobWith([], { schedules: [previous] }), deployed, { isOn: true, since: NOW }, NOW);
     expect(daysIn(withGivenUpRuns(job, own, NOW).ledger?.open)).toEqual(expected);
   });
 
@@ -121,7 +124,7 @@ describe('An entry that leaves the record is given up', () => {
     ],
     ['without the times of a pause', jobWith([on(-3, 'missed', { backlog: 1 }), on(0, 'missed')]), [-3]],
     ['if it is a run of another schedule', jobWith([on(-1, 'lost', EASTERN)]), [-1]],
-    ['unless it is a miss of a canary', jobWith([on(-1, 'missed')], OF_CANARY), []],
+    ['if it is a miss of a schedule that is not in charge', jobWith([on(-1, 'missed')], OF_CANARY), [-1]],
     ['unless it is in a pause', jobWith([on(-1, 'missed')], { pause }), []],
     ['unless it is from before the option', jobWith([on(-1, 'failed', { backlog: undefined })]), []],
     ['unless the option is removed', after([on(-1, 'failed')]), []],

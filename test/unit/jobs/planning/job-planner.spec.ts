@@ -130,9 +130,9 @@ describe('The plan for the latest time', () => {
 
 describe('The plan for earlier times', () => {
   it.each<[string, TimeEntry[], string[], number]>([
-    ['has none without a run', [on(-1, 'missed'), entry('missed')], [], 0],
+    ['reports a miss before a miss', [on(-1, 'missed'), entry('missed')], ['-1 missed'], T],
     ['has none for the latest run', [entry('lost')], [], T],
-    ['reports a lost run before a miss', [on(-1, 'lost'), entry('missed')], ['-1 lost'], T - DAY + 1],
+    ['reports a lost run before a miss', [on(-1, 'lost'), entry('missed')], ['-1 lost'], T],
     [
       'reports each problem before a run',
       [on(-3, 'failed'), on(-2, 'done'), on(-1, 'missed'), entry('running')],

@@ -7,8 +7,6 @@ import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/a
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { newEntry, nextExecution, reached, started } from '../../../../lib/jobs/record/job-transitions.js';
-import { spanAt } from '../../../../lib/jobs/record/ledger.js';
-import { findLeftTime } from '../../../../lib/jobs/record/left-times.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
@@ -137,122 +135,6 @@ describe('A backlog', () => {
     const lasts = [on(0, 'lost', { backlog: 1 }), on(0, 'lost', { backlog: undefined })];
     expect(lasts.map((last) => nextExecution(withTimes([last]), OWN, execution, NOW).backlog)).toEqual([1, SINCE]);
     expect(started(unregistered, OWN, on(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
-  });
-});
-
-describe('The backlog of a previous schedule', () => {
-  const previous = (changes = {}) => schedule({ ...ALL, lastRun: T - DAY, ...changes });
-  const changed = (changes = {}) => schedule({ zone: 'East', since: NOW, ...changes });
-  const PAUSE = { at: T - 1, by: 'ops', since: T - 1 };
-  const requestFor = (time: number) => ({ time, requestedAt: NOW, state: 'done', at: NOW, token: 1 }) as const;
-
-  it.each<[string, Partial<JobRecord>, number | undefined]>([
-    ['begins at its next time', { schedules: [changed(), previous()] }, T],
-    ['or at a waiting one', { schedules: [changed(), previous({ nextAt: T + DAY })], times: [on(0, 'missed')] }, T],
-    ['but not at a run', { schedules: [changed(), previous()], times: [on(-1, 'done')] }, T],
-    [
-      'nor at a time of another schedule',
-      { schedules: [changed(), previous()], times: [on(-1, 'missed', { schedule: scheduleIdOf(EAST) })] },
-      T,
-    ],
-    ['has a time whose start was late at the change', { schedules: [changed({ since: T + 3000 }), previous()] }, T],
-    ['also after a rollback', { schedules: [changed({ since: 1, returnedAt: NOW }), previous()] }, T],
-    ['has no time after the change', { schedules: [changed({ since: T }), previous()] }, undefined],
-    ['nor one in a pause', { schedules: [changed(), previous()], pause: PAUSE }, undefined],
-    [
-      'nor a resolved one',
-      { schedules: [changed(), previous()], ledger: { open: [], closed: [spanAt(T)] } },
-      undefined,
-    ],
-    ['nor a requested one', { schedules: [changed(), previous()], requests: [T - DAY, T].map(requestFor) }, undefined],
-    [
-      'passes over requests for other times',
-      { schedules: [changed(), previous()], requests: [T - DAY, T + DAY].map(requestFor) },
-      T,
-    ],
-    [
-      'begins at the oldest of its times',
-      { schedules: [changed(), previous()], times: [on(-2, 'missed'), on(-1, 'missed')] },
-      T - 2 * DAY,
-    ],
-    ['is unknown before the new one is registered', { schedules: [previous()] }, undefined],
-    [
-      'has no time if all schedules are off',
-      { schedules: [changed({ isOff: true }), previous({ isOff: true })] },
-      undefined,
-    ],
-    ['has no time if it has a date', { schedules: [changed(), previous({ nextAt: undefined })] }, undefined],
-    ['nor one of an interval', { schedules: [changed(), previous({ isInterval: true })] }, undefined],
-    ["needs no `times: 'all'`", { schedules: [changed(), previous({ catchesUpAll: undefined })] }, T],
-    ['nor a run', { schedules: [changed(), previous({ lastRun: undefined })] }, T],
-    [
-      'is not that of a canary',
-      { schedules: [previous({ lastRun: undefined }), changed({ since: 1, returnedAt: NOW })] },
-      undefined,
-    ],
-    ['ends with a run of the new one', { schedules: [changed({ ...ALL, lastRun: NOW }), previous()] }, undefined],
-  ])('%s', (_, changes, time) => {
-    expect(findLeftTime(record(changes), EAST, NOW + HOUR)?.time).toBe(time);
-  });
-
-  describe('whose times the new instance can read', () => {
-    const timeAfter = jest.fn(DAILY.timeAfter);
-    const own = { ...EAST, read: () => ({ timeAfter, hasSameTimes: false }) };
-    const resolving = (first: number, last = first) => ({
-      ledger: { open: [], closed: [{ first: T + first * DAY, last: T + last * DAY }] },
-    });
-    const absent = { schedules: [changed(), previous({ nextAt: T - 3 * DAY })] };
-    const interrupted = {
-      schedules: [changed(), previous({ nextAt: T + DAY })],
-      times: [on(-3, 'done'), on(0, 'missed')],
-    };
-
-    it.each<[string, Partial<JobRecord>, number | undefined]>([
-      ['goes on after a resolved time', { ...absent, ...resolving(-3) }, T - 2 * DAY],
-      ['goes on after a requested time', { ...absent, requests: [requestFor(T - 3 * DAY)] }, T - 2 * DAY],
-      ['ends when all times are resolved', { ...absent, ...resolving(-3, 0) }, undefined],
-      ['ends at a pause', { ...absent, ...resolving(-3, -1), pause: PAUSE }, undefined],
-      ['begins at a time without an entry', interrupted, T - 2 * DAY],
-      ['does so also if its last time is resolved', { ...interrupted, ...resolving(0) }, T - 2 * DAY],
-      [
-        'has no time between two backlogs',
-        { ...interrupted, times: [on(-3, 'done', { backlog: 1 }), on(0, 'missed')] },
-        T,
-      ],
-    ])('%s', (_, changes, time) => {
-      expect(findLeftTime(record(changes), own, NOW + HOUR)?.time).toBe(time);
-    });
-
-    it('passes over a resolved range with one search', () => {
-      const job = record({ schedules: [changed(), previous({ nextAt: T - 900 * DAY })], ...resolving(-900, -1) });
-      timeAfter.mockClear();
-      expect([findLeftTime(job, own, NOW + HOUR)?.time, timeAfter.mock.calls.length]).toEqual([T, 1]);
-    });
-  });
-
-  it.each([
-    ['at the change', NOW + HOUR, undefined, NOW - 1],
-    ['before a time that can still start', NOW + 1000, undefined, NOW - 2000],
-    ['before a time that the new schedule has run', NOW + 5000, NOW - 1000, NOW - 1001],
-  ])('ends %s', (_, now, lastRun, until) => {
-    const own = { ...EAST, timeAfter: () => NOW - 1000 };
-    expect(findLeftTime(record({ schedules: [changed({ lastRun }), previous()] }), own, now)?.until).toBe(until);
-  });
-
-  it('is not that of a canary after a rollback to the schedule with the last run', () => {
-    const schedules = [changed({ since: 1, returnedAt: NOW, lastRun: T - HOUR }), previous()];
-    expect(findLeftTime(record({ schedules }), EAST, NOW + 1000)).toBeUndefined();
-  });
-
-  it('is that of the schedule in charge, and not that of an older one, just after the first run of the new one', () => {
-    const older = schedule({ text: 'older', since: 1, nextAt: T - 5 * DAY });
-    const job = record({ schedules: [changed({ lastRun: NOW }), previous(), older] });
-    expect(findLeftTime(job, EAST, NOW + 1000)?.time).toBe(T);
-  });
-
-  it('is found if the new schedule has run before the first check of its instance', () => {
-    const job = record({ schedules: [changed({ lastRun: NOW }), previous()] });
-    expect(findLeftTime(job, EAST, NOW + 1000)?.time).toBe(T);
   });
 });
 

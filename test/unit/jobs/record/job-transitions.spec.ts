@@ -108,8 +108,8 @@ describe('An instance that has the job', () => {
       ['0 missed', '9 done'],
       1,
     ],
-    ['owes no time of another zone', record({ schedules: [east()] }), NOW, [], 1],
-    ['owes no time of another expression', record({ schedules: [schedule({ text: 'other' })] }), NOW, [], 1],
+    ['adds the missed time of the previous zone', record({ schedules: [east()] }), NOW, [`${-1 / 24} missed`], 1],
+    ['or expression', record({ schedules: [schedule({ text: 'other' })] }), NOW, ['0 missed'], 1],
     ['owes no time at which the job was off', record({ schedules: [off(T - HOUR)] }), NOW, [], 1],
     [
       'replaces the next time of a wrong clock',
@@ -223,11 +223,16 @@ describe('An instance without the job presumes', () => {
     ['nothing for an interval', record({}, { kind: 'interval' }), NOW, []],
     [
       'nothing while a rival is not due',
-      record({ schedules: [schedule(), east({ seenAt: 5, nextAt: T + DAY })] }),
+      record({ schedules: [schedule(), east({ seenAt: T - DAY - 1, nextAt: T + DAY })] }),
       NOW,
       [],
     ],
-    ['a miss when the rival is due too', record({ schedules: [schedule(), east({ seenAt: 5 })] }), NOW, ['0 missed']],
+    [
+      'a miss when the rival is due too',
+      record({ schedules: [schedule(), east({ seenAt: T - DAY - 1 })] }),
+      NOW,
+      ['0 missed'],
+    ],
     [
       'a miss if a run has replaced the rival',
       record({ schedules: [current, east({ seenAt: T - DAY, nextAt: T + DAY })] }),

@@ -29,9 +29,14 @@ describe('A replaced schedule that is deployed again', () => {
     ['was registered first, and has not run yet', record({ schedules: [schedule(), later({ since: T - 3 * DAY })] })],
     [
       'has not run yet, but was the first to see the end of a pause',
-      record({ schedules: [schedule({ since: PAUSE.until, seenAt: PAUSE.until }), later()], pause: PAUSE }),
+      record({ schedules: [schedule({ since: PAUSE.until, seenAt: TIME }), later()], pause: PAUSE }),
     ],
-  ])('only reports its time of a day on which the other one %s', (_, before) => {
+  ])('owes no time of a day on which the other one %s', (_, before) => {
+    expect(plan(deploy(before))).toMatchObject({ start: undefined, incomplete: undefined });
+  });
+
+  it('reports its time if it was still running beside the other one', () => {
+    const before = record({ schedules: [{ ...IN_USE, seenAt: T - HOUR }, later({ seenAt: T - HOUR - MINUTE })] });
     expect(plan(deploy(before))).toMatchObject({ start: undefined, incomplete: { scheduledAt: new Date(TIME) } });
   });
 
@@ -175,7 +180,7 @@ describe('The report of a missed time', () => {
     ['names no visitor', [schedule(), later({ lastRun: TIME - DAY })], undefined],
     ['names no schedule that is off', [{ ...IN_USE, isOff: true }, later()], undefined],
   ])('%s', (_, schedules, otherSchedule) => {
-    const { incomplete } = plan(deploy(record({ schedules })));
+    const { incomplete } = plan(observed(record({ schedules }), LATER, { isOn: true, since: T }, BACK_AT));
     expect([incomplete!.result, incomplete!.otherSchedule]).toEqual(['missed', otherSchedule]);
   });
 });

@@ -74,14 +74,14 @@ export function twoSchedules(): void {
       expect(work.done).toEqual(['39']);
     });
 
-    it('--resolve, if it returns after its time', async () => {
+    it('nothing, if it returns after its time', async () => {
       const server = await startWith(USUAL);
       await pass(2000);
       await visitWithCanary();
       await passUntil(6 * MINUTE);
       const canary = await startWith(CANARY);
       await pass(10_000);
-      await follow(readLog(`has also had another schedule (${USUAL})`), '--resolve');
+      expect(world.lines).toEqual([]);
       await stopAll(canary);
       await passUntil(11 * MINUTE);
       await expectEnd(server);
