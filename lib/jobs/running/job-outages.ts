@@ -46,7 +46,9 @@ export class JobOutages {
       return outage;
     }
     for (const reason of reasons) outage.loggedReasons.add(reason);
-    const end = isOverload(error) ? 'the requests before them are sent' : 'the store responds again';
+    const end = isOverload(error)
+      ? 'the requests before them are sent'
+      : 'the store responds again, or a configured `fallback` takes over';
     this.context.log.error(
       `${event} ${message} Scheduled jobs can't run until ${end}. Further delayed and skipped runs are logged at debug level.`,
     );

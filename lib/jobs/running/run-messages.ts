@@ -19,7 +19,7 @@ export function describeHandover(name: string, time: number): string {
 
 export function describeOverlap(name: string, situation: string): string {
   return (
-    `Skipped ${name}, because an earlier run has not ended, or other work has the same key. ${situation} ` +
+    `Skipped ${name}, because an earlier run has not ended or could not release its key, or other work has the same key. ${situation} ` +
     `${HANGING_ADVICE} If any call of the method may be skipped like this, set \`onBusy: 'skip'\`. For an hour, further skipped runs of this job are logged at debug level.`
   );
 }

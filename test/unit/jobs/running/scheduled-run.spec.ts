@@ -246,7 +246,7 @@ describe('A @Cron method with a lock', () => {
     await pass(35_000);
     const warnings = lines.filter((line) => line.startsWith('warn Skipped'));
     const earlierRun =
-      /^warn Skipped Jobs\.run, because an earlier run has not ended, or other work has the same key\./;
+      /^warn Skipped Jobs\.run, because an earlier run has not ended or could not release its key, or other work has the same key\./;
     expect(warnings).toEqual([expect.stringMatching(earlierRun), expect.stringMatching(earlierRun)]);
     expect(warnings.filter((line) => line.includes('by another call of this process'))).toHaveLength(1);
     expect(lines.join()).not.toContain('`wait`');
