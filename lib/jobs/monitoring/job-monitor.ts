@@ -9,7 +9,6 @@ import type { JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { CHECK_ROUND_MS, IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { planJob, WATCH_MS, type Holding, type Plan } from '../planning/job-planner.js';
-import { findLeftTimes } from '../planning/given-up-runs.js';
 import { withAbandonedRun } from '../record/abandoned-run.js';
 import { recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
@@ -254,10 +253,8 @@ export class JobMonitor implements RunObserver {
     const { history, records, ownJobs } = this.jobs;
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
     // A script must not settle these times, because its warnings about them may never be read.
-    const hasLeftTimes = findLeftTimes(record, own.schedule, history.now).some(
-      ({ entry }) => entry.time < plan.settledBefore,
-    );
-    if ((plan.earlier.length > 0 || hasLeftTimes) && ownJobs.host!.isReady()) {
+    const hasEarlierMiss = record.times.some(({ time, executions }) => executions === 0 && time < plan.settledBefore);
+    if ((plan.earlier.length > 0 || hasEarlierMiss) && ownJobs.host!.isReady()) {
       records.change(own.job, (current, now) => withAbandonedRun(current, plan.earlierEntries, own.schedule, now));
       records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
       if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);

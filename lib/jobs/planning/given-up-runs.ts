@@ -1,5 +1,12 @@
 import type { JobSchedule } from '../job.js';
-import { hasCommonTimes, isPaused, scheduleIdOf, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import {
+  hasCommonTimes,
+  isInPause,
+  isPaused,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+} from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
@@ -24,7 +31,7 @@ import {
 export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined, now: number): JobRecord {
   // A job that is off has no `catchUp`, so nothing starts the backlog that it has left.
   const { catchesUpAll, isOff } = record.schedules[0] ?? {};
-  const spans = catchesUpAll || isOff ? [...findSpansOfEntries(record, now), ...findLeftSpans(record, own, now)] : [];
+  const spans = catchesUpAll || isOff ? findSpansOfEntries(record, own, now) : [];
   const next = opened(record, spans, own, now);
   const complete = opened(next, findAbandonedSpan(next), own, now);
   return own && complete.ledger ? withTidyLedger(complete, own, now) : complete;
@@ -60,51 +67,36 @@ function isRequested(record: JobRecord, time: number): boolean {
   return state === 'waiting' || state === 'running';
 }
 
-function findSpansOfEntries(record: JobRecord, now: number): OpenSpan[] {
+function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
+  const current = record.schedules[0]!;
   // Until a schedule is in charge, its times without a run can be those of a removed canary.
-  const owesEachTime = hasCommonTimes(record, record.schedules[0]!) && !findOtherInCharge(record, now);
+  const owesEachTime = hasCommonTimes(record, current) && !findOtherInCharge(record, now);
   const owed = owedEntries(record, now).filter(({ executions }) => executions > 0 || owesEachTime);
+  const left = own && !current.isOff ? findLeftEntries(record, own, now) : [];
   const entries = [...new Set(record.times.map(({ time }) => time))].map((time) => decidingEntry(record.times, time));
   return entries.flatMap((entry, index) => {
-    if (entry.backlog === undefined || !owed.includes(entry)) return [];
-    const isGivenUp = toIncompleteRun(record, entry, now) !== undefined && !isUnderWay(record, entry.time, now);
-    const spans = isGivenUp ? [toOpenSpan(entry)] : [];
-    const next = entries[index + 1];
+    if (entry.backlog === undefined) return [];
+    const isOpen = [...owed, ...left].includes(entry) && toIncompleteRun(record, entry, now) !== undefined;
+    const spans = isOpen && !isUnderWay(record, entry.time, now) ? [toOpenSpan(entry)] : [];
+    const next = entries.slice(index + 1).find(({ schedule }) => schedule === entry.schedule);
+    if (!next || !enclosesBacklog(record, entry, next)) return spans;
     // The times between two entries get their turn only while the later one waits for its own.
-    if (
-      owesEachTime &&
-      next &&
-      enclosesBacklog(record, entry, next) &&
-      (!isWaiting(next) || record.schedules[0]!.isOff)
-    )
-      spans.push(toMissedSpan(entry.time + 1, Math.min(next.time - 1, now), entry.schedule));
-    return spans;
+    const hasNoTurn = owesEachTime && owed.includes(entry) && (!isWaiting(next) || current.isOff);
+    if (!hasNoTurn && !left.includes(next)) return spans;
+    const [first, last] = [entry.time + 1, Math.min(next.time - 1, now)];
+    return [...spans, { first, last, schedule: entry.schedule, result: 'missed', executions: 0 }];
   });
 }
 
-/** An instance starts only the times of its own schedule, so those that the previous schedule has missed get no run. */
-function findLeftSpans(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
-  if (!own || record.schedules[0]!.isOff) return [];
-  const spans: OpenSpan[] = [];
-  for (const { entry, first } of findLeftTimes(record, own, now).filter((each) => each.entry.backlog !== undefined)) {
-    const start = first < entry.time && spans.at(-1)?.last === first - 1 ? spans.pop()!.first : first;
-    spans.push(start < entry.time ? toMissedSpan(start, entry.time, entry.schedule) : toOpenSpan(entry));
-  }
-  return spans;
-}
-
-/**
- * Returns the entries of other schedules that have had no run.
- * `first` is the earliest moment that an entry stands for, because the inner times of a backlog have no entries.
- */
-export function findLeftTimes(record: JobRecord, own: JobSchedule, now: number): { entry: TimeEntry; first: number }[] {
-  return record.times.flatMap((entry) => {
-    const { time, schedule, executions, aliveUntil = 0 } = entry;
-    if (executions > 0 || schedule === scheduleIdOf(own) || now < Math.max(time + START_GRACE_MS, aliveUntil))
-      return [];
-    const before = record.times.findLast((each) => each.time < time && each.schedule === schedule);
-    return { entry, first: before && enclosesBacklog(record, before, entry) ? before.time + 1 : time };
-  });
+/** Returns the entries of other schedules that have had no run. An instance starts only the times of its own schedule. */
+export function findLeftEntries(record: JobRecord, own: JobSchedule, now: number): TimeEntry[] {
+  return record.times.filter(
+    ({ time, schedule, executions, aliveUntil = 0 }) =>
+      executions === 0 &&
+      schedule !== scheduleIdOf(own) &&
+      !isInPause(record, time) &&
+      now >= Math.max(time + START_GRACE_MS, aliveUntil),
+  );
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */
@@ -113,10 +105,6 @@ function findAbandonedSpan({ abandoned, ledger, schedules: [current] }: JobRecor
   const { time, state, executions } = abandoned;
   if (ledger?.open.some((span) => contains(span, spanAt(time)))) return [];
   return [{ ...spanAt(time), schedule: scheduleIdOf(current), result: state, executions, count: 1 }];
-}
-
-function toMissedSpan(first: number, last: number, schedule: string): OpenSpan {
-  return { first, last, schedule, result: 'missed', executions: 0 };
 }
 
 function toRun(record: JobRecord, span: OpenSpan): IncompleteRun {

@@ -1,5 +1,5 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CHECK_ROUND_MS, IDLE_CHECK_MS, isFrequent, URGENT_CHECK_MS } from '../job-periods.js';
+import { IDLE_CHECK_MS, isFrequent, URGENT_CHECK_MS } from '../job-periods.js';
 import type { JobSchedule, TimedTick } from '../job.js';
 import { asRepeatSeesIt } from '../record/changing-keys.js';
 import {
@@ -12,7 +12,7 @@ import {
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
-import { findOtherInCharge } from '../record/replaced-schedules.js';
+import { findOtherInCharge, findRival } from '../record/replaced-schedules.js';
 import { findRequests } from '../record/requested-runs.js';
 import {
   asLost,
@@ -210,20 +210,13 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
     ? !record.times.some((other) => other.time < time && other.state === 'running')
     : now < nextTime || isInPause(record, nextTime);
   if (!isInTurn || now < retryAt) return undefined;
-  // A frequent job does not wait, because its later times would have to wait too.
-  if (entry.executions === 0 && !isFrequent(time, nextTime) && awaitsOtherSchedule(record, now)) return undefined;
+  // The run of a canary would do the work of the period a second time. A frequent job does not wait for that answer,
+  // because its later times would have to wait too.
+  const mayBeCanary = findOtherInCharge(record, now) && findRival(record, now);
+  if (mayBeCanary && entry.executions === 0 && !isFrequent(time, nextTime)) return undefined;
   if (!loop)
     return { time, nextTime, schedule, repeat: { reason, afterToken, ...(hasFailure(entry) && { hasFailed: true }) } };
   return { time, nextTime, schedule, repeat: { reason, afterToken: 0, loop } };
-}
-
-/**
- * Whether an instance with the schedule in charge can still be running without having confirmed it. Its confirmation
- * shows that the current schedule is that of a canary, whose run would do the work of the period a second time.
- */
-function awaitsOtherSchedule(record: JobRecord, now: number): boolean {
-  const { since, returnedAt = 0 } = record.schedules[0]!;
-  return findOtherInCharge(record, now) !== undefined && now < Math.max(since, returnedAt) + CHECK_ROUND_MS;
 }
 
 /** Until its schedule is in charge, a time without a run settles nothing, because it can belong to a removed canary. */

@@ -69,8 +69,8 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   if (!isOn) {
     const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
-    const before = withPassedTimes(withReturn(record, own, since, now), own.schedule, Math.min(since, dueUntil), now);
-    const schedules = [...findOffSchedules(record, own.schedule, now), own.schedule];
+    const before = withPassedTimes(takenOver(record, own, since, now), own.schedule, Math.min(since, dueUntil), now);
+    const schedules = [...findOffSchedules(before, own.schedule, now), own.schedule];
     return schedules.reduce((each, schedule) => switchedOff(each, schedule, now), before);
   }
   // Another instance can have switched the job off, while this one has had it on all the time.
@@ -386,12 +386,6 @@ function withTimesOfPrevious(
   if (timeAfter) return withPassedTimes(record, { text, zone: zone!, timeAfter }, until, now, () => 'absent');
   // This instance can't read the schedule, so it knows only the first time.
   return merge(record, [{ times: toMissedEntries(record, previous, [nextAt], now, () => 'absent') }], now);
-}
-
-function withReturn(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
-  const stored = findSchedule(record, own.schedule);
-  const returned = stored && !stored.isOff ? toReturned(record, stored, own.schedule, since, now) : stored;
-  return returned === stored ? record : confirmed(record, own, now, returned!);
 }
 
 /** A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down. */

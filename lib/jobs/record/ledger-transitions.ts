@@ -1,7 +1,7 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import { withResolvedRun } from './abandoned-run.js';
-import { pausedSpansOf, type JobRecord } from './job-record.js';
+import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
 import { merge } from './record-merge.js';
 import { findTimeAfter } from './replaced-schedules.js';
@@ -79,7 +79,9 @@ function toCounted(span: OpenSpan, timeAfter: TimeAfter): OpenSpan[] {
 
 /** Groups the spans that follow each other. The latest time stays alone, because its entry can still be retried. */
 function findSeries(record: JobRecord, own: JobSchedule): OpenSpan[][] {
-  const latest = record.times.at(-1)?.time;
+  const latest = record.times.findLast(
+    ({ executions, schedule }) => executions > 0 || schedule === scheduleIdOf(own),
+  )?.time;
   const spans = openSpansOf(record).filter(({ last, count, isSummary }) => last !== latest && count && !isSummary);
   const series: OpenSpan[][] = [];
   for (const [index, span] of spans.entries()) {

@@ -1,19 +1,20 @@
 import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
-import { findLeftTimes } from '../planning/given-up-runs.js';
+import { findLeftEntries } from '../planning/given-up-runs.js';
 import { canRetry, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   findTime,
   hasCommonTimes,
   isHandled,
-  isInPause,
   isPaused,
   isSameSchedule,
   scheduleIdOf,
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
+import { enclosesBacklog } from '../record/ledger-facts.js';
 import { describeDifference, findTimeAfter } from '../record/replaced-schedules.js';
+import type { TimeEntry } from '../record/time-entry.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
@@ -166,14 +167,14 @@ export class JobWarnings {
   /** Warns of the times that the previous schedule has missed, because an instance starts only those of its own schedule. */
   reportLeftTimes(id: string, name: string, record: JobRecord, schedule: JobSchedule, now: number): void {
     const logged = this.#loggedOf(id);
-    const left = findLeftTimes(record, schedule, now).filter(({ entry }) => entry.time > logged.leftUntil);
-    logged.leftUntil = left.at(-1)?.entry.time ?? logged.leftUntil;
+    const left = findLeftEntries(record, schedule, now).filter(({ time }) => time > logged.leftUntil);
+    logged.leftUntil = left.at(-1)?.time ?? logged.leftUntil;
     for (const previous of record.schedules) {
-      const timeAfter = findTimeAfter(record, schedule, scheduleIdOf(previous));
+      const id = scheduleIdOf(previous);
       const first = left
-        .filter(({ entry }) => entry.schedule === scheduleIdOf(previous))
-        .map((each) => timeAfter?.(each.first - 1) ?? each.entry.time)
-        .find((time) => !isHandled(record, time) && !isInPause(record, time));
+        .filter((entry) => entry.schedule === id)
+        .map((entry) => findFirstMiss(record, entry, findTimeAfter(record, schedule, id)))
+        .find((time) => !isHandled(record, time));
       if (first === undefined) continue;
       const times = { name, first, canRetry: canRetry(record) };
       this.context.log.warn(describeLeftTimes(times, previous.text, this.context.warnings.commandFlags));
@@ -292,6 +293,12 @@ function stateOf(run: IncompleteRun): string {
 
 function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
   return attempts === 0 && !range?.includesCompleted;
+}
+
+/** The inner times of a backlog have no entries, so the missed times can begin before this one. */
+function findFirstMiss(record: JobRecord, entry: TimeEntry, timeAfter: TimeAfter | undefined): number {
+  const before = record.times.findLast(({ time }) => time < entry.time);
+  return timeAfter && before && enclosesBacklog(record, before, entry) ? timeAfter(before.time) : entry.time;
 }
 
 /** Returns the last of the missed times between this one and the next entry. They have no entries of their own. */
