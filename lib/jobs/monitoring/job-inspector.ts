@@ -10,7 +10,8 @@ import { owedEntries } from '../planning/incomplete-run.js';
 import { IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { findHoldings, type Holding } from '../planning/job-planner.js';
 import { isDoneOrResolved, type JobRecord } from '../record/job-record.js';
-import { lost, marked, observed, presumed, startAwaited } from '../record/job-transitions.js';
+import { lost, marked, startAwaited } from '../record/job-transitions.js';
+import { observed, presumed } from '../record/registration.js';
 import { findRequests, requestEnded } from '../record/requested-runs.js';
 import {
   hasFailure,

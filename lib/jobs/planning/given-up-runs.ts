@@ -10,7 +10,7 @@ import {
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
-import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
+import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
 import { findRequest } from '../record/requested-runs.js';
 import { isWaiting, type TimeEntry } from '../record/time-entry.js';
 import {

@@ -13,7 +13,7 @@ import {
   type Obstacle,
 } from '../record/job-record.js';
 import type { Span } from '../record/ledger.js';
-import { describeDifference, findOtherInCharge } from '../record/replaced-schedules.js';
+import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
 import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEntry } from '../record/time-entry.js';
 

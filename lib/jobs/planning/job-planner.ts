@@ -12,7 +12,7 @@ import {
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
-import { findOtherInCharge, findRival } from '../record/replaced-schedules.js';
+import { findOtherInCharge, findRival } from '../record/schedule-states.js';
 import { findRequests } from '../record/requested-runs.js';
 import {
   asLost,

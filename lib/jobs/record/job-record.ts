@@ -36,10 +36,7 @@ export interface RecordedSchedule {
   readonly catchesUpAll?: boolean | undefined;
   /** The scheduled time of its latest run. */
   readonly lastRun?: number | undefined;
-  /**
-   * When it came back after another schedule had replaced it. Earlier times are only reported. For a new schedule, it is
-   * the time of the change, if the end of a pause has moved `since`.
-   */
+  /** When it came back after another schedule had replaced it. Earlier times are not caught up. */
   readonly returnedAt?: number | undefined;
   /** Each instance counts an interval from its own start, so its times are not those of other instances. */
   readonly isInterval?: boolean | undefined;
@@ -216,6 +213,13 @@ export function findSuspensions(record: JobRecord, { since }: RecordedSchedule):
 
 export function pausedSpansOf(record: JobRecord): Span[] {
   return pausesOf(record).map(({ since, until = Infinity }) => ({ first: since, last: until - 1 }));
+}
+
+/** Returns a time that makes a new fact replace those in the record, also if clocks differ a little. */
+export function nextStamp(record: JobRecord, now: number): number {
+  const { label, schedules, success, decision, pause, obstacle, forgottenAt } = record;
+  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, pause?.at, obstacle?.at, forgottenAt];
+  return Math.max(now, ...stamps.map((stamp = 0) => stamp + 1));
 }
 
 function pausesOf({ pause }: JobRecord): PausedTime[] {

@@ -4,7 +4,7 @@ import { withResolvedRun } from './abandoned-run.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
 import { merge } from './record-merge.js';
-import { findTimeAfter } from './replaced-schedules.js';
+import { findTimeAfter } from './schedule-states.js';
 
 /** With so many spans, and a closed one after each, the ledger still fits into one log. */
 export const MOST_OPEN_SPANS = 50;

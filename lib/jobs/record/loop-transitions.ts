@@ -1,6 +1,7 @@
 import { RUN_LEASE_MS } from '../job-kind.js';
 import { findTime, type JobRecord } from './job-record.js';
-import { ended, handedOver, newEntry, started, withEntry, type ScheduledJob } from './job-transitions.js';
+import { ended, handedOver, newEntry, started, withEntry } from './job-transitions.js';
+import type { ScheduledJob } from './registration.js';
 import { FURTHER_CALLS } from './record-merge.js';
 import { measured } from './run-durations.js';
 import { handoversOf, isFinalFailure, type CallEntry, type EndState, type LoopEntry } from './time-entry.js';

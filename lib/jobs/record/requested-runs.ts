@@ -1,6 +1,6 @@
 import { withResolvedRun } from './abandoned-run.js';
-import { MOST_REQUESTS, type JobRecord, type RequestedRun } from './job-record.js';
-import { nextStamp, type Execution } from './job-transitions.js';
+import { MOST_REQUESTS, nextStamp, type JobRecord, type RequestedRun } from './job-record.js';
+import type { Execution } from './job-transitions.js';
 import { merge } from './record-merge.js';
 
 /** An operator has asked for a run for this time. That replaces an earlier request for it. */

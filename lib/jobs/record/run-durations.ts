@@ -1,5 +1,4 @@
-import type { JobRecord } from './job-record.js';
-import { nextStamp } from './job-transitions.js';
+import { nextStamp, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { findRequests } from './requested-runs.js';
 

@@ -13,7 +13,7 @@ import {
   type ScheduleName,
 } from '../record/job-record.js';
 import { enclosesBacklog } from '../record/ledger-facts.js';
-import { describeDifference, findTimeAfter } from '../record/replaced-schedules.js';
+import { describeDifference, findTimeAfter } from '../record/schedule-states.js';
 import type { TimeEntry } from '../record/time-entry.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';

@@ -2,7 +2,7 @@ import type { LockBusyError } from '../../common/errors.js';
 import { markName, type JobLabel } from '../job-identity.js';
 import { LONGEST_DEPLOYMENT_MS } from '../job-periods.js';
 import type { JobRecord } from '../record/job-record.js';
-import type { ScheduledJob } from '../record/job-transitions.js';
+import type { ScheduledJob } from '../record/registration.js';
 import type { MethodEntry } from '../record/time-entry.js';
 import { keyOf, type JobEvent, type JobEvents, type JobNote } from './job-events.js';
 import { toEvent } from './job-history.js';

@@ -4,7 +4,7 @@ import type { LogArchive, SharedLogs } from '../../stores/support/shared-logs.js
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { JobContext } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
-import type { ScheduledJob } from '../record/job-transitions.js';
+import type { ScheduledJob } from '../record/registration.js';
 import type { Move } from './history-migration.js';
 import { ArchiveCache, archiveLogOf, toArchiveEntry } from './job-archive.js';
 import {

@@ -5,7 +5,7 @@ import {
   type JobRecord,
   type RecordedSchedule,
 } from '../../../lib/jobs/record/job-record.js';
-import type { ScheduledJob } from '../../../lib/jobs/record/job-transitions.js';
+import type { ScheduledJob } from '../../../lib/jobs/record/registration.js';
 import type { TimeEntry } from '../../../lib/jobs/record/time-entry.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from '../../../lib/jobs/storage/stored-entry.js';
 

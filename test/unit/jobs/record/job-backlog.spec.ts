@@ -6,7 +6,8 @@ import { hasEarlierWork, mayStart, planJob } from '../../../../lib/jobs/planning
 import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/abandoned-run.js';
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
-import { newEntry, nextExecution, reached, started } from '../../../../lib/jobs/record/job-transitions.js';
+import { newEntry, nextExecution, started } from '../../../../lib/jobs/record/job-transitions.js';
+import { reached } from '../../../../lib/jobs/record/registration.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';

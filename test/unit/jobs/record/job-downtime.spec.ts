@@ -2,13 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { DATE_SCHEDULE } from '../../../../lib/jobs/job.js';
 import { findIncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
 import type { JobRecord } from '../../../../lib/jobs/record/job-record.js';
-import {
-  observed,
-  presumed,
-  reached,
-  started,
-  type ScheduledJob,
-} from '../../../../lib/jobs/record/job-transitions.js';
+import { started } from '../../../../lib/jobs/record/job-transitions.js';
+import { observed, presumed, reached, type ScheduledJob } from '../../../../lib/jobs/record/registration.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import { after, DAILY, DAY, entry, every, HOUR, MINUTE, OWN, record, schedule, T } from '../record-fixtures.js';
 

@@ -10,13 +10,12 @@ import {
   lost,
   marked,
   nextExecution,
-  observed,
-  presumed,
   settled,
   started,
   succeeded,
   withEntry,
 } from '../../../../lib/jobs/record/job-transitions.js';
+import { observed, presumed } from '../../../../lib/jobs/record/registration.js';
 import type { MethodEntry } from '../../../../lib/jobs/record/time-entry.js';
 import {
   after,

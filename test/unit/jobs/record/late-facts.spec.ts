@@ -8,18 +8,11 @@ import {
   scheduleIdOf,
   type RequestedRun,
 } from '../../../../lib/jobs/record/job-record.js';
-import {
-  blocked,
-  delayed,
-  forgotten,
-  marked,
-  presumed,
-  reached,
-  withEntry,
-} from '../../../../lib/jobs/record/job-transitions.js';
+import { blocked, delayed, forgotten, marked, withEntry } from '../../../../lib/jobs/record/job-transitions.js';
+import { presumed, reached } from '../../../../lib/jobs/record/registration.js';
 import { failureRepeated, loopHandedOver } from '../../../../lib/jobs/record/loop-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { withStoredSpelling } from '../../../../lib/jobs/record/replaced-schedules.js';
+import { withStoredSpelling } from '../../../../lib/jobs/record/schedule-states.js';
 import { findDisplacedRequest, requested, requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
 import { findRunningSince, longestDurationOf, measured } from '../../../../lib/jobs/record/run-durations.js';
 import { isLostExecution, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';

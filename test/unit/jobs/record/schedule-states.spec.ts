@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
-import { observed, reached } from '../../../../lib/jobs/record/job-transitions.js';
-import { findOtherInCharge, isScheduledTime } from '../../../../lib/jobs/record/replaced-schedules.js';
+import { observed, reached } from '../../../../lib/jobs/record/registration.js';
+import { findOtherInCharge, isScheduledTime } from '../../../../lib/jobs/record/schedule-states.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
 import { DAY, entry, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from '../record-fixtures.js';

@@ -10,51 +10,57 @@ import {
   type ScheduleName,
 } from './job-record.js';
 
-/*
- * A record can have several schedules: those of earlier deployments, of a canary, or of a console in another zone. One of
- * them is in charge: the one with the last run, or before the first run, the one that was registered first.
- *
- * Each instance confirms its schedule when it starts, and then once a minute. Earlier releases confirm nothing. The
- * schedule that was confirmed last is the current one. A schedule that returns after an absence has missed times:
- * - If it is in charge, its return is a rollback, and it catches them up.
- * - If it is still the current one, no instance has confirmed another schedule since it left. That looks like a restart
- *   after a deployment, so it catches them up too, even if it belongs to a withdrawn canary.
- * - Otherwise it was replaced, and only reports them.
- *
- * If one deployment changes the schedule and switches the job off, it can also be a developer's machine with other
- * settings. So an earlier schedule that returns reports the times in between, but does not catch them up.
- */
-
 /**
- * Whether another schedule has had the job since this one was last seen. That is so unless it is the current one or in
- * charge, and also if an instance with another schedule has had the job off at one of its times.
+ * The *current* schedule of a job is the one that an instance has confirmed last. The one *in charge* has had the last
+ * run, or before the first run, was registered first. docs/design/architecture.md has the diagram.
+ * - `established`: current and in charge.
+ * - `new`: current, while another one is in charge. It can belong to a deployment or to a canary.
+ * - `challenged`: in charge, while another one is current. Its return is a rollback.
+ * - `replaced`: neither.
+ * - `off`: the application has disabled or stopped the job.
+ * - `lost`: the store has lost it, or only a wrong clock has confirmed it.
  */
-export function isReplaced(record: JobRecord, schedule: RecordedSchedule, timeAfter: TimeAfter, now: number): boolean {
-  const current = record.schedules[0]!;
-  if (schedule === current) return false;
-  return !isInCharge(record, schedule, now) || (current.isOff === true && timeAfter(current.since) <= now);
+export type ScheduleState = 'established' | 'new' | 'challenged' | 'replaced' | 'off' | 'lost';
+
+/** Returns the state of a schedule of this record, and when it was registered or has returned. */
+export function standingOf(
+  record: JobRecord,
+  schedule: RecordedSchedule,
+  now: number,
+): { state: ScheduleState; tookOverAt: number } {
+  const tookOverAt = Math.max(schedule.since, schedule.returnedAt ?? 0);
+  if (!isOn(schedule)) return { state: isLost(schedule) ? 'lost' : 'off', tookOverAt };
+  const isCurrent = schedule === record.schedules[0];
+  if (isInCharge(record, schedule, now)) return { state: isCurrent ? 'established' : 'challenged', tookOverAt };
+  return { state: isCurrent ? 'new' : 'replaced', tookOverAt };
+}
+
+/** Returns the schedule in charge, if that is not the current one. */
+export function findOtherInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
+  const states = record.schedules.map((each) => standingOf(record, each, now).state);
+  return states[0] === 'established' ? undefined : record.schedules[states.indexOf('challenged')];
 }
 
 /**
  * Returns the schedule that can still be the deployed one, because the current one may belong to a removed canary. The
  * current one ends that doubt with a run, or with a confirmation after all other instances have had their turn.
- * @param confirmedAt the last confirmation of the current schedule
+ * @param confirmedAt by default, the last confirmation of the current schedule
  */
-export function findRival(
-  { schedules }: JobRecord,
-  confirmedAt = schedules[0]?.seenAt ?? 0,
-): RecordedSchedule | undefined {
-  const [current, other] = schedules;
+export function findRival(record: JobRecord, confirmedAt = record.schedules[0]?.seenAt): RecordedSchedule | undefined {
+  const [current, other] = record.schedules;
   if (!current || !other || !isOn(other) || other.seenAt <= (current.lastRun ?? 0)) return undefined;
-  return confirmedAt < Math.max(current.since, current.returnedAt ?? 0, other.seenAt) + CHECK_ROUND_MS
-    ? other
-    : undefined;
+  const aloneSince = Math.max(standingOf(record, current, confirmedAt!).tookOverAt, other.seenAt);
+  return confirmedAt! < aloneSince + CHECK_ROUND_MS ? other : undefined;
 }
 
-/** Returns the schedule in charge, if that is not the current one. */
-export function findOtherInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
-  const inCharge = findScheduleInCharge(record, now);
-  return inCharge === record.schedules[0] ? undefined : inCharge;
+/** Returns undefined if the schedule has to be registered. */
+export function findSchedule({ schedules }: JobRecord, name: ScheduleName): RecordedSchedule | undefined {
+  return schedules.find((each) => isSameSchedule(each, name) && !isLost(each));
+}
+
+/** The store may have lost the job, or may have answered with only a part of its data. */
+export function seemsNew({ schedules }: JobRecord): boolean {
+  return schedules.every(isLost);
 }
 
 /** Returns the name of `other`, or undefined if it is not known to differ. A stored schedule can lack its zone. */
@@ -102,11 +108,7 @@ function readSchedule(own: JobSchedule, { text, zone }: ScheduleName): OtherSche
   return zone === undefined ? undefined : own.read?.(text, zone);
 }
 
-export function findScheduleInCharge(record: JobRecord, now: number): RecordedSchedule | undefined {
-  return record.schedules.find((each) => isOn(each) && isInCharge(record, each, now));
-}
-
-export function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
+function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: number): boolean {
   // A run in the future comes from a wrong clock.
   const lastRuns = record.schedules.flatMap(({ lastRun = Infinity }) => (lastRun <= now ? lastRun : []));
   if (lastRuns.length > 0) return (schedule.lastRun ?? 0) >= Math.max(...lastRuns);
@@ -115,7 +117,10 @@ export function isInCharge(record: JobRecord, schedule: RecordedSchedule, now: n
   return record.schedules.filter(isOn).every((other) => registeredAt(schedule) <= registeredAt(other));
 }
 
-/** `seenAt` is 0 if the store has lost the schedule. */
-function isOn({ isOff, seenAt }: RecordedSchedule): boolean {
-  return !isOff && seenAt > 0;
+function isOn(schedule: RecordedSchedule): boolean {
+  return !schedule.isOff && !isLost(schedule);
+}
+
+function isLost({ seenAt }: RecordedSchedule): boolean {
+  return seenAt === 0;
 }
