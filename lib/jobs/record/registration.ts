@@ -27,6 +27,7 @@ import { isWaiting, type MissCause, type TimeEntry } from './time-entry.js';
 /* The transitions that register a schedule, and add the times that have passed without a run. */
 
 type CauseOf = (time: number) => MissCause | undefined;
+const ABSENT: CauseOf = () => 'absent';
 
 /** A job with its schedule on one instance. */
 export interface ScheduledJob {
@@ -62,7 +63,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
   const passed = withPassedTimes(afterDowntime(registered, own, since, now), own.schedule, dueUntil, now, causeOf);
-  const next = withCurrentBacklog(passed, own, now);
+  const next = withCurrentBacklog(passed, own.schedule, now);
   const [current] = next.schedules;
   const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
   const isCurrent = current === findSchedule(next, own.schedule) && hasRules;
@@ -77,7 +78,7 @@ export function presumed(record: JobRecord, now: number): JobRecord {
   if (isPaused(record) || isInPause(record, current.nextAt)) return record;
   const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
   if (![current, findRival(record) ?? current].every(isDue)) return record;
-  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, () => 'absent') }], now);
+  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, ABSENT) }], now);
 }
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
@@ -88,7 +89,7 @@ export function reached(record: JobRecord, own: ScheduledJob, time: number, now:
   const from = Math.max(time, now - START_GRACE_MS);
   const before = takenOver(record, own, own.switch?.since ?? time, now);
   const registered = isChangedSchedule ? confirmed(before, own, now, newSchedule(own.schedule, from, now)) : before;
-  return withCurrentBacklog(withPassedTimes(registered, own.schedule, time, now), own, now);
+  return withCurrentBacklog(withPassedTimes(registered, own.schedule, time, now), own.schedule, now);
 }
 
 export function newSchedule(schedule: JobSchedule, from: number, now: number): RecordedSchedule {
@@ -134,7 +135,10 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   // After a visit or a rollback, the schedule in charge owes the same periods itself.
   const isRollback = state === 'challenged' && (stored === rival || hasMissedTime);
   const previous = isRollback ? [] : [...(rival ? [rival] : []), current].filter((each) => each !== stored);
-  const before = previous.reduce((each, other) => withTimesOfPrevious(each, other, own, since - 1, now), record);
+  const before = previous.reduce(
+    (each, other) => withTimesOfPrevious(each, other, own.schedule, since - 1, now),
+    record,
+  );
   if (!stored || state === 'off') return before;
   const { timeAfter } = own.schedule;
   // An instance that has had the job off can be a developer's machine. So the times since then are reported, but not run.
@@ -149,16 +153,17 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
 function withTimesOfPrevious(
   record: JobRecord,
   previous: RecordedSchedule,
-  own: ScheduledJob,
+  own: JobSchedule,
   until: number,
   now: number,
 ): JobRecord {
   const { text, zone, nextAt = Infinity } = previous;
+  const timeAfter = findTimeAfter(record, own, scheduleIdOf(previous));
+  const schedule = timeAfter && { text, zone: zone!, timeAfter };
+  if (schedule) return withCurrentBacklog(withPassedTimes(record, schedule, until, now, ABSENT), schedule, now);
   if (nextAt > until || !hasCommonTimes(record, previous)) return record;
-  const timeAfter = findTimeAfter(record, own.schedule, scheduleIdOf(previous));
-  if (timeAfter) return withPassedTimes(record, { text, zone: zone!, timeAfter }, until, now, () => 'absent');
   // This instance can't read the schedule, so it knows only the first time.
-  return merge(record, [{ times: toMissedEntries(record, previous, [nextAt], now, () => 'absent') }], now);
+  return merge(record, [{ times: toMissedEntries(record, previous, [nextAt], now, ABSENT) }], now);
 }
 
 /**
@@ -212,9 +217,9 @@ function withMisses(
   // A run of another schedule, or one that only the history shows, has not moved the next time on.
   const lastStart = record.times.findLast(({ time, executions }) => executions > 0 && time <= now)?.time ?? 0;
   const first = lastStart < stored.nextAt ? stored.nextAt : Math.min(timeAfter(lastStart), last);
-  // An operator can act on the first times during the downtime. Their entries then say nothing about the later ones.
+  // An operator can act on the first times during the downtime. Only a backlog still owes the later ones then.
   let firstOpen = first;
-  while (firstOpen < last && isHandled(record, firstOpen)) firstOpen = timeAfter(firstOpen);
+  while (!stored.catchesUpAll && firstOpen < last && isHandled(record, firstOpen)) firstOpen = timeAfter(firstOpen);
   const { start, before } = stored.catchesUpAll
     ? findBacklogStart(timeAfter, first, last)
     : { start: first, before: first };
@@ -225,13 +230,13 @@ function withMisses(
 }
 
 /** Leaves out the times that `catchUp` must not start, until the oldest one that remains has an entry. */
-function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
-  let current = withoutCoveredTimes(record, own, now);
+function withCurrentBacklog(record: JobRecord, schedule: JobSchedule, now: number): JobRecord {
+  let current = withoutCoveredTimes(record, schedule, now);
   // Each time can take two steps: one adds its entry, and one leaves it out.
   for (let step = 0; step <= 2 * LONGEST_BACKLOG; step++) {
-    const next = advanceBacklog(current, own.schedule, now);
+    const next = advanceBacklog(current, schedule, now);
     if (!next) break;
-    current = withoutCoveredTimes(next, own, now);
+    current = withoutCoveredTimes(next, schedule, now);
   }
   return current;
 }
@@ -240,9 +245,8 @@ function withCurrentBacklog(record: JobRecord, own: ScheduledJob, now: number): 
  * A run of another schedule since the previous time may have done the work of the same period, so `catchUp` must not.
  * Neither must it start a time from before the return of a replaced schedule.
  */
-function withoutCoveredTimes(record: JobRecord, own: ScheduledJob, now: number): JobRecord {
-  const { schedule } = own;
-  const returnedAt = findSchedule(record, own.schedule)?.returnedAt ?? 0;
+function withoutCoveredTimes(record: JobRecord, schedule: JobSchedule, now: number): JobRecord {
+  const returnedAt = findSchedule(record, schedule)?.returnedAt ?? 0;
   const otherRuns = record.schedules.flatMap((other) => (isSameSchedule(other, schedule) ? [] : (other.lastRun ?? [])));
   const followsOtherRun = (time: number): boolean =>
     otherRuns.some((lastRun) => lastRun <= now + CLOCK_TOLERANCE_MS && schedule.timeAfter!(lastRun - 1000) >= time);

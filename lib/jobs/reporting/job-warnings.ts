@@ -12,9 +12,7 @@ import {
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
-import { enclosesBacklog } from '../record/ledger-facts.js';
-import { describeDifference, findTimeAfter } from '../record/schedule-states.js';
-import type { TimeEntry } from '../record/time-entry.js';
+import { describeDifference } from '../record/schedule-states.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
@@ -170,13 +168,9 @@ export class JobWarnings {
     const left = findLeftEntries(record, schedule, now).filter(({ time }) => time > logged.leftUntil);
     logged.leftUntil = left.at(-1)?.time ?? logged.leftUntil;
     for (const previous of record.schedules) {
-      const id = scheduleIdOf(previous);
-      const first = left
-        .filter((entry) => entry.schedule === id)
-        .map((entry) => findFirstMiss(record, entry, findTimeAfter(record, schedule, id)))
-        .find((time) => !isHandled(record, time));
-      if (first === undefined) continue;
-      const times = { name, first, canRetry: canRetry(record) };
+      const first = left.find((entry) => entry.schedule === scheduleIdOf(previous) && !isHandled(record, entry.time));
+      if (!first) continue;
+      const times = { name, first: first.time, canRetry: canRetry(record) };
       this.context.log.warn(describeLeftTimes(times, previous.text, this.context.warnings.commandFlags));
     }
   }
@@ -186,11 +180,9 @@ export class JobWarnings {
     const { earlier, record } = finding;
     const isBacklog = record.schedules[0]?.catchesUpAll === true;
     // A time from before the job had that option does not enter the ledger.
+    const hasBacklog = (time: Date): boolean => findTime(record, Number(time))?.backlog !== undefined;
     const isGivenUp = ({ scheduledAt, attempts, retry }: IncompleteRun): boolean =>
-      isBacklog &&
-      attempts === 0 &&
-      retry !== 'requested' &&
-      findTime(record, Number(scheduledAt))?.backlog !== undefined;
+      isBacklog && hasBacklog(scheduledAt) && attempts === 0 && retry !== 'requested';
     const others = earlier
       .filter((run) => !isGivenUp(run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
@@ -293,12 +285,6 @@ function stateOf(run: IncompleteRun): string {
 
 function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
   return attempts === 0 && !range?.includesCompleted;
-}
-
-/** The inner times of a backlog have no entries, so the missed times can begin before this one. */
-function findFirstMiss(record: JobRecord, entry: TimeEntry, timeAfter: TimeAfter | undefined): number {
-  const before = record.times.findLast(({ time }) => time < entry.time);
-  return timeAfter && before && enclosesBacklog(record, before, entry) ? timeAfter(before.time) : entry.time;
 }
 
 /** Returns the last of the missed times between this one and the next entry. They have no entries of their own. */
