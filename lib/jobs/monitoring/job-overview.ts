@@ -112,8 +112,7 @@ export class JobOverview {
       const { id, variant, name: log } = record.label;
       const at = Math.max(events.at(-1)?.at ?? 0, this.history.now);
       await this.history.append(log, 'forgotten', { at, schedule: '', id, variant, recorded: true });
-      this.records.change(record.label, forgotten);
-      await this.#save({ record });
+      await this.#change({ record }, forgotten);
     }
     return true;
   }
@@ -225,27 +224,19 @@ export class JobOverview {
       await this.history.append(log, type, event);
     }
     // The record lacks the entry if no instance has the job.
-    this.records.change(job.record.label, (record, now) =>
-      decided(withEntry(record, entry, now), { kind, time, afterToken }, now),
-    );
-    await this.#save(job);
-    return job.record;
+    return this.#change(job, (record, now) => decided(withEntry(record, entry, now), { kind, time, afterToken }, now));
   }
 
   async #find(name: string): Promise<ListedJob | undefined> {
     return (await this.readAll()).find(({ status }) => status.name === name);
   }
 
-  async #change(job: ListedJob, transition: Transition): Promise<JobRecord> {
-    const record = this.records.change(job.record.label, transition);
-    await this.#save(job);
-    return record;
-  }
-
-  async #save({ record }: Pick<ListedJob, 'record'>): Promise<void> {
-    await this.records.save(record.label);
+  async #change({ record: { label } }: Pick<ListedJob, 'record'>, transition: Transition): Promise<JobRecord> {
+    const record = this.records.change(label, transition);
+    await this.records.save(label);
     // Without this, the change is only visible in a minute.
     this.#validUntil = Number.NEGATIVE_INFINITY;
+    return record;
   }
 
   #list(): readonly ListedJob[] {
