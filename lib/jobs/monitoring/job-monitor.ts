@@ -249,7 +249,7 @@ export class JobMonitor implements RunObserver {
   }
 
   /** Writes the results of the inspection, and restores any facts that the store has lost. */
-  async #store(own: OwnJob, { id, record }: KnownJob, { events, status }: ListedJob, plan: Plan): Promise<void> {
+  async #store(own: OwnJob, { id, record }: KnownJob, listed: ListedJob, plan: Plan): Promise<void> {
     const { history, records, ownJobs } = this.jobs;
     ownJobs.activityOf(own.job).forgottenAt = record.forgottenAt;
     // A script must not settle these times, because its warnings about them may never be read.
@@ -261,10 +261,11 @@ export class JobMonitor implements RunObserver {
     }
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
     if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
-    if (own.switch?.isOn) this.#warnings.reportLeftTimes(id, status.name, record, own.schedule, history.now);
+    const job = { ...listed.status, ...listed.attention };
+    if (own.switch?.isOn) this.#warnings.reportLeftTimes(id, job, record, own.schedule, history.now);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
-      own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, events),
+      own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, listed.events),
     ]);
     if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
   }

@@ -45,7 +45,8 @@ export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[]
     if (span.first < span.last) return toRun(record, span);
     // In a pause, and while the job is off, a retry still waits for a person.
     const canStart = !isPaused(record) && !record.schedules[0]?.isOff;
-    if (canStart && (isUnderWay(record, span.first, now) || isRequested(record, span.first))) return [];
+    const request = findRequest(record, span.first)?.state;
+    if (canStart && (request === 'waiting' || request === 'running' || isUnderWay(record, span.first, now))) return [];
     return span.first === Number(latest?.scheduledAt) ? latest! : toRun(record, span);
   });
 }
@@ -60,11 +61,6 @@ function isUnderWay(record: JobRecord, time: number, now: number): boolean {
       // A later scheduled time ends a request and a delay.
       return retry !== undefined && latestEntry(record, now)?.time === time;
     });
-}
-
-function isRequested(record: JobRecord, time: number): boolean {
-  const state = findRequest(record, time)?.state;
-  return state === 'waiting' || state === 'running';
 }
 
 function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {

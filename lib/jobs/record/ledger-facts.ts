@@ -23,7 +23,8 @@ export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEn
 export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom: number): Ledger | undefined {
   const isKnown = ({ first }: OpenSpan): boolean =>
     copies.some(({ open, closed }) => [...open, ...closed].some((span) => overlaps(span, spanAt(first))));
-  const dropped = findDroppedSpans(record, keptFrom).filter((span) => !isKnown(span));
+  const leaving = record.schedules[0]?.catchesUpAll ? record.times.filter(({ time }) => time < keptFrom) : [];
+  const dropped = leaving.flatMap((entry) => toDroppedSpans(record, entry, keptFrom)).filter((span) => !isKnown(span));
   if (copies.length === 0 && dropped.length === 0) return undefined;
   const open = [...copies.flatMap((copy) => copy.open), ...dropped];
   const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record).map(spanAt)];
@@ -31,15 +32,9 @@ export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom:
   return mergeLedgers([...copies, { open: dropped, closed }], record.settledBefore);
 }
 
-function findDroppedSpans(record: JobRecord, keptFrom: number): OpenSpan[] {
-  if (!record.schedules[0]?.catchesUpAll) return [];
-  return record.times
-    .filter((entry) => entry.time < keptFrom && entry.backlog !== undefined)
-    .flatMap((entry) => toDroppedSpans(record, entry, keptFrom));
-}
-
 /** Returns the open times that a dropped entry stands for: its own, and those of its backlog up to the next entry. */
 function toDroppedSpans(record: JobRecord, entry: TimeEntry, keptFrom: number): OpenSpan[] {
+  if (entry.backlog === undefined) return [];
   const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
   const own = isOpen ? [toOpenSpan(entry)] : [];
   const next = record.times.find(({ time }) => time > entry.time);

@@ -7,6 +7,7 @@ import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
+import type { Span } from '../record/ledger.js';
 import { isWaiting } from '../record/time-entry.js';
 import { hasNextRun, type Attention } from './job-attention.js';
 import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
@@ -371,14 +372,9 @@ export function describeFurtherMisses(first: number, last: number): string {
   return `The same applies to each scheduled time from ${formatRange(first, last)}.`;
 }
 
-/** Scheduled times that follow each other, and that have had no run. */
-export interface GivenUpTimes {
-  readonly name: string;
-  readonly first: number;
-  readonly canRetry: boolean;
-}
+type NamedJob = Pick<JobStatus & Attention, 'name' | 'canRetry'>;
 
-export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, last: number, flags: string): string {
+export function describeGivenUpTimes({ name, canRetry }: NamedJob, { first, last }: Span, flags: string): string {
   const times = formatRange(first, last);
   return (
     `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, times from before the lock store lost its data or the job was turned off, and times whose work another schedule may have done. ` +
@@ -387,7 +383,12 @@ export function describeGivenUpTimes({ name, first, canRetry }: GivenUpTimes, la
   );
 }
 
-export function describeLeftTimes({ name, first, canRetry }: GivenUpTimes, schedule: string, flags: string): string {
+export function describeLeftTimes(
+  { name, canRetry }: NamedJob,
+  first: number,
+  schedule: string,
+  flags: string,
+): string {
   return (
     `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(first))} until the change have had no run, and this instance does not catch them up. ` +
     `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved.`

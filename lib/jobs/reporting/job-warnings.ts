@@ -1,7 +1,7 @@
 import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
 import { findLeftEntries } from '../planning/given-up-runs.js';
-import { canRetry, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   findTime,
   hasCommonTimes,
@@ -163,15 +163,14 @@ export class JobWarnings {
   }
 
   /** Warns of the times that the previous schedule has missed, because an instance starts only those of its own schedule. */
-  reportLeftTimes(id: string, name: string, record: JobRecord, schedule: JobSchedule, now: number): void {
+  reportLeftTimes(id: string, job: WatchedJob, record: JobRecord, own: JobSchedule, now: number): void {
+    const { log, warnings } = this.context;
     const logged = this.#loggedOf(id);
-    const left = findLeftEntries(record, schedule, now).filter(({ time }) => time > logged.leftUntil);
+    const left = findLeftEntries(record, own, now).filter(({ time }) => time > logged.leftUntil);
     logged.leftUntil = left.at(-1)?.time ?? logged.leftUntil;
     for (const previous of record.schedules) {
-      const first = left.find((entry) => entry.schedule === scheduleIdOf(previous) && !isHandled(record, entry.time));
-      if (!first) continue;
-      const times = { name, first: first.time, canRetry: canRetry(record) };
-      this.context.log.warn(describeLeftTimes(times, previous.text, this.context.warnings.commandFlags));
+      const first = left.find(({ schedule, time }) => schedule === scheduleIdOf(previous) && !isHandled(record, time));
+      if (first) log.warn(describeLeftTimes(job, first.time, previous.text, warnings.commandFlags));
     }
   }
 
@@ -199,10 +198,7 @@ export class JobWarnings {
       // While nothing runs, a range grows with each scheduled time. It is named again when a run has followed.
       .filter(({ first, last }) => first > logged.givenUpUntil || last < (record.schedules[0]!.lastRun ?? 0));
     logged.givenUpUntil = missed.at(-1)?.last ?? logged.givenUpUntil;
-    return missed.map(({ first, last }) => {
-      const times = { name: job.name, first, canRetry: canRetry(record) };
-      return { job, text: describeGivenUpTimes(times, last, this.context.warnings.commandFlags) };
-    });
+    return missed.map((span) => ({ job, text: describeGivenUpTimes(job, span, this.context.warnings.commandFlags) }));
   }
 
   #toEarlierNews({ id, job, record, timeAfter }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
@@ -288,12 +284,9 @@ function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
 }
 
 /** Returns the last of the missed times between this one and the next entry. They have no entries of their own. */
-function findLastMiss(
-  { times, schedules: [current] }: JobRecord,
-  time: number,
-  timeAfter: TimeAfter,
-): number | undefined {
-  const next = times.find((entry) => entry.time > time);
+function findLastMiss(record: JobRecord, time: number, timeAfter: TimeAfter): number | undefined {
+  const [current] = record.schedules;
+  const next = record.times.find((entry) => entry.time > time);
   if (!next || timeAfter(time) >= next.time) return undefined;
   // After a pause or a change of the schedule, the times before the next run were not due.
   const isContinued = next.schedule === scheduleIdOf(current!) && !(time < current!.since && current!.since <= next.at);
