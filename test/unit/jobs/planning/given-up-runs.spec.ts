@@ -10,18 +10,20 @@ import { contains, spanAt, type Span } from '../../../../lib/jobs/record/ledger.
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
-import { after, DAILY, DAY, EAST, entry, HOUR, OWN, schedule, T } from '../record-fixtures.js';
+import { after, DAILY, DAY, EAST, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
 const ALL = schedule({ nextAt: T + DAY, seenAt: T, catchUpMs: 9 * DAY, catchesUpAll: true });
 const OFF = { text: 'daily', zone: 'UTC', since: NOW, seenAt: NOW, isOff: true };
 const OF_CANARY = { schedules: [ALL, schedule({ text: 'other', nextAt: T + DAY, lastRun: T - HOUR })] };
 const OWN_ALL = { ...OWN.job, ...toCatchUp({ within: '9d', times: 'all' }) };
+/** The end of a pause begins another backlog. */
+const BEFORE_A_PAUSE = { backlog: 1 };
 const LEFT_OUT = { catchUpUntil: undefined };
 const EASTERN = { schedule: scheduleIdOf(EAST) };
 
 const day = (count: number) => T + count * DAY;
-const on = (count: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
+const onDay = (count: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
   entry(state, { time: day(count), backlog: ALL.since, catchUpUntil: day(count + 9), ...changes });
 const jobWith = (times: TimeEntry[], changes: Partial<JobRecord> = {}) =>
   after(times, { schedules: [ALL], ...changes });
@@ -36,28 +38,33 @@ const request = (state: RequestedRun['state']) => ({
 const ABANDONED = { at: day(-3), time: day(-3), state: 'failed', executions: 1 } as const;
 
 describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up", () => {
-  const leftOut = [on(-3, 'failed'), on(0, 'missed', LEFT_OUT)];
-  const waiting = [on(-3, 'done'), on(0, 'missed')];
+  const leftOut = [onDay(-3, 'failed'), onDay(0, 'missed', LEFT_OUT)];
+  const waiting = [onDay(-3, 'done'), onDay(0, 'missed')];
 
   it.each<[string, JobRecord, number[], number[]]>([
     ['a backlog', jobWith(waiting), [-2, -1, 0], []],
     ['a backlog whose window has ended', jobWith(leftOut), [], [-3, -2, -1, 0]],
     ['a backlog of a job that is off', jobWith(waiting, { schedules: [OFF] }), [], [-2, -1, 0]],
     ['a backlog of a canary, which owes only its runs', jobWith(leftOut, OF_CANARY), [], [-3]],
-    ['a backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), on(0, 'missed')]), [0], []],
-    ['an expired backlog after a pause', jobWith([on(-3, 'done', { backlog: 1 }), leftOut[1]!]), [], [0]],
-    ['two runs, between which nothing is owed', jobWith([on(-3, 'failed'), on(0, 'done')]), [], [-3]],
-    ['a backlog that a later run has passed', jobWith([on(-3, 'missed', LEFT_OUT), on(0, 'done')]), [], [-3, -2, -1]],
+    ['a backlog after a pause', jobWith([onDay(-3, 'done', BEFORE_A_PAUSE), onDay(0, 'missed')]), [0], []],
+    ['an expired backlog after a pause', jobWith([onDay(-3, 'done', BEFORE_A_PAUSE), leftOut[1]!]), [], [0]],
+    ['two runs, between which nothing is owed', jobWith([onDay(-3, 'failed'), onDay(0, 'done')]), [], [-3]],
+    [
+      'a backlog that a later run has passed',
+      jobWith([onDay(-3, 'missed', LEFT_OUT), onDay(0, 'done')]),
+      [],
+      [-3, -2, -1],
+    ],
     [
       'no inner times from before the option',
       jobWith(waiting.map((each) => ({ ...each, backlog: undefined }))),
       [0],
       [],
     ],
-    ['a run of another schedule', jobWith([on(-3, 'failed', EASTERN), on(0, 'missed')]), [0], [-3]],
-    ['a miss of another schedule', jobWith([on(0, 'missed', EASTERN)]), [], [0]],
-    ['no failure from before the option', jobWith([on(0, 'failed', { backlog: undefined })]), [], []],
-    ['no failure that a decorator still repeats', jobWith([on(0, 'failed', { aliveUntil: NOW + 1 })]), [], []],
+    ['a run of another schedule', jobWith([onDay(-3, 'failed', EASTERN), onDay(0, 'missed')]), [0], [-3]],
+    ['a miss of another schedule', jobWith([onDay(0, 'missed', EASTERN)]), [], [0]],
+    ['no failure from before the option', jobWith([onDay(0, 'failed', { backlog: undefined })]), [], []],
+    ['no failure that a decorator still repeats', jobWith([onDay(0, 'failed', { aliveUntil: NOW + 1 })]), [], []],
     ['no miss of an interval', jobWith(leftOut, { schedules: [{ ...ALL, isInterval: true }] }), [], [-3]],
     ['nothing after the option is removed', after(leftOut), [], []],
   ])('%s', (_, job, waitingDays, givenUpDays) => {
@@ -77,16 +84,16 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
   });
 
   it('an expired backlog is given up without the run that follows it', () => {
-    const job = withGivenUpRuns(jobWith([on(-3, 'missed', LEFT_OUT), on(0, 'running')]), DAILY, NOW);
+    const job = withGivenUpRuns(jobWith([onDay(-3, 'missed', LEFT_OUT), onDay(0, 'running')]), DAILY, NOW);
     expect(findGivenUpRuns(job, NOW)).toEqual([
       { scheduledAt: new Date(day(-3)), result: 'missed', attempts: 0, range: { last: new Date(day(-1)), count: 3 } },
     ]);
   });
 
   it.each<[string, TimeEntry, Partial<JobRecord>, number[]]>([
-    ['has just started a run', on(-3, 'done'), {}, [-2, -1, 0]],
-    ['begins with a resolved time', on(-3, 'missed'), { decision: decision('resolved', -3) }, [-2, -1, 0]],
-    ['follows a time in which the job was off', on(-3, 'done', { backlog: 1 }), {}, [0]],
+    ['has just started a run', onDay(-3, 'done'), {}, [-2, -1, 0]],
+    ['begins with a resolved time', onDay(-3, 'missed'), { decision: decision('resolved', -3) }, [-2, -1, 0]],
+    ['follows a time in which the job was off', onDay(-3, 'done', BEFORE_A_PAUSE), {}, [0]],
   ])(
     'the backlog of a previous schedule is given up with each time that it owes, if it %s',
     (_, first, changes, expected) => {
@@ -94,7 +101,7 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
         { ...ALL, zone: 'East', since: NOW },
         { ...ALL, lastRun: day(-3) },
       ];
-      const job = jobWith([first, on(0, 'missed')], { schedules, ...changes });
+      const job = jobWith([first, onDay(0, 'missed')], { schedules, ...changes });
       const own = { ...EAST, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: false }) };
       expect(daysIn(withGivenUpRuns(job, own, NOW).ledger?.open)).toEqual(expected);
     },
@@ -107,7 +114,7 @@ describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up",
   });
 
   it('a resolved time does neither, also after a decision about another time', () => {
-    const job = jobWith([on(-1, 'missed'), on(0, 'missed')], { decision: decision('resolved', -1) });
+    const job = jobWith([onDay(-1, 'missed'), onDay(0, 'missed')], { decision: decision('resolved', -1) });
     expect(daysIn(findWaitingSpans(decided(job, decision('retry', 0), NOW), NOW))).toEqual([0]);
   });
 });
@@ -116,19 +123,19 @@ describe('An entry that leaves the record is given up', () => {
   const pause = { at: T, by: 'operator', since: day(-2) };
 
   it.each<[string, JobRecord, number[]]>([
-    ['with the inner times of its backlog', jobWith([on(-3, 'missed'), on(0, 'missed')]), [-3, -2, -1]],
-    ['without the backlog that still waits after it', jobWith([on(-3, 'failed'), on(0, 'missed')]), [-3]],
+    ['with the inner times of its backlog', jobWith([onDay(-3, 'missed'), onDay(0, 'missed')]), [-3, -2, -1]],
+    ['without the backlog that still waits after it', jobWith([onDay(-3, 'failed'), onDay(0, 'missed')]), [-3]],
     [
       'without the backlog that still waits after a resolved time',
-      jobWith([on(-3, 'missed'), on(0, 'missed')], { decision: decision('resolved', -3) }),
+      jobWith([onDay(-3, 'missed'), onDay(0, 'missed')], { decision: decision('resolved', -3) }),
       [],
     ],
-    ['without the times of a pause', jobWith([on(-3, 'missed', { backlog: 1 }), on(0, 'missed')]), [-3]],
-    ['if it is a run of another schedule', jobWith([on(-1, 'lost', EASTERN)]), [-1]],
-    ['if it is a miss of a schedule that is not in charge', jobWith([on(-1, 'missed')], OF_CANARY), [-1]],
-    ['unless it is in a pause', jobWith([on(-1, 'missed')], { pause }), []],
-    ['unless it is from before the option', jobWith([on(-1, 'failed', { backlog: undefined })]), []],
-    ['unless the option is removed', after([on(-1, 'failed')]), []],
+    ['without the times of a pause', jobWith([onDay(-3, 'missed', BEFORE_A_PAUSE), onDay(0, 'missed')]), [-3]],
+    ['if it is a run of another schedule', jobWith([onDay(-1, 'lost', EASTERN)]), [-1]],
+    ['if it is a miss of a schedule that is not in charge', jobWith([onDay(-1, 'missed')], OF_CANARY), [-1]],
+    ['unless it is in a pause', jobWith([onDay(-1, 'missed')], { pause }), []],
+    ['unless it is from before the option', jobWith([onDay(-1, 'failed', { backlog: undefined })]), []],
+    ['unless the option is removed', after([onDay(-1, 'failed')]), []],
   ])('%s', (_, job, expected) => {
     expect(daysIn(settled(job, T, NOW).ledger?.open)).toEqual(expected);
   });
@@ -137,11 +144,11 @@ describe('An entry that leaves the record is given up', () => {
     ['skipped', 'missed'],
     ['running', 'lost'],
   ] as const)('with a result that can be stored, if it was %s', (state, result) => {
-    expect(settled(jobWith([on(-1, state)]), T, NOW).ledger?.open).toMatchObject([{ result }]);
+    expect(settled(jobWith([onDay(-1, state)]), T, NOW).ledger?.open).toMatchObject([{ result }]);
   });
 
   it('with its result', () => {
-    const times = [on(-3, 'failed'), on(-2, 'lost'), on(-1, 'missed')];
+    const times = [onDay(-3, 'failed'), onDay(-2, 'lost'), onDay(-1, 'missed')];
     const job = withGivenUpRuns(settled(jobWith(times), T, NOW), DAILY, NOW);
     expect(findGivenUpRuns(job, NOW).map(({ result }) => result)).toEqual(['failed', 'lost', 'missed']);
   });
@@ -156,11 +163,11 @@ describe('A run that was given up', () => {
     ['a retry waits', request('waiting'), false],
     ['a retry runs', request('running'), false],
     ['a retry has failed', request('failed'), true],
-    ['it runs again', { times: [on(-3, 'running')] }, false],
-    ['`catchUp` repeats it after all', { times: [on(-3, 'lost'), on(0, 'done')] }, false],
+    ['it runs again', { times: [onDay(-3, 'running')] }, false],
+    ['`catchUp` repeats it after all', { times: [onDay(-3, 'lost'), onDay(0, 'done')] }, false],
     [
       'a later time has ended its retry',
-      { times: [on(-3, 'failed'), on(0, 'done')], decision: decision('retry', -3) },
+      { times: [onDay(-3, 'failed'), onDay(0, 'done')], decision: decision('retry', -3) },
       true,
     ],
   ])('is reported unless an execution is under way: %s', (_, changes, isReported) => {
@@ -192,13 +199,13 @@ describe('A run that was given up', () => {
   });
 
   it.each<[string, Partial<JobRecord>, boolean]>([
-    ['its run is done', { times: [on(-3, 'done'), on(0, 'failed')] }, true],
+    ['its run is done', { times: [onDay(-3, 'done'), onDay(0, 'failed')] }, true],
     ['its request is done', request('done'), true],
     ['its request has failed', request('failed'), false],
     ['its request is resolved', request('resolved'), true],
     ['a decision resolves it', { decision: decision('resolved', -3) }, true],
     ['a release without a ledger resolves it', { abandoned: { ...ABANDONED, isResolved: true } }, true],
-    ['only a call is done', { times: [on(-3, 'done', { isCall: true, key: 'a' })] }, false],
+    ['only a call is done', { times: [onDay(-3, 'done', { isCall: true, key: 'a' })] }, false],
   ])('is closed only when it is completed or resolved: %s', (_, changes, isClosed) => {
     const job = merge(jobWith([], { ledger }), [changes], NOW);
     expect(daysIn(job.ledger?.open)).toEqual(isClosed ? [-1] : [-3, -1]);
@@ -213,5 +220,11 @@ describe('A run that was given up', () => {
   it('is reported once after a change of the schedule, although it is also kept for those releases', () => {
     const job = jobWith([], { ledger, abandoned: ABANDONED, schedules: [{ ...ALL, zone: 'East' }] });
     expect(reportedDays(withGivenUpRuns(job, undefined, NOW))).toEqual([-3, -1]);
+  });
+
+  it('offers no retry for a summary of runs, because it includes completed ones', () => {
+    const span = { first: T - 5 * DAY, last: T - DAY, schedule: scheduleIdOf(DAILY), executions: 1 };
+    const job = record({ ledger: { open: [{ ...span, result: 'failed', isSummary: true }], closed: [] } });
+    expect(findGivenUpRuns(job, NOW)).toMatchObject([{ range: { includesCompleted: true }, resolveOnly: true }]);
   });
 });

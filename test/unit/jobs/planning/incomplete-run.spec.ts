@@ -16,6 +16,7 @@ import {
   type RequestedRun,
 } from '../../../../lib/jobs/record/job-record.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
+import { blocked } from '../../../../lib/jobs/record/job-transitions.js';
 import { after, DAILY, DAY, entry, HOUR, MINUTE, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -78,6 +79,11 @@ describe('The report of an owed time', () => {
   it('has a failed request before a waiting one, and no running one', () => {
     expect(findRequestedRun(after([], requests('waiting', 'failed')))?.result).toBe('failed');
     expect(findRequestedRun(after([], requests('running')))).toBeUndefined();
+  });
+
+  it('shows an obstacle to a run that a clock that is ahead has recorded', () => {
+    const lost = entry('lost', { at: NOW + 1000 });
+    expect(findIncompleteRun(blocked(after([lost]), lost, 'hanging', NOW), NOW)?.blockedBy).toBe('hanging');
   });
 });
 

@@ -15,14 +15,15 @@ const decision = (kind: Decision['kind'], changes: Partial<Decision> = {}) => ({
 const withSchedule = (changes: Parameters<typeof schedule>[0]) => ({
   schedules: [schedule({ nextAt: T + DAY, ...changes })],
 });
-const on = (day: number, state: TimeEntry['state'], changes = {}) => entry(state, { time: T + day * DAY, ...changes });
+const onDay = (day: number, state: TimeEntry['state'], changes = {}) =>
+  entry(state, { time: T + day * DAY, ...changes });
 const call = (state: TimeEntry['state']) => entry(state, { isCall: true, key: 'a' });
 const called = (...times: TimeEntry[]) => after(times, {}, { kind: 'called' });
 
 describe('The plan for the latest time', () => {
   it.each<[string, JobRecord, string | undefined, string?]>([
     ['no time', record(), undefined],
-    ['no schedule', record({ schedules: [], times: [entry('lost'), on(1, 'missed')] }), 'lost'],
+    ['no schedule', record({ schedules: [], times: [entry('lost'), onDay(1, 'missed')] }), 'lost'],
     ['a completed run', after([entry('done')]), undefined],
     ['a running one', after([entry('running')]), undefined],
     ['a miss', after([entry('missed')]), 'missed', 'catchUp'],
@@ -70,12 +71,12 @@ describe('The plan for the latest time', () => {
     ['a request', after([entry('failed')], decision('retry')), 'failed', 'requested'],
     ['a request that was followed', after([entry('failed', { token: 11 })], decision('retry')), 'failed'],
     ['a request for another time', after([entry('failed')], decision('retry', { time: T - DAY })), 'failed'],
-    ['a failure before a success', after([on(-1, 'failed'), entry('done')]), undefined],
-    ['a failure before a success in the future', after([entry('failed'), on(9, 'done')]), 'failed'],
-    ['a failure before a loss in the future', after([entry('failed'), on(9, 'lost')]), 'failed'],
-    ['a failure in the future', after([entry('done'), on(9, 'failed')]), 'failed'],
-    ['a failure in the future while a run goes on', after([entry('running'), on(9, 'failed')]), 'failed'],
-    ['only a failure in the future', after([on(9, 'failed')]), 'failed'],
+    ['a failure before a success', after([onDay(-1, 'failed'), entry('done')]), undefined],
+    ['a failure before a success in the future', after([entry('failed'), onDay(9, 'done')]), 'failed'],
+    ['a failure before a loss in the future', after([entry('failed'), onDay(9, 'lost')]), 'failed'],
+    ['a failure in the future', after([entry('done'), onDay(9, 'failed')]), 'failed'],
+    ['a failure in the future while a run goes on', after([entry('running'), onDay(9, 'failed')]), 'failed'],
+    ['only a failure in the future', after([onDay(9, 'failed')]), 'failed'],
     ['a call that has failed', called(entry('done'), call('failed')), 'failed'],
     ['a call that was omitted', called(call('missed'), entry('done')), 'missed', 'catchUp'],
     ['such a call while its job runs', called(call('failed'), entry('running', { aliveUntil: NOW + 1 })), undefined],
@@ -123,25 +124,25 @@ describe('The plan for the latest time', () => {
   });
 
   it('has the latest of two failures at the moment of its time', () => {
-    const { incomplete, earlier } = planJob(after([on(-1, 'lost'), entry('failed')]), ACTIVE, T);
+    const { incomplete, earlier } = planJob(after([onDay(-1, 'lost'), entry('failed')]), ACTIVE, T);
     expect([incomplete?.result, earlier.length]).toEqual(['failed', 1]);
   });
 });
 
 describe('The plan for earlier times', () => {
   it.each<[string, TimeEntry[], string[], number]>([
-    ['reports a miss before a miss', [on(-1, 'missed'), entry('missed')], ['-1 missed'], T],
+    ['reports a miss before a miss', [onDay(-1, 'missed'), entry('missed')], ['-1 missed'], T],
     ['has none for the latest run', [entry('lost')], [], T],
-    ['reports a lost run before a miss', [on(-1, 'lost'), entry('missed')], ['-1 lost'], T],
+    ['reports a lost run before a miss', [onDay(-1, 'lost'), entry('missed')], ['-1 lost'], T],
     [
       'reports each problem before a run',
-      [on(-3, 'failed'), on(-2, 'done'), on(-1, 'missed'), entry('running')],
+      [onDay(-3, 'failed'), onDay(-2, 'done'), onDay(-1, 'missed'), entry('running')],
       ['-3 failed', '-1 missed'],
       T,
     ],
-    ['waits for a run that goes on', [on(-2, 'running'), on(-1, 'lost'), entry('done')], [], T - 2 * DAY],
-    ['is not moved by the future', [entry('lost'), on(9, 'done')], [], T],
-    ['is not moved by a visitor', [on(-1, 'lost'), entry('missed', { schedule: 'other' })], [], T - DAY],
+    ['waits for a run that goes on', [onDay(-2, 'running'), onDay(-1, 'lost'), entry('done')], [], T - 2 * DAY],
+    ['is not moved by the future', [entry('lost'), onDay(9, 'done')], [], T],
+    ['is not moved by a visitor', [onDay(-1, 'lost'), entry('missed', { schedule: 'other' })], [], T - DAY],
   ])('%s', (_, times, expected, settledBefore) => {
     const plan = planJob(after(times), ACTIVE, NOW);
     const earlier = plan.earlier.map(({ scheduledAt, result }) => `${(Number(scheduledAt) - T) / DAY} ${result}`);
@@ -193,7 +194,7 @@ describe('The next check', () => {
   });
 
   it('watches only executions that hold a key', () => {
-    const times = [on(-2, 'lost'), on(-1, 'running'), ...called(entry('running', { aliveUntil: NOW + 5 })).times];
+    const times = [onDay(-2, 'lost'), onDay(-1, 'running'), ...called(entry('running', { aliveUntil: NOW + 5 })).times];
     expect(planJob(after(times), ACTIVE, NOW).running).toEqual([times[1]]);
   });
 });

@@ -40,6 +40,11 @@ describe('The record of a job whose key changes', () => {
       nextExecution(changing(last), OWN, { time: T, token: 40, key, holder: 'a' }, NOW).firstKey;
     expect([firstKey(US, 'us'), firstKey(US, 'us 2'), firstKey(US_AGAIN, 'us 3')]).toEqual([undefined, 'us', 'us']);
   });
+
+  it('keeps the run of one key while another key has had more attempts', () => {
+    const times = [entry('lost', { key: 'east', executions: 2 }), entry('lost', { key: 'west', at: T + 1 })];
+    expect(merge(after(times, {}, { hasChangingKey: true }), [], NOW).times).toEqual(times);
+  });
 });
 
 it.each<[string, TimeEntry[], string | undefined, string[], string[]]>([

@@ -20,10 +20,12 @@ const ALL = { catchUpMs: WINDOW_MS, catchUpAttempts: 3, catchesUpAll: true };
 const RULES = { attempts: 3, isForAllTimes: true, retriesError: undefined };
 const OWN = { job: { ...JOB, catchUpMs: WINDOW_MS, catchUpRules: RULES }, schedule: DAILY };
 
-const on = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
+const onDay = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
   entry(state, { time: T + day * DAY, backlog: SINCE, catchUpUntil: T + day * DAY + WINDOW_MS, ...changes });
 const withTimes = (times: TimeEntry[], changes = {}) =>
   record({ schedules: [schedule({ nextAt: T + DAY, ...ALL, ...changes })], times });
+/** The end of a pause begins another backlog. */
+const BEFORE_A_PAUSE = { backlog: 1 };
 const LEFT_OUT = { catchUpUntil: undefined };
 const dayOf = (time: number) => (time - T) / DAY;
 /** A time that is left out is in brackets. */
@@ -50,44 +52,44 @@ describe('The start of a backlog', () => {
 
 describe('A backlog', () => {
   it.each<[string, TimeEntry[], string | undefined]>([
-    ['gets its next time when the first one has started', [on(-3, 'running'), on(0, 'missed')], '-3 -2 0'],
-    ['or is left out', [on(-3, 'missed', LEFT_OUT), on(0, 'missed')], '(-3) -2 0'],
-    ['not while the first one waits', [on(-3, 'missed'), on(0, 'missed')], undefined],
-    ['nor before a time that has run', [on(-3, 'running'), on(0, 'running')], undefined],
-    ['nor between successive times', [on(-1, 'running'), on(0, 'missed')], undefined],
-    ['nor across a pause', [on(-3, 'running', { backlog: 1 }), on(0, 'missed')], undefined],
-    ['nor after a call', [on(-3, 'lost', { isCall: true }), on(0, 'missed')], undefined],
-    ['leaves out a time at the end of its window', [on(0, 'missed', { catchUpUntil: NOW })], '(0)'],
-    ['but not before', [on(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
-    ['and no run that has begun', [on(0, 'lost', { catchUpUntil: NOW })], undefined],
-    ['and no time of another job', [on(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
+    ['gets its next time when the first one has started', [onDay(-3, 'running'), onDay(0, 'missed')], '-3 -2 0'],
+    ['or is left out', [onDay(-3, 'missed', LEFT_OUT), onDay(0, 'missed')], '(-3) -2 0'],
+    ['not while the first one waits', [onDay(-3, 'missed'), onDay(0, 'missed')], undefined],
+    ['nor before a time that has run', [onDay(-3, 'running'), onDay(0, 'running')], undefined],
+    ['nor between successive times', [onDay(-1, 'running'), onDay(0, 'missed')], undefined],
+    ['nor across a pause', [onDay(-3, 'running', BEFORE_A_PAUSE), onDay(0, 'missed')], undefined],
+    ['nor after a call', [onDay(-3, 'lost', { isCall: true }), onDay(0, 'missed')], undefined],
+    ['leaves out a time at the end of its window', [onDay(0, 'missed', { catchUpUntil: NOW })], '(0)'],
+    ['but not before', [onDay(0, 'missed', { catchUpUntil: NOW + 1 })], undefined],
+    ['and no run that has begun', [onDay(0, 'lost', { catchUpUntil: NOW })], undefined],
+    ['and no time of another job', [onDay(0, 'missed', { catchUpUntil: NOW, backlog: undefined })], undefined],
   ])('%s', (_, times, expected) => {
     expect(list(advanceBacklog(withTimes(times), DAILY, NOW))).toBe(expected);
   });
 
   it('gives its next time a window of its own', () => {
-    const next = advanceBacklog(withTimes([on(-3, 'done'), on(0, 'missed')]), DAILY, NOW);
+    const next = advanceBacklog(withTimes([onDay(-3, 'done'), onDay(0, 'missed')]), DAILY, NOW);
     expect(next!.times[1]).toMatchObject({ time: T - 2 * DAY, catchUpUntil: T - 2 * DAY + WINDOW_MS });
   });
 
   it('leaves out a time whose window a deployment has shortened', () => {
-    const job = withTimes([on(-2, 'missed'), on(0, 'missed')], { catchUpMs: DAY });
+    const job = withTimes([onDay(-2, 'missed'), onDay(0, 'missed')], { catchUpMs: DAY });
     expect(list(advanceBacklog(job, DAILY, NOW))).toBe('(-2) 0');
   });
 
   it('continues after the times that an operator has resolved', () => {
     const ledger = { open: [], closed: [{ first: T - 4 * DAY, last: T - 2 * DAY }] };
-    const job = { ...withTimes([on(-4, 'missed'), on(0, 'missed')]), ledger };
+    const job = { ...withTimes([onDay(-4, 'missed'), onDay(0, 'missed')]), ledger };
     expect(list(advanceBacklog(job, DAILY, NOW))).toBe('-4 -1 0');
   });
 
   it('gets no time from a visitor with another schedule', () => {
-    expect(advanceBacklog(withTimes([on(-1, 'done'), on(0, 'missed')]), EAST, NOW)).toBeUndefined();
+    expect(advanceBacklog(withTimes([onDay(-1, 'done'), onDay(0, 'missed')]), EAST, NOW)).toBeUndefined();
   });
 
   it('continues past a time that a visitor has added', () => {
-    const visitors = on(-1.5, 'missed', { schedule: scheduleIdOf(EAST), backlog: 1 });
-    const next = advanceBacklog(withTimes([on(-2, 'done'), visitors, on(0, 'missed')]), DAILY, NOW);
+    const visitors = onDay(-1.5, 'missed', { schedule: scheduleIdOf(EAST), backlog: 1 });
+    const next = advanceBacklog(withTimes([onDay(-2, 'done'), visitors, onDay(0, 'missed')]), DAILY, NOW);
     expect(next?.times.map(({ time }) => (time - T) / DAY)).toEqual([-2, -1.5, -1, 0]);
   });
 
@@ -102,27 +104,30 @@ describe('A backlog', () => {
   });
 
   it('keeps a waiting time after a later run of its own schedule', () => {
-    const stored = withTimes([on(-1, 'missed'), on(0, 'done')], { lastRun: T });
+    const stored = withTimes([onDay(-1, 'missed'), onDay(0, 'done')], { lastRun: T });
     expect(list(reached(stored, OWN, NOW, NOW))).toBe('-1 0');
   });
 
   it('begins after a run that has not moved the next time on', () => {
-    const stored = withTimes([on(-3, 'done', { backlog: undefined })], { nextAt: T - 5 * DAY });
+    const stored = withTimes([onDay(-3, 'done', { backlog: undefined })], { nextAt: T - 5 * DAY });
     expect(list(reached(stored, OWN, NOW, NOW))).toBe('-3 -2 0');
   });
 
   it('begins after the last of several such runs', () => {
-    const runs = [on(-4, 'failed', { backlog: undefined }), on(-3, 'done', { backlog: undefined })];
+    const runs = [onDay(-4, 'failed', { backlog: undefined }), onDay(-3, 'done', { backlog: undefined })];
     expect(list(reached(withTimes(runs, { nextAt: T - 5 * DAY }), OWN, NOW, NOW))).toBe('-4 -3 -2 0');
   });
 
   it.each<[string, TimeEntry[], string]>([
-    ['waiting times', [on(-2, 'missed'), on(-1, 'missed'), on(0, 'missed')], '-2 0'],
-    ['its limit', [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')], '(-2) -1 0'],
-    ['a pause', [on(-2, 'missed', { backlog: 1 }), on(-1, 'missed'), on(0, 'missed')], '-2 -1 0'],
+    ['waiting times', [onDay(-2, 'missed'), onDay(-1, 'missed'), onDay(0, 'missed')], '-2 0'],
+    ['its limit', [onDay(-2, 'missed', LEFT_OUT), onDay(-1, 'missed'), onDay(0, 'missed')], '(-2) -1 0'],
+    ['a pause', [onDay(-2, 'missed', BEFORE_A_PAUSE), onDay(-1, 'missed'), onDay(0, 'missed')], '-2 -1 0'],
     [
       "times without `times: 'all'`",
-      [on(-2, 'missed', LEFT_OUT), on(-1, 'missed'), on(0, 'missed')].map((each) => ({ ...each, backlog: undefined })),
+      [onDay(-2, 'missed', LEFT_OUT), onDay(-1, 'missed'), onDay(0, 'missed')].map((each) => ({
+        ...each,
+        backlog: undefined,
+      })),
       '(-2) 0',
     ],
   ])('keeps only the entries at the ends of %s', (_, times, expected) => {
@@ -133,9 +138,9 @@ describe('A backlog', () => {
     const execution = { time: T, token: 20, key: 'billing', holder: 'a' };
     const unregistered = record({ schedules: [] });
     expect([withTimes([]), unregistered].map((job) => newEntry(job, OWN, T, NOW).backlog)).toEqual([SINCE, NOW]);
-    const lasts = [on(0, 'lost', { backlog: 1 }), on(0, 'lost', { backlog: undefined })];
+    const lasts = [onDay(0, 'lost', BEFORE_A_PAUSE), onDay(0, 'lost', { backlog: undefined })];
     expect(lasts.map((last) => nextExecution(withTimes([last]), OWN, execution, NOW).backlog)).toEqual([1, SINCE]);
-    expect(started(unregistered, OWN, on(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
+    expect(started(unregistered, OWN, onDay(0, 'running'), NOW).schedules[0]).toMatchObject(ALL);
   });
 });
 
@@ -143,24 +148,29 @@ describe('The turn in a backlog', () => {
   const NO_BACKLOG = { backlog: undefined };
 
   it.each<[string, JobRecord, number | undefined, boolean]>([
-    ['the oldest time', withTimes([on(-1, 'missed'), on(0, 'missed')]), -1, true],
-    ['the only time', withTimes([on(0, 'missed')]), 0, false],
-    ['the time after a completed one', withTimes([on(-1, 'done'), on(0, 'missed')]), 0, false],
-    ['none while an earlier one runs', withTimes([on(-1, 'running'), on(0, 'missed')]), undefined, true],
-    ['also while a later one runs', withTimes([on(-1, 'lost'), on(0, 'running')]), -1, true],
-    ['also while one of its calls runs', withTimes([on(0, 'lost'), on(0, 'running', { isCall: true })]), 0, false],
-    ['the oldest time, also just after its tick', withTimes([on(0, 'missed', { time: NOW })]), 1 / 24, false],
-    ['none if all are done', withTimes([on(0, 'done')]), undefined, false],
-    ['the latest time, if the option is new', withTimes([on(-1, 'lost', NO_BACKLOG), on(0, 'missed')]), 0, false],
-    ['or removed', withTimes([on(-1, 'lost'), on(0, 'missed')], { catchesUpAll: undefined }), 0, false],
-    ['none after the next time, without the option', withTimes([on(-1, 'lost', NO_BACKLOG)]), undefined, false],
+    ['the oldest time', withTimes([onDay(-1, 'missed'), onDay(0, 'missed')]), -1, true],
+    ['the only time', withTimes([onDay(0, 'missed')]), 0, false],
+    ['the time after a completed one', withTimes([onDay(-1, 'done'), onDay(0, 'missed')]), 0, false],
+    ['none while an earlier one runs', withTimes([onDay(-1, 'running'), onDay(0, 'missed')]), undefined, true],
+    ['also while a later one runs', withTimes([onDay(-1, 'lost'), onDay(0, 'running')]), -1, true],
+    [
+      'also while one of its calls runs',
+      withTimes([onDay(0, 'lost'), onDay(0, 'running', { isCall: true })]),
+      0,
+      false,
+    ],
+    ['the oldest time, also just after its tick', withTimes([onDay(0, 'missed', { time: NOW })]), 1 / 24, false],
+    ['none if all are done', withTimes([onDay(0, 'done')]), undefined, false],
+    ['the latest time, if the option is new', withTimes([onDay(-1, 'lost', NO_BACKLOG), onDay(0, 'missed')]), 0, false],
+    ['or removed', withTimes([onDay(-1, 'lost'), onDay(0, 'missed')], { catchesUpAll: undefined }), 0, false],
+    ['none after the next time, without the option', withTimes([onDay(-1, 'lost', NO_BACKLOG)]), undefined, false],
   ])('%s', (_, job, day, isEarlier) => {
     const { start } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
     expect([start && dayOf(start.time), hasEarlierWork(job, T, NOW)]).toEqual([day, isEarlier]);
   });
 
   it('stays with a lost run after a later time has completed', () => {
-    const job = withTimes([on(-1, 'lost'), on(0, 'done')]);
+    const job = withTimes([onDay(-1, 'lost'), onDay(0, 'done')]);
     const { start, earlier, settledBefore, checkAt } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
     expect([earlier, settledBefore, mayStart(job, start!, false, NOW)]).toEqual([[], T - DAY, true]);
     expect(checkAt).toBeLessThan(NOW + MINUTE);
@@ -179,14 +189,14 @@ describe('The given-up run that a record keeps for releases without a ledger', (
     [
       'is the last one that has started',
       withTimes([]),
-      [on(-3, 'lost'), on(-2, 'failed'), on(-1, 'missed')],
+      [onDay(-3, 'lost'), onDay(-2, 'failed'), onDay(-1, 'missed')],
       DAILY,
       run(-2, 'failed'),
     ],
-    ['can be lost', withTimes([]), [on(-1, 'lost', { executions: 3 })], DAILY, run(-1, 'lost', 3)],
-    ['is no missed time', withTimes([]), [on(-1, 'missed')], DAILY, undefined],
-    ["needs `times: 'all'`", record(), [on(-1, 'lost')], DAILY, undefined],
-    ['is not kept for a frequent job', withTimes([]), [on(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
+    ['can be lost', withTimes([]), [onDay(-1, 'lost', { executions: 3 })], DAILY, run(-1, 'lost', 3)],
+    ['is no missed time', withTimes([]), [onDay(-1, 'missed')], DAILY, undefined],
+    ["needs `times: 'all'`", record(), [onDay(-1, 'lost')], DAILY, undefined],
+    ['is not kept for a frequent job', withTimes([]), [onDay(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
   ])('%s', (_, job, earlier, own, expected) => {
     const next = withAbandonedRun(job, earlier, own, NOW);
     expect(findAbandonedRun(next)).toEqual(expected);
@@ -202,7 +212,7 @@ describe('A backlog', () => {
   });
 
   it('does not advance for a schedule without times', () => {
-    const job = withTimes([on(-2, 'done'), on(0, 'missed')]);
+    const job = withTimes([onDay(-2, 'done'), onDay(0, 'missed')]);
     expect(advanceBacklog(job, { text: DAILY.text, zone: DAILY.zone }, NOW)).toBeUndefined();
   });
 

@@ -63,6 +63,12 @@ describe('A pause', () => {
     expect(hasEarlierWork(before, T + DAY, T + DAY)).toBe(false);
     expect(withGivenUpRuns(before, DAILY, T + DAY).ledger?.open).toMatchObject([{ first: T, last: T, result: 'lost' }]);
   });
+
+  it('keeps a job off that is reached by a tick after a pause', () => {
+    const pause = { at: NOW, by: 'operator', since: T - HOUR, until: NOW };
+    const job = record({ schedules: [schedule({ isOff: true, nextAt: undefined })], pause });
+    expect(reached(job, OWN, T + DAY, T + DAY).schedules).toMatchObject([{ isOff: true }]);
+  });
 });
 
 describe('A pause that follows another one', () => {

@@ -13,11 +13,12 @@ import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
 import { Prng } from '../../../verification/simulation/prng.js';
-import { DAILY, DAY, days, EAST, entry, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
+import { longestDurationOf, measured } from '../../../../lib/jobs/record/run-durations.js';
+import { after, DAILY, DAY, days, EAST, entry, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
 const merged = (...parts: RecordPart[]) => merge(record({ schedules: [] }), parts, NOW);
-const on = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
+const onDay = (day: number, state: TimeEntry['state'], changes: Partial<StoredEntry> = {}) =>
   entry(state, { time: T + day * DAY, ...changes });
 const call = (key: string, state: TimeEntry['state'] = 'failed') => entry(state, { isCall: true, key, mark: 'mark' });
 const resolved = (day: number) => ({ kind: 'resolved' as const, time: T + day * DAY, afterToken: 0, at: T });
@@ -49,59 +50,64 @@ describe('Of two copies of a time', () => {
 });
 
 describe('A record keeps', () => {
-  const lost = [-6, -5, -4, -3, -2, -1].map((day) => on(day, 'lost'));
+  const lost = [-6, -5, -4, -3, -2, -1].map((day) => onDay(day, 'lost'));
   const keys = [...'abcde'];
   const failedKeys = keys.map((key) => `0 failed ${key}`);
 
   it.each<[string, RecordPart, string[], number?]>([
-    ['only the last of its completed times', { times: [on(-1, 'done'), on(0, 'done')] }, ['0 done'], 0],
-    ['the last run before a miss', { times: [on(0, 'missed'), on(-1, 'done')] }, ['-1 done', '0 missed'], -1],
-    ['an earlier problem', { times: [on(-2, 'done'), on(-1, 'lost'), on(0, 'done')] }, ['-1 lost', '0 done'], -1],
+    ['only the last of its completed times', { times: [onDay(-1, 'done'), onDay(0, 'done')] }, ['0 done'], 0],
+    ['the last run before a miss', { times: [onDay(0, 'missed'), onDay(-1, 'done')] }, ['-1 done', '0 missed'], -1],
+    [
+      'an earlier problem',
+      { times: [onDay(-2, 'done'), onDay(-1, 'lost'), onDay(0, 'done')] },
+      ['-1 lost', '0 done'],
+      -1,
+    ],
     [
       'no earlier time that is resolved',
-      { times: [on(-1, 'lost'), on(0, 'done')], decision: resolved(-1) },
+      { times: [onDay(-1, 'lost'), onDay(0, 'done')], decision: resolved(-1) },
       ['0 done'],
       0,
     ],
     [
       'a time that is not the resolved one',
-      { times: [on(-1, 'lost'), on(0, 'lost')], decision: resolved(0) },
+      { times: [onDay(-1, 'lost'), onDay(0, 'lost')], decision: resolved(0) },
       ['-1 lost', '0 lost'],
       -1,
     ],
     [
       'a time that is to be retried',
-      { times: [on(-1, 'lost'), on(0, 'done')], decision: { ...resolved(-1), kind: 'retry' } },
+      { times: [onDay(-1, 'lost'), onDay(0, 'done')], decision: { ...resolved(-1), kind: 'retry' } },
       ['-1 lost', '0 done'],
       -1,
     ],
-    ['no time that is settled', { times: [on(-1, 'running'), on(0, 'lost')], settledBefore: T }, ['0 lost'], 0],
+    ['no time that is settled', { times: [onDay(-1, 'running'), onDay(0, 'lost')], settledBefore: T }, ['0 lost'], 0],
     ['five past times', { times: lost }, days(record({ times: lost.slice(1) })), -5],
     [
       'five times without a run',
-      { times: [-4, -3, -2, -1, 0].map((day) => on(day, 'missed', { schedule: `s${day}` })) },
+      { times: [-4, -3, -2, -1, 0].map((day) => onDay(day, 'missed', { schedule: `s${day}` })) },
       ['-4 missed', '-3 missed', '-2 missed', '-1 missed', '0 missed'],
     ],
     [
       'the first and the last miss',
-      { times: [-3, -2, -1, 0].map((day) => on(day, 'missed')) },
+      { times: [-3, -2, -1, 0].map((day) => onDay(day, 'missed')) },
       ['-3 missed', '0 missed'],
     ],
     [
       'a miss between two runs',
-      { times: [on(-2, 'lost'), on(-1, 'missed'), on(0, 'lost')] },
+      { times: [onDay(-2, 'lost'), onDay(-1, 'missed'), onDay(0, 'lost')] },
       ['-2 lost', '-1 missed', '0 lost'],
       -2,
     ],
     [
       'a present time beside future ones',
-      { times: [0, 1, 2, 3, 4].map((day) => on(day, 'done')) },
+      { times: [0, 1, 2, 3, 4].map((day) => onDay(day, 'done')) },
       ['0 done', '2 done', '3 done', '4 done'],
       0,
     ],
     [
       'a time that has just come',
-      { times: [on(0, 'done'), entry('done', { time: NOW })] },
+      { times: [onDay(0, 'done'), entry('done', { time: NOW })] },
       [`${HOUR / DAY} done`],
       HOUR / DAY,
     ],
@@ -216,6 +222,15 @@ describe('A record keeps', () => {
       count,
     ]);
   });
+
+  it('remembers a long run for a month of daily runs, and forgets it within two', () => {
+    const longestAfter = (runs: number) => {
+      let job = measured(after([]), HOUR, NOW);
+      for (let run = 0; run < runs; run++) job = measured(job, 1000, NOW);
+      return longestDurationOf(job);
+    };
+    expect([1, 31, 62].map(longestAfter)).toEqual([HOUR, HOUR, 1000]);
+  });
 });
 
 describe('A stored record', () => {
@@ -230,7 +245,7 @@ describe('A stored record', () => {
     const prng = new Prng(1);
     for (let round = 0; round < 100; round++) {
       const times = Array.from({ length: prng.below(12) }, () =>
-        on(-prng.below(4), prng.pick(['running', 'lost', 'failed'] as const), {
+        onDay(-prng.below(4), prng.pick(['running', 'lost', 'failed'] as const), {
           token: prng.below(3),
           ...(prng.chance(0.3) && { isCall: true, key: prng.pick(['a', 'b'.repeat(140)]), mark: 'm'.repeat(140) }),
         }),
@@ -271,7 +286,7 @@ describe('A record keeps', () => {
   });
 
   it('five calls for each time', () => {
-    const times = [-1, 0].flatMap((day) => [...'abcde'].map((key) => on(day, 'failed', { isCall: true, key })));
+    const times = [-1, 0].flatMap((day) => [...'abcde'].map((key) => onDay(day, 'failed', { isCall: true, key })));
     expect(merged({ times }).times).toEqual(times);
   });
 

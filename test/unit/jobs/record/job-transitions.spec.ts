@@ -1,7 +1,14 @@
 import { describe, expect, it } from '@jest/globals';
-import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
+import {
+  findTime,
+  isClosed,
+  scheduleIdOf,
+  type JobRecord,
+  type RecordedSchedule,
+} from '../../../../lib/jobs/record/job-record.js';
 import {
   decided,
+  delayed,
   emptied,
   ended,
   forgotten,
@@ -16,7 +23,7 @@ import {
   withEntry,
 } from '../../../../lib/jobs/record/job-transitions.js';
 import { observed, presumed } from '../../../../lib/jobs/record/registration.js';
-import type { MethodEntry } from '../../../../lib/jobs/record/time-entry.js';
+import { isLostExecution, type MethodEntry, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import {
   after,
   DAILY,
@@ -241,6 +248,11 @@ describe('An instance without the job presumes', () => {
   ])('%s', (_, before, now, times) => {
     expect(days(presumed(before, now))).toEqual(times);
   });
+
+  it('shows a missed time without any instance, also beside a schedule that is off', () => {
+    const off = schedule({ text: 'hourly', seenAt: T - 2 * DAY, nextAt: undefined, isOff: true });
+    expect(presumed(record({ schedules: [schedule(), off] }), NOW).times).toMatchObject([{ time: T, state: 'missed' }]);
+  });
 });
 
 describe('An execution', () => {
@@ -413,5 +425,48 @@ describe('Other facts', () => {
   it('a record that the store has lost keeps its problems and runs, but catches nothing up', () => {
     const { times, schedules } = emptied(record({ schedules: [schedule({ lastRun: T })], times: [entry('lost')] }));
     expect([times, schedules]).toMatchObject([[{ state: 'lost', catchUpUntil: undefined }], [{ lastRun: T }]]);
+  });
+
+  it.each(['lost', 'missed'] as const)('counts a %s loop as done if its mark exists', (state) => {
+    const job = after([entry(state)], {}, { kind: 'called' });
+    expect(marked(job, findTime(job, T)!, NOW).times).toMatchObject([{ type: 'loop', state: 'done', executions: 1 }]);
+  });
+
+  it('keeps a missed time done that its mark has completed, when the start of that run arrives late', () => {
+    const job = marked(after([entry('missed')]), entry('missed'), NOW);
+    expect(withEntry(job, entry('running'), NOW).times).toMatchObject([{ state: 'done' }]);
+  });
+
+  it('closes only the time that an operator has resolved', () => {
+    const job = after([], { decision: { kind: 'resolved', time: T, afterToken: 10, at: NOW } });
+    expect([T - DAY, T, T + DAY].filter((time) => isClosed(job, time))).toEqual([T]);
+  });
+
+  it('does not close a run that ends after the removal of the job', () => {
+    const job = after([entry('failed', { at: NOW })], {
+      forgottenAt: T + 1,
+      ledger: { open: [], closed: [{ first: 0, last: T + 1 }] },
+    });
+    expect(isClosed(job, T)).toBe(false);
+  });
+
+  it('does not count an ended run as lost when its lock or its lease ends', () => {
+    const ended = [entry('failed'), ...after([entry('done')], {}, { kind: 'called' }).times];
+    expect(ended.map((each) => isLostExecution(each, new Set([10]), NOW))).toEqual([false, false]);
+  });
+});
+
+describe('An instance that waits for the store', () => {
+  it('ends the delay when it gives up, also in the same millisecond', () => {
+    const job = delayed(after([]), OWN, T, NOW + HOUR, NOW);
+    expect(findTime(delayed(job, OWN, T, NOW, NOW), T)!.aliveUntil).toBe(NOW);
+  });
+
+  it.each<[string, TimeEntry, number | undefined]>([
+    ['a run that it has handed over before the call', entry('lost', { handovers: 1 }), NOW + 1],
+    ['no run that has begun', entry('lost'), undefined],
+    ['no run that goes on during a shutdown', entry('running', { handovers: 1 }), undefined],
+  ])('delays %s', (_, last, aliveUntil) => {
+    expect(findTime(delayed(after([last]), OWN, T, NOW + 1, NOW), T)!.aliveUntil).toBe(aliveUntil);
   });
 });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { findTime, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import {
+  failureRepeated,
   failuresEnded,
   findCoveringFailure,
   findFailedCalls,
@@ -75,6 +76,21 @@ describe('The entry of a loop', () => {
     expect(merge(loop(loser), [loop(winner)], NOW).times).toEqual(loop(winner).times);
     expect(merge(loop(winner), [loop(loser)], NOW).times).toEqual(loop(winner).times);
   });
+
+  it('gives no further attempt to a loop for the hand-over of an earlier execution', () => {
+    const job = after([entry('running', { executions: 2 })], {}, { kind: 'called' });
+    const handOver = (execution: number) => loopHandedOver(job, { own: OWN, time: T, execution }, NOW).times;
+    expect(handOver(1)).toMatchObject([{ handovers: 0 }]);
+    expect(handOver(2)).toMatchObject([{ handovers: 1 }]);
+  });
+
+  it('counts a running loop as lost unless it has a lease', () => {
+    const isLost = (aliveUntil: number | undefined) => {
+      const [loop] = after([entry('running', { aliveUntil })], {}, { kind: 'called' }).times;
+      return isLostExecution(loop!, new Set(), NOW);
+    };
+    expect([undefined, NOW, NOW + 1].map(isLost)).toEqual([true, true, false]);
+  });
 });
 
 describe('A failed call without a key', () => {
@@ -107,5 +123,12 @@ describe('A failed call with a key', () => {
 
   it('can be one of those for which the record has no room', () => {
     expect(findCoveringFailure(loop(failure('a'), failure(FURTHER_CALLS)), T, 'z')?.key).toBe(FURTHER_CALLS);
+  });
+
+  it('counts a retry only for the call that has failed', () => {
+    const job = after([entry('failed', { isCall: true, key: 'a' })], {}, { kind: 'called' });
+    const repeat = (key: string) => failureRepeated(job, { own: OWN, time: T, execution: 2 }, key, NOW).times;
+    expect(repeat('a')).toMatchObject([{ key: 'a', executions: 2 }]);
+    expect(repeat('b')).toMatchObject([{ key: 'a', executions: 1 }]);
   });
 });

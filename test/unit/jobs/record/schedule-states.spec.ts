@@ -2,10 +2,15 @@ import { describe, expect, it } from '@jest/globals';
 import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import { scheduleIdOf, type JobRecord, type RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
 import { observed, reached } from '../../../../lib/jobs/record/registration.js';
-import { findOtherInCharge, isScheduledTime } from '../../../../lib/jobs/record/schedule-states.js';
+import {
+  findOtherInCharge,
+  isScheduledTime,
+  standingOf,
+  withStoredSpelling,
+} from '../../../../lib/jobs/record/schedule-states.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
-import { DAY, entry, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from '../record-fixtures.js';
+import { DAILY, DAY, entry, every, HOUR, JOB, MINUTE, OWN, record, schedule, T } from '../record-fixtures.js';
 
 /** Its time of the day that begins at `T`. The schedule in use has no run on that day. */
 const TIME = T + 2 * HOUR;
@@ -19,6 +24,23 @@ const later = (changes: Partial<RecordedSchedule> = {}) =>
 const REPLACED = record({ schedules: [IN_USE, later()] });
 const deploy = (before: JobRecord, now = BACK_AT) => observed(before, LATER, { isOn: true, since: now }, now);
 const plan = (job: JobRecord, now = BACK_AT) => planJob(job, { ...LATER, lagMs: 0, doneBefore: 0 }, now);
+
+it.each<[string[], RecordedSchedule[]]>([
+  [
+    ['established', 'replaced'],
+    [IN_USE, later()],
+  ],
+  [
+    ['new', 'challenged'],
+    [later({ seenAt: T }), IN_USE],
+  ],
+  [
+    ['off', 'lost'],
+    [schedule({ isOff: true }), later({ seenAt: 0 })],
+  ],
+])('Two schedules can be %j', (states, schedules) => {
+  expect(schedules.map((each) => standingOf(record({ schedules }), each, T).state)).toEqual(states);
+});
 
 describe('A replaced schedule that is deployed again', () => {
   it.each<[string, JobRecord]>([
@@ -214,4 +236,15 @@ describe('A time that an operator asks for', () => {
     const times = [T, TIME, T - 1, T + 1, T + HOUR];
     expect(times.filter((time) => isScheduledTime(job, own, time))).toEqual([T, TIME]);
   });
+});
+
+it.each([
+  ['has had the last run', { lastRun: T - 2 * DAY }, { lastRun: T - DAY, since: T - 2 * DAY }],
+  ['has had the only run', {}, { lastRun: T - DAY, since: T - 2 * DAY }],
+  ['was registered first, before any run', {}, { since: T - 20 * DAY }],
+])('An instance continues the one of two spellings of a schedule that %s', (_, ownChanges, otherChanges) => {
+  const own = { ...DAILY, read: () => ({ timeAfter: DAILY.timeAfter, hasSameTimes: true }) };
+  const schedules = [schedule(ownChanges), schedule({ text: 'midnight', ...otherChanges })];
+  expect(withStoredSpelling(record({ schedules }), own).text).toBe('midnight');
+  expect(withStoredSpelling(record({ schedules: schedules.toReversed() }), own).text).toBe('midnight');
 });

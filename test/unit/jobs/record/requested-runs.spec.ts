@@ -1,0 +1,67 @@
+import { describe, expect, it } from '@jest/globals';
+import { MOST_REQUESTS, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
+import { forgotten } from '../../../../lib/jobs/record/job-transitions.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
+import { findDisplacedRequest, requested, requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
+import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
+import { after, DAY, entry, HOUR, record, T } from '../record-fixtures.js';
+
+const NOW = T + HOUR;
+
+describe('A request for an earlier time', () => {
+  const requestFor = (day: number, state: RequestedRun['state'] = 'failed') =>
+    ({ time: T - day * DAY, requestedAt: NOW - day, state, at: T, token: 0 }) as const;
+
+  it('replaces the last one for its time, also from a clock that is behind', () => {
+    const job = after([], { requests: [requestFor(5)] });
+    expect(requested(job, T - 5 * DAY, NOW - 1000).requests).toMatchObject([{ state: 'waiting' }]);
+  });
+
+  it('counts after the removal of the job', () => {
+    expect(requested(forgotten(after([]), NOW), T - DAY, NOW).requests).toMatchObject([{ state: 'waiting' }]);
+  });
+
+  it('displaces none while the record has room', () => {
+    expect(findDisplacedRequest(after([], { requests: [requestFor(1)] }), T - 2 * DAY)).toBeUndefined();
+  });
+
+  it('would displace only an open request for another time', () => {
+    const others = Array.from({ length: MOST_REQUESTS - 1 }, (_, index) => requestFor(index + 1));
+    const displaced = (oldest: RequestedRun, day: number) =>
+      findDisplacedRequest(after([], { requests: [oldest, ...others] }), T - day * DAY);
+    expect(displaced(requestFor(20), 30)).toEqual(requestFor(20));
+    expect(displaced(requestFor(20), 1)).toBeUndefined();
+    expect(displaced(requestFor(20, 'done'), 30)).toBeUndefined();
+  });
+
+  it('resolves only the abandoned run for its own time', () => {
+    const job = after([], { abandoned: { at: T - DAY, time: T - DAY, state: 'failed', executions: 1 } });
+    const isResolved = (day: number) => requestEnded(job, requestFor(day), 'resolved', NOW).abandoned!.isResolved;
+    expect([0, 1, 2].map(isResolved)).toEqual([undefined, true, undefined]);
+  });
+
+  it('counts for how long the job has been running', () => {
+    const job = after([entry('running', { at: NOW })]);
+    expect(findRunningSince(job)).toBe(NOW);
+    expect(findRunningSince({ ...job, requests: [requestFor(1, 'running')] })).toBe(T);
+  });
+
+  it.each([
+    ['done', true],
+    ['failed', undefined],
+  ] as const)('resolves an abandoned run only if its retry has succeeded (%s)', (state, isResolved) => {
+    const time = T - 5 * DAY;
+    const request = { time, requestedAt: T, state: 'running', at: T, token: 7 } as const;
+    const job = after([], { requests: [request], abandoned: { at: time, time, state: 'failed', executions: 1 } });
+    expect(requestEnded(job, request, state, NOW).abandoned?.isResolved).toBe(isResolved);
+  });
+
+  it('has the same order of simultaneous requests on all instances', () => {
+    const requestFor = (time: number) =>
+      record({ requests: [{ time, requestedAt: T, state: 'waiting', at: T, token: 0 }] });
+    const [earlier, later] = [requestFor(T - 2 * DAY), requestFor(T - DAY)];
+    const expected = [...earlier.requests!, ...later.requests!];
+    expect(merge(later, [earlier], NOW).requests).toEqual(expected);
+    expect(merge(earlier, [later], NOW).requests).toEqual(expected);
+  });
+});
