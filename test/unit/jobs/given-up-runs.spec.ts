@@ -93,6 +93,19 @@ describe("With `times: 'all'`", () => {
     expect(await givenUp()).toEqual(['5 to 8: 4']);
   });
 
+  it('resolving the retry of the first run of a range leaves the rest of it open', async () => {
+    await stayAway(6.5, all('120s'));
+    await start(all('120s'));
+    await pass(10_000);
+    failing = [1];
+    await operator().retryJob(NAME, { at: at(1) });
+    await pass(70_000);
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: at(1), requested: true });
+    await operator().resolveJob(NAME);
+    await pass(70_000);
+    expect(await givenUp()).toEqual(['2 to 4: 3']);
+  });
+
   it.each([
     [150, { count: 50 }],
     [5000, { hasMore: true }],
