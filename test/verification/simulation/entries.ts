@@ -16,6 +16,7 @@
  * - At most one process resumes a ticket, and none after the key was granted to another attempt.
  * - Each scheduled time, and each tenant of a loop, is completed or reported. A run that is marked as done does not start
  *   again, `catchUp` keeps to its attempts, and each start that a warning promises comes or is withdrawn.
+ *   `stories/rules.ts` has the rules for deployments and operators.
  * - Every call ends within its limit. Pauses of the process don't count.
  * - No timer, no listener, and no key beyond its ttl is left. Nothing renews a lock after its release.
  *
@@ -24,6 +25,8 @@
  *
  * No known seed needs the rule that locks migrate only in their own epoch, so a test on a real PostgreSQL checks it.
  */
+// This must come before the first import of the package.
+import './stories/global-clock.js';
 import type { Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
@@ -32,6 +35,8 @@ import * as jobs from './jobs/scenarios.js';
 import { simulate as simulateJobs } from './jobs/simulation.js';
 import * as manager from './manager/scenarios.js';
 import { simulate as simulateManager } from './manager/simulation.js';
+import * as stories from './stories/scenarios.js';
+import { simulate as simulateStory } from './stories/simulation.js';
 import * as tokens from './tokens/scenarios.js';
 import { simulate as simulateTokens } from './tokens/simulation.js';
 
@@ -65,4 +70,5 @@ export const ENTRIES: readonly Entry[] = [
   ...entries('failover', simulateFailover, failover),
   ...entries('jobs', simulateJobs, jobs),
   ...entries('jobs', simulateOpenRuns, { SCENARIOS: jobs.OPEN_RUN_SCENARIOS, MUTATIONS: jobs.OPEN_RUN_MUTATIONS }),
+  ...entries('stories', simulateStory, stories),
 ];

@@ -1,7 +1,7 @@
 /**
  * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does that the tests detect.
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
- * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth.
+ * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  */
 import { parseArgs } from 'node:util';
@@ -10,6 +10,9 @@ import { ENTRIES, type Entry } from './entries.js';
 
 // Runs create thousands of errors for refused locks. Their stack traces are not used, and would take time.
 Error.stackTraceLimit = 0;
+
+/** One run of these campaigns takes as long as so many other runs. */
+const COSTS: Partial<Record<string, number>> = { jobs: 1000, stories: 10 };
 
 const { values } = parseArgs({
   options: {
@@ -37,8 +40,7 @@ async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
 /** Returns whether the result is as expected: violations only in mutations. */
 async function check({ campaign: name, scenario, isMutation, runs: usualRuns, simulate }: Entry): Promise<boolean> {
   const startedAt = performance.now();
-  // A year of jobs takes as long as a thousand other runs.
-  const share = Math.ceil(Number(values.runs ?? 2000) / (name === 'jobs' ? 1000 : 1));
+  const share = Math.ceil(Number(values.runs ?? 2000) / (COSTS[name] ?? 1));
   const result = await campaign(simulate, seed, Number(values.seeds ?? share));
   const { runs, grants, failed } = result;
   const perMinute = Math.round((runs.length / (performance.now() - startedAt)) * 60_000);

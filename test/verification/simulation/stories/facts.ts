@@ -1,0 +1,83 @@
+import { includesTime, isDuring, type Life, type Observations, type Run } from './observations.js';
+import { hasTime, MINUTE, START, timesOf } from './story.js';
+
+/** An instance reads all jobs once a minute, and a crash shows after 30 s. */
+export const PATIENCE_MS = 2 * MINUTE;
+
+/** What the job has owed and done, by the manual. It takes nothing from the log or the store. */
+export class Facts {
+  /** The times of all schedules that were ever deployed. */
+  readonly times: readonly number[];
+  readonly owed: readonly number[];
+
+  constructor(private readonly seen: Observations) {
+    const times = seen.lives.flatMap(({ schedule }) => timesOf(schedule, START, seen.end - PATIENCE_MS));
+    this.times = [...new Set(times)].sort((one, other) => one - other);
+    this.owed = this.times.filter((time) => this.#isOwed(time));
+  }
+
+  /** Returns the instances that are running, or else those that have stopped last. */
+  deployedAt(time: number): Life[] {
+    const started = this.seen.lives.filter(({ from }) => from <= time);
+    const lastEnd = Math.max(...started.map(({ until }) => Math.min(until, time + 1)));
+    return started.filter(({ until }) => until >= lastEnd);
+  }
+
+  startedBetween(after: number, until: number): Life[] {
+    return this.seen.lives.filter(({ from }) => after < from && from <= until);
+  }
+
+  hasInstances(time: number): boolean {
+    return this.seen.lives.some((life) => isDuring(life, time));
+  }
+
+  runsFor(time: number): Run[] {
+    return this.seen.runs.filter((run) => run.time === time);
+  }
+
+  isDone(time: number, at: number): boolean {
+    return this.runsFor(time).some(({ result, until }) => result === 'done' && until <= at);
+  }
+
+  /** Returns 0 if the operator has not asked for this time. */
+  lastRequest(time: number, at: number): number {
+    return this.seen.requests.findLast((each) => each.time === time && each.at <= at)?.at ?? 0;
+  }
+
+  isResolved(time: number, at: number): boolean {
+    const requestedAt = this.lastRequest(time, at);
+    return this.seen.resolved.some((each) => includesTime(each, time) && requestedAt <= each.at && each.at <= at);
+  }
+
+  isPaused(time: number): boolean {
+    return this.seen.pauses.some((pause) => isDuring(pause, time));
+  }
+
+  /** Returns the owed times that are neither done nor resolved, and that the instances have had the time to notice. */
+  openAt(at: number): number[] {
+    const hasRecentRun = (time: number): boolean =>
+      this.runsFor(time).some(({ from, until }) => from <= at && at < until + PATIENCE_MS);
+    return this.owed.filter(
+      (time) => time < at - PATIENCE_MS && !this.isDone(time, at) && !this.isResolved(time, at) && !hasRecentRun(time),
+    );
+  }
+
+  /** Whether the job has had `times: 'all'` from this time until `at`. */
+  needsEachRun(time: number, at: number): boolean {
+    return [...this.deployedAt(time), ...this.startedBetween(time, at)].every(({ mode }) => mode === 'all');
+  }
+
+  /** A rollback before the first run of a new schedule makes the earlier schedule owe the times of a downtime instead. */
+  isRolledBack(time: number): boolean {
+    const lastRun = this.seen.runs.findLast(({ from }) => from < time);
+    const [next] = this.startedBetween(time, Infinity);
+    if (!lastRun || next?.schedule !== lastRun.life.schedule || hasTime(next.schedule, time)) return false;
+    return timesOf(next.schedule, lastRun.time, next.from).length > 0;
+  }
+
+  /** If the last instances before a downtime had different schedules, only their common times are certain. */
+  #isOwed(time: number): boolean {
+    const isDue = this.deployedAt(time).map(({ schedule }) => hasTime(schedule, time));
+    return !this.isPaused(time) && (this.hasInstances(time) ? isDue.includes(true) : !isDue.includes(false));
+  }
+}

@@ -1,0 +1,172 @@
+import { formatTime } from '../../../../lib/common/errors.js';
+import { Facts, PATIENCE_MS } from './facts.js';
+import { includesTime, isDuring, type Check, type Observations, type Run, type Times } from './observations.js';
+import { DAY, hasTime, MINUTE, nextTime, START, timesOf } from './story.js';
+
+/* The rules of docs/scheduled-jobs.md, catch-up.md, job-rules.md and runbook.md. */
+
+export interface Verdict {
+  /** Work is done twice, against the will of the operator, or is lost in silence. */
+  readonly violations: readonly string[];
+  /** A report is late or false. */
+  readonly wrongReports: readonly string[];
+}
+
+/** Times that the log or the check calls incomplete. */
+interface Report extends Times {
+  readonly at: number;
+  /** `overlap` is the warning about a skipped run, which names no time. */
+  readonly source: 'log' | 'overlap' | 'check' | 'check without instances';
+  /** It says that a run is still to come. */
+  readonly isPromised: boolean;
+}
+
+const TIME = String.raw`(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC`;
+const BEFORE_NAMED_TIMES = [
+  'is completed for',
+  'The run for',
+  String.raw`^The run of \S+ at`,
+  String.raw`^The retry of \S+ for`,
+  String.raw`interrupted the run of \S+ for`,
+  String.raw`\.run \(`,
+  'without a run:',
+  'scheduled time from',
+  'runs from',
+  String.raw`\) from`,
+];
+const NAMED_TIMES = new RegExp(`(?:${BEFORE_NAMED_TIMES.join('|')}) ?${TIME}(?: to ${TIME}|( until the change))?`, 'g');
+const PROMISE =
+  /An instance that has the job (starts|repeats) it|`catchUp` starts them again|another instance starts it again/;
+/** The latest run of a job needs no person if the next one is due within this time. */
+const FREQUENT_MS = 15 * MINUTE;
+
+export function judge(seen: Observations): Verdict {
+  const facts = new Facts(seen);
+  const reports = [...seen.warnings.flatMap(readWarning), ...seen.checks.flatMap(readCheck)];
+  const violations = [...seen.runs.flatMap((run) => judgeStart(run, seen, facts)), ...findLosses(reports, seen, facts)];
+  const wrongReports = [
+    ...seen.checks.flatMap((check) => judgeCheck(check, seen, facts)),
+    ...reports.flatMap((report) => judgeReport(report, seen, facts)),
+  ];
+  return { violations: [...new Set(violations)], wrongReports: [...new Set(wrongReports)] };
+}
+
+function readWarning({ at, text, life }: Observations['warnings'][number]): Report[] {
+  if (text.startsWith('Skipped')) return [{ at, first: at - MINUTE, last: at, source: 'overlap', isPromised: false }];
+  return [...text.matchAll(NAMED_TIMES)].map(([, first, last = first, untilChange]) => ({
+    at,
+    first: Date.parse(`${first}Z`),
+    last: untilChange ? life.from : Date.parse(`${last}Z`),
+    source: 'log',
+    isPromised: PROMISE.test(text),
+  }));
+}
+
+function readCheck({ at, named, hasInstances }: Check): Report[] {
+  return named.map((times) => ({ ...times, at, source: hasInstances ? 'check' : 'check without instances' }));
+}
+
+/** Returns the rules that are broken, each with the scheduled time. */
+function listBroken(time: number, rules: Record<string, boolean>): string[] {
+  return Object.entries(rules).flatMap(([rule, isBroken]) =>
+    isBroken ? `${rule}: ${formatTime(new Date(time))}` : [],
+  );
+}
+
+/** No time completes twice, and none starts that must not. */
+function judgeStart(run: Run, { runs }: Observations, facts: Facts): string[] {
+  const { time, from: at, life } = run;
+  const previousAttempt = facts.runsFor(time).findLast(({ from }) => from < at);
+  const isAutomatic = facts.lastRequest(time, at) <= (previousAttempt?.from ?? 0);
+  const isCaughtUp = isAutomatic && !previousAttempt && at > time + MINUTE;
+  const periodStart = timesOf(life.schedule, START - 2 * DAY, time - 1).at(-1)!;
+  const coversPeriod = (other: Run): boolean =>
+    other.from < at &&
+    other.time > periodStart &&
+    !hasTime(life.schedule, other.time) &&
+    !facts.lastRequest(other.time, at);
+  return listBroken(time, {
+    'a completed time starts again': facts.isDone(time, at),
+    'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
+    'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000),
+    'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
+    'a dropped time starts': isAutomatic && (facts.isPaused(time) || facts.isResolved(time, at - 1000)),
+    'catchUp repeats the period of another schedule': isCaughtUp && runs.some(coversPeriod),
+  });
+}
+
+/** No time is lost without a report. One that only promises a run, or precedes a request, does not count. */
+function findLosses(reports: readonly Report[], { runs, checks, end }: Observations, facts: Facts): string[] {
+  const calmUntil = Math.min(end, ...runs.filter(({ until }) => until > end - PATIENCE_MS).map(({ from }) => from));
+  const lastAlarms = checks.filter(({ at }) => at === end).flatMap(({ named }) => named);
+  const lost = facts.openAt(end).filter((time) => time < calmUntil && !facts.isRolledBack(time));
+  return lost.flatMap((time) => {
+    const requestedAt = facts.lastRequest(time, end);
+    // The check shows one failed request after the other.
+    if (requestedAt && lastAlarms.some(({ isRequested }) => isRequested)) return [];
+    const told = reports.filter((report) => report.source !== 'check without instances' && includesTime(report, time));
+    const isNamed = told.some(({ isPromised, at }) => !isPromised && at > requestedAt);
+    const isListed = lastAlarms.some((times) => includesTime(times, time));
+    return listBroken(time, {
+      'a retry ends without a report': !isNamed && requestedAt > 0,
+      'a time is lost without a report': !isNamed && !requestedAt && told.length === 0,
+      'a promised run never starts': !isNamed && !requestedAt && told.length > 0,
+      "times: 'all' does not list an open time": isNamed && !isListed && facts.needsEachRun(time, end),
+    });
+  });
+}
+
+/** The check fails when a person is needed, and only then. */
+function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
+  const { at, fails, hasInstances, isOverdue, isHanging } = check;
+  const isRecent = (moment: number): boolean => at - PATIENCE_MS <= moment && moment <= at;
+  const isCalm =
+    !facts.isPaused(at) &&
+    !seen.lives.some(({ from, until }) => isRecent(from) || isRecent(until)) &&
+    !seen.runs.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
+    !seen.requests.some((request) => isRecent(request.at));
+  const isFine = (time: number): boolean =>
+    facts.isDone(time, time + PATIENCE_MS) || (!facts.owed.includes(time) && facts.hasInstances(time));
+  const isMissed = !fails && isCalm && needsPerson(check, seen, facts);
+  return listBroken(at, {
+    'the check passes after an incomplete run': isMissed && hasInstances,
+    'the check passes in a downtime': isMissed && !hasInstances,
+    'a job without a problem is overdue':
+      isOverdue && !isHanging && facts.times.every((time) => time > at || isFine(time)),
+  });
+}
+
+function needsPerson({ at, hasInstances }: Check, { lives, runs }: Observations, facts: Facts): boolean {
+  const open = facts.openAt(at);
+  if (!hasInstances && open.some((time) => facts.needsEachRun(time, at))) return true;
+  const latest = facts.owed.findLast((time) => time <= at) ?? 0;
+  if (!open.includes(latest)) return false;
+  // A skipped time can be harmless.
+  if (runs.some(({ from, until }) => from < latest && latest < until)) return false;
+  if (lives.some(({ schedule }) => nextTime(schedule, latest) - latest <= FREQUENT_MS)) return false;
+  // A deployment ends the alert for a time that the previous schedule has missed.
+  const deployed = [...facts.deployedAt(latest), ...facts.startedBetween(latest, at)];
+  const hasNewSchedule = new Set(deployed.map(({ schedule }) => schedule)).size > 1;
+  return !hasNewSchedule || facts.runsFor(latest).some(({ from }) => from < at);
+}
+
+/** No report is false, so its advice doubles no work. */
+function judgeReport(report: Report, { lives }: Observations, facts: Facts): string[] {
+  const { at, first } = report;
+  if (report.source === 'overlap') return [];
+  const source = report.source === 'log' ? 'the log' : 'the check';
+  const schedules = lives.map(({ schedule }) => schedule).filter((schedule) => hasTime(schedule, first));
+  const named = facts.times.filter(
+    (time) => includesTime(report, time) && schedules.some((each) => hasTime(each, time)),
+  );
+  const isUntouched = facts.times.includes(first) && facts.runsFor(first).length === 0 && !facts.lastRequest(first, at);
+  // A schedule that returns can owe the times of its absence.
+  const deployed = [...facts.deployedAt(first), ...facts.deployedAt(first - 3000), ...facts.startedBetween(first, at)];
+  const wasDue = deployed.some(({ schedule }) => hasTime(schedule, first));
+  return listBroken(first, {
+    [`${source} names a completed time`]: named.some((time) => facts.isDone(time, at - 5000)),
+    [`${source} names a resolved time`]: facts.isResolved(first, at - PATIENCE_MS),
+    [`${source} names a time in a pause`]: isUntouched && facts.isPaused(first),
+    [`${source} names a time that was not due`]: isUntouched && !wasDue,
+  });
+}

@@ -1,0 +1,26 @@
+import { describe, expect, it } from '@jest/globals';
+import { inPlainNode } from '../../../support/plain-node.js';
+import { IS_THOROUGH } from '../../../support/thorough.mjs';
+import { MUTATIONS, SCENARIOS } from './scenarios.js';
+import type { StoryResult } from './simulation.js';
+
+const call = inPlainNode<typeof import('../run-scenario.js')>(new URL('../run-scenario.ts', import.meta.url));
+
+/** Each batch has its own time limit. */
+const [FIRST_SEEDS, STORIES] = IS_THOROUGH ? [[1, 401, 801, 1201, 1601], 400] : [[1], 40];
+const MOST_WITH_WRONG_REPORTS = IS_THOROUGH ? 2 : 0;
+
+describe('Stories of a team with one job, through Nest and the public API', () => {
+  it.each(FIRST_SEEDS)('complete each time once, or name it, from seed %i on', async (firstSeed) => {
+    const { name } = SCENARIOS[0]!;
+    const result = await call('run', name, firstSeed, STORIES);
+    expect(await call('explain', name, result)).toBe('');
+    expect(result.grants).toBeGreaterThan(3 * STORIES);
+    const wrong = (result.runs as readonly StoryResult[]).filter(({ wrongReports }) => wrongReports.length > 0);
+    expect(wrong.slice(MOST_WITH_WRONG_REPORTS)).toEqual([]);
+  });
+
+  it.each(MUTATIONS)('detect the mutation: $name', async ({ name }) => {
+    expect((await call('run', name, 1, 40, 1)).failed).not.toEqual([]);
+  });
+});

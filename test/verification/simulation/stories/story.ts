@@ -1,0 +1,199 @@
+import type { CatchUpOptions, Duration } from '../../../../lib/index.js';
+import { Prng } from '../prng.js';
+
+/* Random stories of a team with one scheduled job. */
+
+export const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
+/** A Monday, four weeks before summer time. */
+export const START = Date.parse('2027-03-01T12:12:30Z');
+/** Each scheduled time is a multiple of this. */
+export const GRID_MS = 10 * MINUTE;
+
+export interface Schedule {
+  readonly cron: string;
+  readonly zone?: string;
+  /** Takes the minute and the hour in UTC, so that the rules need no cron library. */
+  readonly has: (minute: number, hour: number) => boolean;
+}
+
+export type Mode = 'none' | 'latest' | 'retries' | 'all';
+
+/** What a deployment can change about the job. */
+export interface Version {
+  readonly schedule: Schedule;
+  readonly mode: Mode;
+  readonly className: string;
+}
+
+export interface Family {
+  readonly periodMs: number;
+  readonly catchUps: Record<Mode, Duration | CatchUpOptions | undefined>;
+  readonly schedules: readonly Schedule[];
+}
+
+function catchUpsFor(latest: Duration, all: Duration): Family['catchUps'] {
+  return {
+    none: undefined,
+    latest,
+    retries: { within: latest, retryErrors: true },
+    all: { within: all, times: 'all' },
+  };
+}
+
+const NIGHTLY: Family = {
+  periodMs: DAY,
+  catchUps: catchUpsFor('12h', '3d'),
+  schedules: [
+    { cron: '0 2 * * *', has: (minute, hour) => minute === 0 && hour === 2 },
+    { cron: '0 3 * * *', has: (minute, hour) => minute === 0 && hour === 3 },
+    { cron: '0 2 * * *', zone: 'Europe/Berlin', has: (minute, hour) => minute === 0 && hour === 1 },
+    { cron: '0 2,14 * * *', has: (minute, hour) => minute === 0 && hour % 12 === 2 },
+  ],
+};
+
+const HOURLY: Family = {
+  periodMs: HOUR,
+  catchUps: catchUpsFor('45m', '3h'),
+  schedules: [
+    { cron: '0 * * * *', has: (minute) => minute === 0 },
+    { cron: '20 * * * *', has: (minute) => minute === 20 },
+    { cron: '0 * * * *', zone: 'Asia/Kolkata', has: (minute) => minute === 30 },
+    { cron: '0 */2 * * *', has: (minute, hour) => minute === 0 && hour % 2 === 0 },
+  ],
+};
+
+export function nextTime({ has }: Schedule, after: number): number {
+  let time = (Math.floor(after / GRID_MS) + 1) * GRID_MS;
+  while (!has((time / MINUTE) % 60, Math.floor(time / HOUR) % 24)) time += GRID_MS;
+  return time;
+}
+
+export function timesOf(schedule: Schedule, after: number, until: number): number[] {
+  const times = [];
+  for (let time = nextTime(schedule, after); time <= until; time = nextTime(schedule, time)) times.push(time);
+  return times;
+}
+
+export function hasTime(schedule: Schedule, time: number): boolean {
+  return nextTime(schedule, time - 1) === time;
+}
+
+export type Event =
+  /** A negative overlap is the gap between the old and the new instances. */
+  | { readonly type: 'deploy'; readonly change: Partial<Version>; readonly overlapMs: number }
+  | { readonly type: 'rollback'; readonly overlapMs: number }
+  | { readonly type: 'crash'; readonly isOfAll: boolean }
+  /** The next runs throw. */
+  | { readonly type: 'fail'; readonly runs: number }
+  | { readonly type: 'slow run'; readonly durationMs: number }
+  /** The operator finds the last gaps in the application's own data, and asks for each run. */
+  | { readonly type: 'fill gaps'; readonly intervalMs: number }
+  | { readonly type: 'stop all' | 'pause' | 'resume' | 'resolve' | 'retry' | 'follow advice' };
+
+export interface Story {
+  readonly family: Family;
+  readonly version: Version;
+  readonly instances: number;
+  readonly runMs: number;
+  readonly latencyMs: number;
+  readonly steps: readonly { readonly at: number; readonly event: Event }[];
+  /** When the job is resumed and gets instances again. It then runs two more times. */
+  readonly recoverAt: number;
+}
+
+const WEIGHTS: Record<Event['type'], number> = {
+  deploy: 6,
+  rollback: 1,
+  'stop all': 3,
+  crash: 2,
+  fail: 2,
+  'slow run': 1,
+  pause: 2,
+  resume: 0,
+  resolve: 1,
+  retry: 1,
+  'follow advice': 1,
+  'fill gaps': 0,
+};
+const TROUBLES: readonly Event['type'][] = ['stop all', 'crash', 'fail', 'slow run', 'pause'];
+const MODES: readonly Mode[] = ['none', 'none', 'latest', 'retries', 'all', 'all', 'all'];
+const OVERLAPS_MS = [30_000, 30_000, 30_000, 5 * MINUTE, 40 * MINUTE, -20_000, -20_000];
+
+export function generateStory(seed: number): Story {
+  const prng = new Prng(seed);
+  const family = prng.pick([NIGHTLY, HOURLY]);
+  const version = { schedule: prng.pick(family.schedules), mode: prng.pick(MODES), className: 'Job' };
+  const staysUp = prng.chance(0.4);
+  const steps: Story['steps'][number][] = [];
+  let { schedule } = version;
+  let [isDown, isPaused, hasTrouble] = [false, false, false];
+  // Most jobs have had a run before anything happens.
+  let at = START + (prng.chance(0.85) ? family.periodMs : MINUTE);
+  for (let count = 4 + prng.below(5); count > 0; count--) {
+    const type: Event['type'] = prng.weightedPicker({
+      ...WEIGHTS,
+      ...(isDown && { 'stop all': 0, crash: 0, fail: 1, 'slow run': 0, rollback: 2, deploy: 10 }),
+      ...(isPaused && { pause: 0, resume: 6 }),
+      ...(hasTrouble && { resolve: 2, retry: 2, 'follow advice': 2, 'fill gaps': 2 }),
+      ...(staysUp && { 'stop all': 0, fail: 3, 'slow run': 2 }),
+    })();
+    const event = toEvent(type, family, staysUp, prng);
+    at = pickMoment(type, at, nextTime(schedule, at + 2 * MINUTE), family, prng);
+    steps.push({ at, event });
+    if (event.type === 'deploy') schedule = event.change.schedule ?? schedule;
+    if (type === 'deploy' || type === 'rollback') isDown = false;
+    if (type === 'stop all' || (event.type === 'crash' && event.isOfAll)) isDown = true;
+    if (type === 'pause' || type === 'resume') isPaused = type === 'pause';
+    hasTrouble ||= TROUBLES.includes(type);
+  }
+  return {
+    family,
+    version,
+    instances: prng.pick([1, 1, 2]),
+    runMs: prng.pick([5000, 5000, 5000, 40_000]),
+    latencyMs: prng.pick([0, 0, 0, 0, 10]),
+    steps,
+    recoverAt: at + 10 * MINUTE + prng.below((2 * family.periodMs) / 1000) * 1000,
+  };
+}
+
+function toEvent(type: Event['type'], { schedules }: Family, staysUp: boolean, prng: Prng): Event {
+  switch (type) {
+    case 'deploy': {
+      const schedule = { schedule: prng.pick(schedules) };
+      const [mode, name] = [{ mode: prng.pick(MODES) }, { className: `Job${prng.below(9)}` }];
+      const change = prng.pick([schedule, schedule, schedule, mode, name, {}, {}]);
+      return { type, change, overlapMs: prng.pick(OVERLAPS_MS) };
+    }
+    case 'rollback':
+      return { type, overlapMs: prng.pick(OVERLAPS_MS) };
+    case 'crash':
+      return { type, isOfAll: !staysUp && prng.chance(0.3) };
+    case 'fail':
+      return { type, runs: prng.pick([1, 1, 3]) };
+    case 'slow run':
+      return { type, durationMs: prng.pick([10 * MINUTE, 70 * MINUTE]) };
+    case 'fill gaps':
+      return { type, intervalMs: prng.pick([5000, 3 * MINUTE]) };
+    case 'stop all':
+    case 'pause':
+    case 'resume':
+    case 'resolve':
+    case 'retry':
+    case 'follow advice':
+      return { type };
+  }
+}
+
+function pickMoment(type: Event['type'], previous: number, dueAt: number, { periodMs }: Family, prng: Prng): number {
+  const moments = {
+    soon: previous + 10_000 + prng.below(10 * MINUTE),
+    withinPeriod: previous + 10_000 + prng.below(periodMs),
+    muchLater: previous + periodMs + prng.below(3 * periodMs),
+    nearRun: dueAt - 90_000 + prng.below(180_000),
+    inRun: dueAt - 1000 + prng.below(5000),
+  };
+  const pickTiming = prng.weightedPicker({ soon: 2, withinPeriod: 4, muchLater: 2, nearRun: 1, inRun: 1 });
+  // No step falls on a whole second, where its order with a tick would be undefined.
+  return Math.floor(moments[type === 'crash' ? 'inRun' : pickTiming()] / 1000) * 1000 + 500;
+}

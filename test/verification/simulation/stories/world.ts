@@ -1,0 +1,260 @@
+import { setImmediate } from 'node:timers/promises';
+import { Module, type INestApplicationContext, type Type } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { DistributedLockModule, LockSignal, MemoryStore, ScheduledTime, WithLock } from '../../../../lib/index.js';
+import type { GlobalClock, TimerOwner } from './global-clock.js';
+import { Observations, type Life, type Run } from './observations.js';
+import { Operator } from './operator.js';
+import type { Scenario } from './scenarios.js';
+import { nextTime, START, type Event, type Story, type Version } from './story.js';
+
+/** Monitoring runs the check this long after each step and each scheduled time. */
+const CHECK_AFTER_MS = 140_000;
+const RESTART_MS = 10_000;
+/** The clock jumps at most this far during a run, which keeps its lock alive, and while instances react to an event. */
+const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [8000, 34_000];
+/** Shutdown hooks tell the package that a process is no script. */
+export const SHUTDOWN_SIGNAL = 'SIGUSR2';
+
+type Instance = Life & TimerOwner & { app?: INestApplicationContext };
+
+/** Plays a story on real Nest applications that share one store. */
+export class World {
+  readonly #seen = new Observations();
+  readonly #store = new MemoryStore();
+  readonly #operator: Operator;
+  readonly #versions: Version[];
+  readonly #agenda: { readonly at: number; readonly action: () => unknown }[] = [];
+  readonly #check = (): Promise<void> => this.#operator.check();
+  /** Counts the events after which no earlier deployment or crash starts further instances. */
+  #generation = 0;
+  #failingRuns = 0;
+  #slowRunMs: number | undefined;
+  #lastActivityAt = START;
+  #lastStepAt = START;
+
+  constructor(
+    private readonly story: Story,
+    private readonly scenario: Scenario,
+    private readonly clock: GlobalClock,
+  ) {
+    this.#operator = new Operator(this.#store, clock, this.#seen);
+    this.#versions = [story.version];
+  }
+
+  async play(): Promise<Observations> {
+    const { story, clock } = this;
+    this.#plan(START, () => this.#deploy(story.version, 0));
+    for (const { at, event } of story.steps) this.#planStep(at, () => this.#apply(event));
+    this.#planStep(story.recoverAt, () => this.#recover());
+    for (let plannedTime = START; (this.#agenda[0]?.at ?? Infinity) <= this.#seen.end; await setImmediate()) {
+      // The clock must not jump over a scheduled time.
+      const after = Math.max(plannedTime, clock.now - 1);
+      const time = Math.min(...[this.#version, ...this.#living].map(({ schedule }) => nextTime(schedule, after)));
+      if (time <= this.#agenda[0]!.at) {
+        plannedTime = time;
+        this.#plan(time, () => undefined);
+        this.#plan(time + CHECK_AFTER_MS, this.#check);
+      }
+      const { at, action } = this.#agenda[0]!;
+      this.#skipIdleTime(at);
+      if (clock.nextTimerAt <= at) {
+        clock.fireNextTimer();
+        continue;
+      }
+      clock.now = this.#agenda.shift()!.at;
+      if (action !== this.#check) this.#lastActivityAt = clock.now;
+      await action();
+    }
+    return this.#seen;
+  }
+
+  get #version(): Version {
+    return this.#versions.at(-1)!;
+  }
+
+  get #living(): Instance[] {
+    return this.#seen.lives.filter(({ until }) => until === Infinity);
+  }
+
+  get #running(): Run[] {
+    return this.#seen.runs.filter(({ result }) => result === 'running');
+  }
+
+  /** Days of polling would take most of the time, so the timers of idle instances fire late. */
+  #skipIdleTime(nextEventAt: number): void {
+    const { now, nextTimerAt } = this.clock;
+    const last = this.#seen.runs.at(-1);
+    const isPunctualSuccess = last?.result === 'done' && last.from < last.time + 500;
+    const isCalm = isPunctualSuccess && last.until === this.#lastActivityAt && this.#lastStepAt < now - CHECK_AFTER_MS;
+    const idleMs = now - this.#lastActivityAt;
+    if ((!isCalm && idleMs <= 4500) || nextTimerAt <= now + 500) return;
+    const idleJumpMs = isCalm || idleMs >= CHECK_AFTER_MS ? Infinity : JUMP_AFTER_EVENT_MS;
+    const jumpMs = this.#running.length > 0 ? JUMP_IN_RUN_MS : idleJumpMs;
+    this.clock.now = Math.max(now, Math.min(now + jumpMs, nextEventAt - 500));
+  }
+
+  #plan(at: number, action: () => unknown): void {
+    this.#agenda.splice(this.#agenda.findLastIndex((each) => each.at <= at) + 1, 0, { at, action });
+  }
+
+  #planStep(at: number, action: () => unknown): void {
+    this.#plan(at, () => {
+      this.#lastStepAt = at;
+      return action();
+    });
+    this.#plan(at + CHECK_AFTER_MS, this.#check);
+  }
+
+  async #apply(event: Event): Promise<void> {
+    const operator = this.#operator;
+    switch (event.type) {
+      case 'deploy':
+        return this.#deploy({ ...this.#version, ...event.change }, event.overlapMs);
+      case 'rollback': {
+        const previous = this.#versions.findLast((each) => JSON.stringify(each) !== JSON.stringify(this.#version));
+        return this.#deploy(previous ?? this.#version, event.overlapMs);
+      }
+      case 'stop all':
+        this.#generation++;
+        return this.#stop(this.#living);
+      case 'crash':
+        return event.isOfAll ? this.#crashAll() : this.#crashOne();
+      case 'fail':
+        this.#failingRuns = event.runs;
+        return;
+      case 'slow run':
+        this.#slowRunMs = event.durationMs;
+        return;
+      case 'fill gaps':
+        for (const [index, time] of operator.findGaps().entries())
+          this.#plan(this.clock.now + index * event.intervalMs, () => operator.retryAt(time));
+        return;
+      case 'follow advice':
+        return operator.followAdvice();
+      case 'pause':
+      case 'resume':
+      case 'resolve':
+      case 'retry':
+        return operator[event.type]();
+    }
+  }
+
+  async #recover(): Promise<void> {
+    this.#slowRunMs = undefined;
+    await this.#operator.resume();
+    if (this.#living.length === 0) await this.#deploy(this.#version, 0);
+    const { schedule } = this.#version;
+    this.#seen.end = nextTime(schedule, nextTime(schedule, this.clock.now)) + 2 * CHECK_AFTER_MS;
+    this.#plan(this.#seen.end, this.#check);
+  }
+
+  async #deploy(version: Version, overlapMs: number): Promise<void> {
+    const [old, generation] = [this.#living, ++this.#generation];
+    this.#versions.push(version);
+    const startNew = async (): Promise<void> => {
+      for (let count = 0; generation === this.#generation && count < this.story.instances; count++)
+        await this.#start(version);
+    };
+    const stopOld = (): Promise<void> => this.#stop(old);
+    const [first, second] = overlapMs < 0 && old.length > 0 ? [stopOld, startNew] : [startNew, stopOld];
+    await first();
+    this.#plan(this.clock.now + Math.abs(overlapMs), second);
+  }
+
+  #crashAll(): void {
+    this.#generation++;
+    for (const instance of this.#living) this.#kill(instance);
+  }
+
+  #crashOne(): void {
+    const [victim, generation] = [this.#running[0]?.life ?? this.#living[0], this.#generation];
+    if (victim?.until !== Infinity) return;
+    this.#kill(victim);
+    this.#plan(this.clock.now + RESTART_MS, () => generation === this.#generation && this.#start(this.#version));
+  }
+
+  async #stop(instances: readonly Instance[]): Promise<void> {
+    for (const instance of instances.filter(({ until }) => until === Infinity)) {
+      this.clock.owner = instance;
+      instance.until = this.clock.now;
+      void instance.app!.close().then(() => this.#kill(instance));
+      await setImmediate();
+    }
+  }
+
+  #kill(instance: Instance): void {
+    instance.isDead = true;
+    instance.until = Math.min(instance.until, this.clock.now);
+    for (const run of this.#running.filter(({ life }) => life === instance)) this.#end(run, 'crashed');
+  }
+
+  async #start(version: Version): Promise<void> {
+    const { lives, warnings } = this.#seen;
+    const instance: Instance = { ...version, id: lives.length + 1, from: this.clock.now, until: Infinity };
+    lives.push(instance);
+    this.clock.owner = instance;
+    const imports = [DistributedLockModule.forRoot({ store: this.#connect() }), ScheduleModule.forRoot()];
+    @Module({ imports, providers: [this.#defineJob(instance)] })
+    class AppModule {}
+    const warn = (text: unknown): void => {
+      if (!this.scenario.hasNoLog) warnings.push({ at: this.clock.now, life: instance, text: String(text) });
+    };
+    const logger = { log: () => undefined, warn, error: warn };
+    instance.app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
+    instance.app.enableShutdownHooks([SHUTDOWN_SIGNAL]);
+    await setImmediate();
+  }
+
+  #defineJob(life: Life): Type {
+    const catchUp = this.story.family.catchUps[life.mode];
+    const work = (time: Date, signal: AbortSignal): Promise<void> => this.#work(life, Number(time), signal);
+    class Job {
+      @Cron(life.schedule.cron, { timeZone: life.schedule.zone ?? 'UTC' })
+      @WithLock('job', catchUp ? { catchUp } : {})
+      async run(@ScheduledTime() time?: Date, @LockSignal() signal?: AbortSignal): Promise<void> {
+        await work(time!, signal!);
+      }
+    }
+    return Object.defineProperty(Job, 'name', { value: life.className });
+  }
+
+  async #work(life: Life, time: number, signal: AbortSignal): Promise<void> {
+    const run: Run = { time, life, from: this.clock.now, until: Infinity, result: 'running' };
+    const [durationMs, fails] = [this.#slowRunMs ?? this.story.runMs, this.#failingRuns-- > 0];
+    this.#slowRunMs = undefined;
+    this.#seen.runs.push(run);
+    const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve));
+    await Promise.race([this.clock.sleep(durationMs), aborted]);
+    this.#lastActivityAt = this.clock.now;
+    const ownResult = fails ? 'failed' : 'done';
+    this.#end(run, signal.aborted ? 'interrupted' : ownResult);
+    if (run.result !== 'done') throw new Error('The work has not succeeded.');
+  }
+
+  #end(run: Run, result: Run['result']): void {
+    run.until = this.clock.now;
+    run.result = result;
+  }
+
+  /** Delays each request and each reply by a random part of the latency. */
+  #connect(): MemoryStore {
+    const store = this.scenario.hasSeparateStores ? new MemoryStore() : this.#store;
+    const { latencyMs } = this.story;
+    const travel = (): Promise<void> => this.clock.sleep(Math.random() * latencyMs);
+    return new Proxy(store, {
+      get(_, name) {
+        const member: unknown = Reflect.get(store, name);
+        if (typeof member !== 'function' || name === 'constructor') return member;
+        if (latencyMs === 0 || name === 'onRelease') return member.bind(store);
+        return async (...args: unknown[]) => {
+          await travel();
+          const result: unknown = await member.apply(store, args);
+          await travel();
+          return result;
+        };
+      },
+    });
+  }
+}
