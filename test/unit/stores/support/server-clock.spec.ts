@@ -37,6 +37,14 @@ describe('ServerClock', () => {
     expect(server.offsetMs).toBe(MINUTE_MS);
   });
 
+  it('keeps its offset if a blocked event loop has delayed a reply', () => {
+    compare(MINUTE_MS);
+    const [onReply, serverMs] = [server.requestSent(), wallMs + MINUTE_MS];
+    pass(6000);
+    onReply(serverMs);
+    expect(server.offsetMs).toBe(MINUTE_MS);
+  });
+
   it('corrects times only if the clocks differ by more than a second, and no more once the clock was set', () => {
     compare(900);
     expect(server.correctionMs).toBe(0);
