@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime, type Runtime } from '../../../../../lib/common/runtime.js';
 import { Heartbeat } from '../../../../../lib/stores/postgres/session/heartbeat.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
@@ -38,7 +39,10 @@ describe('Heartbeat', () => {
     try {
       for (let blocks = 0; blocks < 3; blocks++) {
         // Another timer computes after the block, so that each short timer is due before a socket is read.
-        setTimeout(() => blockEventLoop(5), LIMIT_MS + 1);
+        void sleep(LIMIT_MS + 20).then(() => {
+          blockEventLoop(5);
+          return sleep(1);
+        });
         const answer = once(socket, 'data');
         heartbeat.querySent(LIMIT_MS);
         server.write('answer');
