@@ -39,11 +39,8 @@ export async function catchUpAtOnce(jobs: JobParts, own: OwnJob, downtimeMs: num
 function withDowntime(record: JobRecord, { schedule }: OwnJob, since: number, now: number): JobRecord {
   const stored = record.schedules.find((each) => isSameSchedule(each, schedule));
   if (!stored) return record;
-  return merge(
-    record,
-    [{ schedules: [{ ...stored, nextAt: schedule.timeAfter!(since), seenAt: stored.seenAt + 1 }] }],
-    now,
-  );
+  const rewound = { ...stored, nextAt: schedule.timeAfter!(since), seenAt: stored.seenAt + 1 };
+  return merge(record, [{ schedules: [rewound] }], now);
 }
 
 function withoutPauses(record: JobRecord, now: number): JobRecord {

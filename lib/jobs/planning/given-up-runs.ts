@@ -1,22 +1,16 @@
 import type { JobSchedule } from '../job.js';
-import {
-  hasCommonTimes,
-  isInPause,
-  isPaused,
-  scheduleIdOf,
-  START_GRACE_MS,
-  type JobRecord,
-} from '../record/job-record.js';
+import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
 import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
 import { findRequest } from '../record/requested-runs.js';
-import { isWaiting, type TimeEntry } from '../record/time-entry.js';
+import { isWaiting } from '../record/time-entry.js';
 import {
   canRetry,
   decidingEntry,
   findIncompleteRun,
+  findLeftEntries,
   findRetry,
   latestEntry,
   owedEntries,
@@ -82,17 +76,6 @@ function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now
     const [first, last] = [entry.time + 1, Math.min(next.time - 1, now)];
     return [...spans, { first, last, schedule: entry.schedule, result: 'missed', executions: 0 }];
   });
-}
-
-/** Returns the entries of other schedules that have had no run. An instance starts only the times of its own schedule. */
-export function findLeftEntries(record: JobRecord, own: JobSchedule, now: number): TimeEntry[] {
-  return record.times.filter(
-    ({ time, schedule, executions, aliveUntil = 0 }) =>
-      executions === 0 &&
-      schedule !== scheduleIdOf(own) &&
-      !isInPause(record, time) &&
-      now >= Math.max(time + START_GRACE_MS, aliveUntil),
-  );
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */

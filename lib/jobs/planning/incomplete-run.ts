@@ -11,6 +11,7 @@ import {
   START_GRACE_MS,
   type JobRecord,
   type Obstacle,
+  type ScheduleName,
 } from '../record/job-record.js';
 import type { Span } from '../record/ledger.js';
 import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
@@ -93,6 +94,17 @@ export function owedEntries(record: JobRecord, now: number, graceMs = START_GRAC
     entry.time + graceMs <= now &&
     !isInPause(record, entry.time);
   return record.times.filter((entry) => entry.executions > 0 || isOwed(entry));
+}
+
+/** Returns the entries of other schedules that have had no run. An instance starts only the times of its own schedule. */
+export function findLeftEntries(record: JobRecord, own: ScheduleName, now: number): TimeEntry[] {
+  return record.times.filter(
+    ({ time, schedule, executions, aliveUntil = 0 }) =>
+      executions === 0 &&
+      schedule !== scheduleIdOf(own) &&
+      !isInPause(record, time) &&
+      now >= Math.max(time + START_GRACE_MS, aliveUntil),
+  );
 }
 
 /** Returns the entry that decides the state of a time: a running one, or else the one with the worst problem. */

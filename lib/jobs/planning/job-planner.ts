@@ -222,8 +222,7 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
 /** Until its schedule is in charge, a time without a run settles nothing, because it can belong to a removed canary. */
 function findSettledTime(record: JobRecord, entries: readonly TimeEntry[], now: number): number {
   const past = entries.filter(({ time }) => time <= now);
-  const isInCharge = !findOtherInCharge(record, now);
-  const last = past.findLast(({ executions }) => executions > 0 || isInCharge);
+  const last = past.findLast(({ executions }) => executions > 0 || !findOtherInCharge(record, now));
   if (!last) return 0;
   const firstRunning = past.find(({ state }) => state === 'running');
   return Math.min(last.time + 1, past.at(-1)!.time, firstRunning?.time ?? Infinity);

@@ -1,7 +1,6 @@
 import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
-import { findLeftEntries } from '../planning/given-up-runs.js';
-import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { findLeftEntries, findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   findTime,
   hasCommonTimes,
@@ -95,6 +94,7 @@ export class JobWarnings {
     const news = findings.flatMap((finding) => [
       ...this.#findEarlierNews(finding),
       ...this.#findLatestNews(finding),
+      ...this.#findRequestNews(finding),
       ...this.#findHangingNews(finding),
     ]);
     const misses = news.filter(({ missed }) => missed);
@@ -246,6 +246,13 @@ export class JobWarnings {
     const text = describeProblem(job, this.context.warnings.commandFlags)!;
     const canBeListed = !overdue && isMissed(incomplete!) && !isUnattended(job);
     return [...recovery, { job, text, missed: canBeListed ? incomplete : undefined }];
+  }
+
+  /** In the status, a problem of the latest time hides a request that has failed. */
+  #findRequestNews(finding: Finding): News[] {
+    const run = findRequestedRun(finding.record);
+    const isHidden = run !== undefined && Number(run.scheduledAt) !== Number(finding.recent?.scheduledAt);
+    return isHidden && run.attempts > 0 ? this.#findLatestNews({ ...finding, recent: run }) : [];
   }
 
   /** The warning about an overdue job names its run, with the same advice. */

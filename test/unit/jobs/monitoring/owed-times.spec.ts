@@ -325,6 +325,15 @@ describe('A request for an earlier time', () => {
     expect([started, (await status()).incomplete]).toEqual([[DUE, at, at], undefined]);
   });
 
+  it('is named once if its run fails while the latest run has failed too', async () => {
+    work = () => Promise.reject(new RangeError());
+    await start(job());
+    await pass(15_000);
+    await request();
+    await pass(130_000);
+    expect(linesWith('completed for 2029-12-01 03:00:00 UTC: it has failed')).toHaveLength(1);
+  });
+
   it('is reported and not repeated if its instance crashes, and can be resolved', async () => {
     const first = await start(job({ catchUp: '3d' }));
     await pass(15_000);

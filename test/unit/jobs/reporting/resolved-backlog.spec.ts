@@ -82,7 +82,7 @@ describe("Runs that wait with `times: 'all'`", () => {
     );
     await run(...resolving(3));
     await pass(70_000);
-    const left = 'the open runs after 0 until just before 6, oldest first, except the resolved ones (1, 3).';
+    const left = 'the open runs from 2 until just before 6, oldest first, except the resolved ones (3).';
     expect(minutesOf(await run(...resolving(6)))).toContain(left);
     expect(minutesOf(await run('jobs', NAME))).toContain(left);
     expect(await resume()).toEqual([2, 4, 5, 8, 9]);
