@@ -133,7 +133,7 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   if (!current || state === 'established' || state === 'new') return record;
   const [rival, hasMissedTime] = [findRival(record), (stored?.nextAt ?? Infinity) < since];
   // After a visit or a rollback, the schedule in charge owes the same periods itself.
-  const isRollback = state === 'challenged' && (stored === rival || hasMissedTime);
+  const isRollback = state === 'challenged' && (stored === rival || (hasMissedTime && stored!.lastRun !== undefined));
   const previous = isRollback ? [] : [...(rival ? [rival] : []), current].filter((each) => each !== stored);
   const before = previous.reduce(
     (each, other) => withTimesOfPrevious(each, other, own.schedule, since - 1, now),

@@ -11,6 +11,7 @@ import {
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
+import { findRequests } from '../record/requested-runs.js';
 import { describeDifference } from '../record/schedule-states.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
@@ -166,7 +167,9 @@ export class JobWarnings {
   reportLeftTimes(id: string, job: WatchedJob, record: JobRecord, own: JobSchedule, now: number): void {
     const { log, warnings } = this.context;
     const logged = this.#loggedOf(id);
-    const left = findLeftEntries(record, own, now).filter(({ time }) => time > logged.leftUntil);
+    // The instance that has completed a request has named the times until then, and they now include a run.
+    const namedUntil = Math.max(logged.leftUntil, ...findRequests(record, 'done').map(({ time }) => time));
+    const left = findLeftEntries(record, own, now).filter(({ time }) => time > namedUntil);
     logged.leftUntil = left.at(-1)?.time ?? logged.leftUntil;
     for (const previous of record.schedules) {
       const first = left.find(({ schedule, time }) => schedule === scheduleIdOf(previous) && !isHandled(record, time));

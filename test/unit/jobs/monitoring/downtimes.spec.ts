@@ -88,6 +88,25 @@ describe('The times that a downtime has missed', () => {
     expect([billed, await listGivenUp()]).toEqual([['03:00', '04:00', '05:00', '06:00'], undefined]);
   });
 
+  it('are not named again after a change of the schedule once their retries have begun', async () => {
+    await runOnce();
+    stayDownUntil('06:10');
+    await world.operator.retryJob(NAME, { at: at('06:00') });
+    await (await deploy({}, HALF_PAST)).stop();
+    await deploy({}, HALF_PAST);
+    expect([billed, linesWith('until the change').length]).toEqual([['03:00', '06:00'], 1]);
+  });
+
+  it('are named by a rollback of a job that has never run', async () => {
+    await (await deploy({}, '50 * * * *')).stop();
+    const instance = await deploy({}, HALF_PAST);
+    await pass(130_000);
+    await instance.stop();
+    stayDownUntil('03:55');
+    await deploy({}, '50 * * * *');
+    expect(linesWith('from 2030-01-01 03:30:00 UTC until the change')).toHaveLength(1);
+  });
+
   it('belong to a schedule that has not had a run yet', async () => {
     await runOnce();
     const instance = await deploy({}, '30 4 * * *');
