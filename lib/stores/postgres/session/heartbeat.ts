@@ -1,7 +1,7 @@
 import type { Runtime } from '../../../common/runtime.js';
 import { ServerTimeout, TIMEOUT_STEPS } from '../../../common/server-timeout.js';
 import type { ServerClock } from '../../support/server-clock.js';
-import type { PgClient, Row } from './pg-client.js';
+import type { Row } from './pg-client.js';
 import { sharedRead, type NoParameters, type Statement } from './statement.js';
 
 export interface HeartbeatSettings {
@@ -12,7 +12,6 @@ export interface HeartbeatSettings {
 }
 
 interface WatchedSession {
-  readonly client?: Pick<PgClient, 'connection'>;
   query(statement: Statement<NoParameters>): Promise<readonly Row[]>;
   abort(reason: Error): void;
 }
@@ -40,8 +39,6 @@ export class Heartbeat {
   #checkPing: ((ping: Row) => Promise<void>) | undefined;
   /** Only for a query that is still under way at a check, so that most queries need no timer. */
   #timeout: ServerTimeout | undefined;
-  /** How many bytes had been received when the present query was sent. */
-  #bytesBefore: number | undefined;
   #isConnected = false;
   #checkAt = Number.POSITIVE_INFINITY;
   #cancelTimer: (() => void) | undefined;
@@ -83,7 +80,6 @@ export class Heartbeat {
   querySent(limitMs: number): void {
     this.#answerLimitMs = limitMs;
     this.#lastSentAt = this.runtime.clock.monotonic();
-    this.#bytesBefore = this.#bytesRead;
     const checkAt = this.#lastSentAt + Math.min(limitMs / TIMEOUT_STEPS, this.settings.heartbeatMs);
     if (this.#checkAt > checkAt) this.#scheduleCheck(checkAt);
   }
@@ -95,13 +91,16 @@ export class Heartbeat {
     this.#timeout = undefined;
   }
 
+  /** Call this if the answer to one query is followed by another one for the same statement. */
+  restartLimit(): void {
+    const limitMs = this.#answerLimitMs;
+    this.queryAnswered();
+    if (limitMs !== undefined) this.querySent(limitMs);
+  }
+
   stop(): void {
     this.#cancelTimer?.();
     this.#timeout?.cancel();
-  }
-
-  get #bytesRead(): number | undefined {
-    return this.session.client?.connection?.stream?.bytesRead;
   }
 
   async #completePing(rows: Promise<readonly Row[]>): Promise<void> {
@@ -146,10 +145,12 @@ export class Heartbeat {
 
   #watchAnswer(limitMs: number, waitedMs: number): void {
     const abort = (): void => this.session.abort(new Error(timeout.explain()));
-    const timeout = (this.#timeout ??= new ServerTimeout(this.runtime.timers, limitMs, abort, false, waitedMs));
-    // A new primary waits only so long for the holders on the old one. So a block extends the limit only while
-    // connecting, or if the server has begun to answer.
-    if (this.#isConnected && waitedMs >= limitMs) timeout.expireIf(() => this.#bytesRead === this.#bytesBefore);
+    const timeout = (this.#timeout ??= new ServerTimeout(this.runtime.timers, limitMs, abort, {
+      keepAlive: false,
+      waitedMs,
+    }));
+    // A new primary waits only so long for the holders on the old one. So a block extends the limit only while connecting.
+    if (this.#isConnected && waitedMs >= limitMs) timeout.expireAfterReading();
   }
 
   #pingDueAt(now: number): number {

@@ -38,6 +38,7 @@ export class LockBudget {
   constructor(
     private readonly client: PgClient,
     private readonly clock: Clock,
+    private readonly onCounted?: () => unknown,
   ) {}
 
   /**
@@ -65,6 +66,7 @@ export class LockBudget {
   async #count(): Promise<void> {
     // Locks also work for a role that may not read `pg_locks`. After other errors, the next statement fails, too.
     const [row] = await this.client.query({ label: 'count_locks', text: COUNT_LOCKS }).then(rowsOf, () => []);
+    this.onCounted?.();
     this.#countedAt = this.clock.monotonic();
     this.#refusal = undefined;
     if (!row) return void (this.#credit = this.#share = Number.POSITIVE_INFINITY);

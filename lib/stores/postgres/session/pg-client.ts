@@ -36,7 +36,7 @@ export interface PgClient {
   on(event: string, listener: (detail: never) => void): unknown;
   off(event: string, listener: (detail: never) => void): unknown;
   /** Not documented, but in every version: the only way to close a connection that does not answer. */
-  readonly connection?: { readonly stream?: { readonly bytesRead?: number; destroy(): void } };
+  readonly connection?: { readonly stream?: { destroy(): void } };
 }
 
 /** The statement was not sent, so it had no effect. */

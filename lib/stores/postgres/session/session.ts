@@ -84,7 +84,7 @@ export class Session {
   ) {
     this.heartbeat = new Heartbeat(this, settings, runtime);
     this.#names = settings.names ?? sqlNames();
-    this.#budget = new LockBudget(client, runtime.clock);
+    this.#budget = new LockBudget(client, runtime.clock, () => this.lostReason || this.heartbeat.restartLimit());
     client.on('error', this.#onError);
     client.on('end', this.#onEnd);
     client.on('notification', this.#onNotification);

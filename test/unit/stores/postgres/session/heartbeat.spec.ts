@@ -9,16 +9,16 @@ import { blockEventLoop } from '../../../../support/block-event-loop.js';
 
 const LIMIT_MS = 80;
 
-function watch(stream: { bytesRead: number; destroy(): void }, runtime: Runtime) {
+function watch(runtime: Runtime) {
   const losses: string[] = [];
   const abort = ({ message }: Error): void => void losses.push(message);
-  const session = { client: { connection: { stream } }, query: async () => [], abort };
+  const session = { query: async () => [], abort };
   return { losses, heartbeat: new Heartbeat(session, { heartbeatMs: 60_000 }, runtime) };
 }
 
 function setUp() {
-  const [runtime, stream] = [new ManualRuntime(), { bytesRead: 0, destroy: () => undefined }];
-  return { runtime, stream, ...watch(stream, runtime) };
+  const runtime = new ManualRuntime();
+  return { runtime, ...watch(runtime) };
 }
 
 /** Returns both ends of a real connection. */
@@ -34,7 +34,7 @@ async function connectPair() {
 describe('Heartbeat', () => {
   it('keeps the session each time that a blocked event loop has only delayed an answer', async () => {
     const { socket, server, close } = await connectPair();
-    const { heartbeat, losses } = watch(socket, systemRuntime);
+    const { heartbeat, losses } = watch(systemRuntime);
     heartbeat.queryAnswered();
     try {
       for (let blocks = 0; blocks < 3; blocks++) {
@@ -69,11 +69,9 @@ describe('Heartbeat', () => {
     ]);
   });
 
-  it.each(['connecting', 'reading an answer that has begun'])('does not count a block while %s', async (step) => {
-    const { runtime, heartbeat, losses, stream } = setUp();
-    if (step !== 'connecting') heartbeat.queryAnswered();
+  it('does not count a block while connecting', async () => {
+    const { runtime, heartbeat, losses } = setUp();
     heartbeat.querySent(LIMIT_MS);
-    if (step !== 'connecting') stream.bytesRead++;
     runtime.pause(1000);
     await runtime.advance(LIMIT_MS / 2);
     expect(losses).toEqual([]);

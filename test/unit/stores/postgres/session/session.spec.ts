@@ -20,8 +20,8 @@ class FakeClient extends EventEmitter {
     return new Promise((resolve) => this.#answers.push(resolve));
   }
 
-  answer(): void {
-    this.#answers.shift()?.({ rows: [{ pid: '1' }] });
+  answer(rows = [{ pid: '1' }]): void {
+    this.#answers.shift()?.({ rows });
   }
 
   async end(): Promise<void> {
@@ -47,6 +47,22 @@ describe('Session', () => {
     client.answer();
     await answer;
   }
+
+  it('gives a statement its own time after a count of the locks, which further blocks do not extend', async () => {
+    await answered('connected');
+    for (let key = 0; key < 20; key++) session.query(ACQUIRE, { id: String(key) } as never).catch(() => undefined);
+    await runtime.advance(0);
+    expect(client.sent.at(-1)).toContain('pg_locks');
+    runtime.pause(2 * TIMEOUT_MS);
+    client.answer([]);
+    await runtime.advance(0);
+    expect([client.sent.length, lost]).toEqual([3, undefined]);
+    for (let blocks = 0; blocks < 2; blocks++) {
+      runtime.pause(TIMEOUT_MS / 2);
+      await runtime.advance(0);
+    }
+    expect(lost?.message).toMatch(/^no answer within/);
+  });
 
   it('sends one query at a time, in order', async () => {
     const answers = [session.query({ scope: 'session', text: 'a' }), session.query({ scope: 'session', text: 'b' })];
