@@ -3,7 +3,7 @@ import { Logger, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { CronJob } from 'cron';
+import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { cacheCronSearches } from '../../support/cron-cache.js';
@@ -159,6 +159,11 @@ describe('An application that wraps `addCronJob`', () => {
       'stops a job and leaves it out',
       (add) => (name, job) => (name === 'locked' ? add(name, job) : void job.stop()),
       ['locked'],
+    ],
+    [
+      'gives each job other times',
+      (add) => (name, job) => (job.setTime(new CronTime('1 * * * * *')), add(name, job)),
+      ['locked', 'plain'],
     ],
     ['stops each job and then adds it', (add) => (name, job) => void (job.stop(), add(name, job)), []],
   ];
