@@ -1,5 +1,5 @@
 import { startPause, type Runtime, type Timers } from './runtime.js';
-import { ServerTimeout } from './server-timeout.js';
+import { ServerTimeout, type ServerTimeoutOptions } from './server-timeout.js';
 
 /** Returns false if any result is false. Otherwise rejects if any promise has rejected. */
 export async function allTrue(promises: readonly Promise<boolean>[]): Promise<boolean> {
@@ -20,10 +20,15 @@ export async function anyResults<T>(promises: readonly Promise<T>[]): Promise<T[
 }
 
 /** Returns the result of a promise, or rejects after `limitMs`, in which a blocked event loop doesn't count. */
-export function withTimeout<T>(promise: Promise<T>, limitMs: number, timers: Timers): Promise<T> {
+export function withTimeout<T>(
+  promise: Promise<T>,
+  limitMs: number,
+  timers: Timers,
+  options?: ServerTimeoutOptions,
+): Promise<T> {
   let timeout: ServerTimeout;
   const late = new Promise<never>((_, reject) => {
-    timeout = new ServerTimeout(timers, limitMs, () => reject(new Error(timeout.explain())));
+    timeout = new ServerTimeout(timers, limitMs, () => reject(new Error(timeout.explain())), options);
   });
   return Promise.race([promise, late]).finally(() => timeout.cancel());
 }

@@ -1,10 +1,25 @@
 import { withBlock } from './event-loop.js';
 import { setImmediate, type Timers } from './runtime.js';
 
-/** More steps let an exchange outlast more blocks. With fewer, a busy process notices a silent server sooner. */
+/** An exchange of several steps, such as a login, outlasts so many blocks. */
 export const TIMEOUT_STEPS = 8;
 /** Each timer is slightly late. That counts as waiting, or else the steps would add up to more than the limit. */
 const USUAL_DELAY_MS = 10;
+
+export interface ServerTimeoutOptions {
+  /**
+   * How many of the longest blocks don't count. Each one delays the move to another server in a busy process, so a single
+   * request on an open connection gets few. Default: all.
+   */
+  readonly ignoredBlocks?: number;
+  /** Whether the timer keeps the process alive. Default: true. */
+  readonly keepAlive?: boolean;
+  /** For a caller that has covered the first step with a timer of its own. */
+  readonly waitedMs?: number;
+}
+
+/** For a request whose answer needs one read of its socket. */
+export const ONE_REQUEST: ServerTimeoutOptions = { ignoredBlocks: 1 };
 
 /**
  * The time limit for an answer of a server. While the event loop is blocked, this process neither reads an answer nor
@@ -14,20 +29,18 @@ const USUAL_DELAY_MS = 10;
 export class ServerTimeout {
   #leftMs: number;
   #blockedMs = 0;
+  /** The lengths of the blocks that don't count, longest first. */
+  #ignored: number[] | undefined;
   /** Undefined after the end. */
   #cancelTimer: (() => void) | undefined;
 
-  /**
-   * @param keepAlive whether the timer keeps the process alive
-   * @param waitedMs for a caller that has covered the first step with a timer of its own
-   */
   constructor(
     private readonly timers: Timers,
     private readonly limitMs: number,
     private readonly onTimeout: () => void,
-    private readonly keepAlive = true,
-    waitedMs = 0,
+    private readonly options: ServerTimeoutOptions = {},
   ) {
+    const { waitedMs = 0 } = options;
     this.#leftMs = limitMs;
     this.#continueAfter(Math.min(waitedMs, this.#stepMs), Math.max(0, waitedMs - this.#stepMs));
   }
@@ -37,10 +50,10 @@ export class ServerTimeout {
     return withBlock(reason, this.#blockedMs, this.limitMs / 2);
   }
 
-  /** Times out before the last step, if `isSilent` returns true after the sockets have been read. */
-  expireIf(isSilent: () => boolean): void {
+  /** Times out after the sockets have been read, unless that brings the answer. */
+  expireAfterReading(): void {
     setImmediate(() => {
-      if (!this.#cancelTimer || !isSilent()) return;
+      if (!this.#cancelTimer) return;
       this.cancel();
       this.onTimeout();
     });
@@ -57,13 +70,20 @@ export class ServerTimeout {
 
   #continueAfter(stepMs: number, lateMs: number): void {
     this.#leftMs -= stepMs;
-    if (lateMs > USUAL_DELAY_MS) this.#blockedMs += lateMs;
+    if (lateMs > USUAL_DELAY_MS) this.#addBlock(lateMs);
     else if (lateMs > 0) this.#leftMs -= lateMs;
-    if (this.#leftMs <= 0 && this.#cancelTimer) return this.expireIf(() => true);
+    if (this.#leftMs <= 0 && this.#cancelTimer) return this.expireAfterReading();
     const { eventLoop } = this.timers;
     const delayMs = Math.min(this.#stepMs, this.#leftMs);
     const dueAt = (eventLoop?.now() ?? 0) + delayMs;
     const onTimer = (): void => this.#continueAfter(delayMs, eventLoop?.timerFired(dueAt) ?? 0);
-    this.#cancelTimer = this.timers.start(onTimer, delayMs, this.keepAlive);
+    this.#cancelTimer = this.timers.start(onTimer, delayMs, this.options.keepAlive ?? true);
+  }
+
+  #addBlock(ms: number): void {
+    const { ignoredBlocks = TIMEOUT_STEPS } = this.options;
+    this.#blockedMs += ms;
+    this.#ignored = [...(this.#ignored ?? []), ms].sort((one, other) => other - one);
+    if (this.#ignored.length > ignoredBlocks) this.#leftMs -= this.#ignored.pop()!;
   }
 }

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../common/runtime.js';
-import { ServerTimeout } from '../../common/server-timeout.js';
+import { ServerTimeout, type ServerTimeoutOptions } from '../../common/server-timeout.js';
 import { Reachability } from '../support/reachability.js';
 import { ReconnectGate } from '../support/reconnect-gate.js';
 import { requireLeader, type Grpc, type GrpcClient, type GrpcError, type Metadata } from './grpc.js';
@@ -9,6 +9,8 @@ import { Message, type Encoded } from './protobuf.js';
 const CHECK_INTERVAL_MS = 1000;
 /** How often it opens another connection to a server that accepts connections, but does not answer. */
 const RECONNECT_INTERVAL_MS = 30_000;
+/** gRPC sends a request only in the next turn of the event loop, and reads its answer in the one after that. */
+const ON_OPEN_CONNECTION: ServerTimeoutOptions = { ignoredBlocks: 2 };
 const CANCELLED = 1;
 /** CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL and UNAVAILABLE. With other codes, the cluster refuses a request. */
 const CONNECTION_CODES = [CANCELLED, 2, 4, 13, 14];
@@ -60,6 +62,8 @@ export class EtcdMember {
   #cancelCheck: (() => void) | undefined;
   /** Each function ends a watch on the present client. */
   readonly #watches = new Set<() => void>();
+  /** The client that has had an answer since its last failure. */
+  #connectedClient: GrpcClient | undefined;
   #isClosed = false;
 
   constructor(
@@ -95,6 +99,7 @@ export class EtcdMember {
       const call = client.makeUnaryRequest(path, toBytes, decode, request, metadata, (grpcError, reply) => {
         timeout.cancel();
         const error = grpcError && new MemberError(grpcError, grpcError.code === CANCELLED ? noAnswer : undefined);
+        this.#connectedClient = error?.isTemporary ? undefined : client;
         if (error?.isTemporary) {
           // The connection may be broken without being closed.
           if (noAnswer !== undefined && client === this.#client) this.#reconnect();
@@ -108,10 +113,12 @@ export class EtcdMember {
         else resolve(reply!);
       });
       // A deadline of gRPC would count a blocked event loop against the server.
-      const timeout = new ServerTimeout(this.runtime.timers, this.timeoutMs, () => {
+      const cancel = (): void => {
         noAnswer = timeout.explain('no answer in time');
         call.cancel();
-      });
+      };
+      const options = client === this.#connectedClient ? ON_OPEN_CONNECTION : {};
+      const timeout = new ServerTimeout(this.runtime.timers, this.timeoutMs, cancel, options);
     });
   }
 

@@ -1,16 +1,16 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Timers } from '../../../lib/common/runtime.js';
-import { ServerTimeout, TIMEOUT_STEPS } from '../../../lib/common/server-timeout.js';
+import { ONE_REQUEST, ServerTimeout, TIMEOUT_STEPS } from '../../../lib/common/server-timeout.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 
 const LIMIT_MS = 1000;
 
-function setUp(toTimers = (timers: Timers): Timers => timers) {
+function setUp(toTimers = (timers: Timers): Timers => timers, options = {}) {
   const runtime = new ManualRuntime();
   const reasons: string[] = [];
   const onTimeout = (): void => void reasons.push(timeout.explain());
-  const timeout = new ServerTimeout(toTimers(runtime.timers), LIMIT_MS, onTimeout);
+  const timeout = new ServerTimeout(toTimers(runtime.timers), LIMIT_MS, onTimeout, options);
   const block = async (ms: number): Promise<void> => {
     runtime.pause(ms);
     await runtime.advance(0);
@@ -58,6 +58,14 @@ describe('ServerTimeout', () => {
       'Lock "a" is unavailable: n: no answer within 1000 ms, and the event loop of this process was blocked for at ' +
         'least 23000 ms. Move long synchronous work to a worker thread.',
     );
+  });
+
+  it('ignores only the longest block for one request, so that a busy process moves to another server in time', async () => {
+    const { reasons, block } = setUp(undefined, ONE_REQUEST);
+    for (const ms of [200, 9000, 300]) await block(ms);
+    expect(reasons).toEqual([]);
+    await block(400);
+    expect(reasons).toHaveLength(1);
   });
 
   it('does not name a block that was short compared with the limit', async () => {

@@ -1,6 +1,7 @@
 import { createConnection } from 'node:net';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
+import { ONE_REQUEST } from '../../../common/server-timeout.js';
 import type { RedisClient } from '../redis-client.js';
 import { DEFAULTS } from './connection.js';
 import { reasonOf, withConnectionHint } from './node-errors.js';
@@ -12,7 +13,8 @@ const DIAGNOSIS_TIMEOUT_MS = 100;
 const REFUSAL_TIMEOUT_MS = 500;
 
 export function inTime(answer: Promise<string | undefined>, timers: Timers): Promise<string | undefined> {
-  return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers).catch(() => undefined);
+  // It only improves a message, so it must not delay the failure of a request in a busy process.
+  return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers, { ignoredBlocks: 0 }).catch(() => undefined);
 }
 
 /** Like `withTimeout`, and calls `onTimeout` if the server has sent neither a reply nor an error. */
@@ -22,7 +24,7 @@ export async function awaitReply<T>(
   timers: Timers,
   onTimeout?: () => void,
 ): Promise<T> {
-  await withTimeout(Promise.allSettled([reply]), limitMs, timers).catch((error: unknown) => {
+  await withTimeout(Promise.allSettled([reply]), limitMs, timers, ONE_REQUEST).catch((error: unknown) => {
     onTimeout?.();
     throw error;
   });

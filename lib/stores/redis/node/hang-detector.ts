@@ -1,5 +1,5 @@
 import type { Timers } from '../../../common/runtime.js';
-import { ServerTimeout } from '../../../common/server-timeout.js';
+import { ONE_REQUEST, ServerTimeout } from '../../../common/server-timeout.js';
 import type { RedisClient } from '../redis-client.js';
 import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
@@ -63,7 +63,7 @@ export class HangDetector {
   }
 
   #reconnectAfter(limitMs: number): () => void {
-    const timeout = new ServerTimeout(this.timers, limitMs, this.#reconnect, false);
+    const timeout = new ServerTimeout(this.timers, limitMs, this.#reconnect, { ...ONE_REQUEST, keepAlive: false });
     return () => timeout.cancel();
   }
 

@@ -1,5 +1,5 @@
 import { type Timers, nextTick } from '../../../common/runtime.js';
-import { ServerTimeout } from '../../../common/server-timeout.js';
+import { ONE_REQUEST, ServerTimeout } from '../../../common/server-timeout.js';
 import { TIMEOUTS_PER_TTL, type ReplyHandler, type LockNode, type NodeRequest } from './lock-node.js';
 
 export interface AwaitedReply {
@@ -135,9 +135,9 @@ export class InFlightBatch {
     for (const { timeoutMs, timedOut } of this.awaited) if (!timedOut) nextMs = Math.min(nextMs, timeoutMs);
     const delayMs = nextMs - this.#elapsedMs;
     this.#elapsedMs = nextMs;
-    return new ServerTimeout(this.timers, delayMs, () =>
-      this.diagnose ? void this.diagnose().then((reason) => this.#expire(reason)) : this.#expire(),
-    );
+    const expire = (): void =>
+      this.diagnose ? void this.diagnose().then((reason) => this.#expire(reason)) : this.#expire();
+    return new ServerTimeout(this.timers, delayMs, expire, ONE_REQUEST);
   }
 
   #expire(reason?: string): void {
