@@ -14,7 +14,9 @@ beforeEach(() => {
   jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate'] });
 });
 
-afterEach(() => {
+afterEach(async () => {
+  // The pause before the warning also has a real timer, which would fire in a later test.
+  await jest.advanceTimersByTimeAsync(2000);
   jest.useRealTimers();
   jest.restoreAllMocks();
 });
