@@ -14,9 +14,17 @@ import {
   type ScheduleName,
 } from '../record/job-record.js';
 import type { Span } from '../record/ledger.js';
-import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
+import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
-import { handoversOf, hasFailure, retryTimeOf, RUN_STATES, tokenOf, type TimeEntry } from '../record/time-entry.js';
+import {
+  handoversOf,
+  hasFailure,
+  isOfDowntime,
+  retryTimeOf,
+  RUN_STATES,
+  tokenOf,
+  type TimeEntry,
+} from '../record/time-entry.js';
 
 /** A scheduled time that a job still owes, usually the latest one. */
 export interface IncompleteRun {
@@ -98,13 +106,15 @@ export function owedEntries(record: JobRecord, now: number, graceMs = START_GRAC
 
 /** Returns the entries of other schedules that have had no run. An instance starts only the times of its own schedule. */
 export function findLeftEntries(record: JobRecord, own: ScheduleName, now: number): TimeEntry[] {
-  return record.times.filter(
-    ({ time, schedule, executions, aliveUntil = 0 }) =>
-      executions === 0 &&
-      schedule !== scheduleIdOf(own) &&
-      !isInPause(record, time) &&
-      now >= Math.max(time + START_GRACE_MS, aliveUntil),
-  );
+  const stored = findSchedule(record, own);
+  // After the takeover, an instance with the other schedule reports what it skips.
+  const tookOverAt = stored ? standingOf(record, stored, now).tookOverAt : now;
+  return record.times
+    .filter((entry) => entry.executions === 0 && entry.schedule !== scheduleIdOf(own))
+    .filter((entry) => entry.time < tookOverAt || isOfDowntime(entry))
+    .filter(
+      ({ time, aliveUntil = 0 }) => !isInPause(record, time) && now >= Math.max(time + START_GRACE_MS, aliveUntil),
+    );
 }
 
 /** Returns the entry that decides the state of a time: a running one, or else the one with the worst problem. */

@@ -1,6 +1,6 @@
-import { isInPause, isDoneOrResolved, runOf, type JobRecord } from './job-record.js';
+import { isInPause, isDoneOrResolved, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
-import { isWaiting, type TimeEntry } from './time-entry.js';
+import { isOfDowntime, isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
 export function toOpenSpan({ time, schedule, state, executions }: TimeEntry): OpenSpan {
@@ -34,7 +34,9 @@ export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom:
 
 /** Returns the open times that a dropped entry stands for: its own, and those of its backlog up to the next entry. */
 function toDroppedSpans(record: JobRecord, entry: TimeEntry, keptFrom: number): OpenSpan[] {
-  if (entry.backlog === undefined) return [];
+  // Another schedule can skip a time because a run of this one has the key, and does the work of that period.
+  const isOfOther = entry.executions === 0 && entry.schedule !== scheduleIdOf(record.schedules[0]!);
+  if (entry.backlog === undefined || (isOfOther && !isOfDowntime(entry))) return [];
   const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
   const own = isOpen ? [toOpenSpan(entry)] : [];
   const next = record.times.find(({ time }) => time > entry.time);

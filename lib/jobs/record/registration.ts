@@ -74,11 +74,9 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
 /** No instance is known to have the job, so only its stored next time shows a missed run. */
 export function presumed(record: JobRecord, now: number): JobRecord {
   const [current] = record.schedules;
-  if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return record;
-  if (isPaused(record) || isInPause(record, current.nextAt)) return record;
-  const isDue = ({ nextAt = 0 }: RecordedSchedule): boolean => nextAt + START_GRACE_MS <= now;
-  if (![current, findRival(record) ?? current].every(isDue)) return record;
-  return merge(record, [{ times: toMissedEntries(record, current, [current.nextAt], now, ABSENT) }], now);
+  if (current?.nextAt === undefined || isPaused(record) || isInPause(record, current.nextAt)) return record;
+  const dueUntil = now - START_GRACE_MS;
+  return (findRival(record)?.nextAt ?? 0) > dueUntil ? record : withFirstMiss(record, current, dueUntil, now);
 }
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
@@ -134,18 +132,19 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   const [rival, hasMissedTime] = [findRival(record), (stored?.nextAt ?? Infinity) < since];
   // After a visit or a rollback, the schedule in charge owes the same periods itself.
   const isRollback = state === 'challenged' && (stored === rival || (hasMissedTime && stored!.lastRun !== undefined));
-  const previous = isRollback ? [] : [...(rival ? [rival] : []), current].filter((each) => each !== stored);
-  const before = previous.reduce(
-    (each, other) => withTimesOfPrevious(each, other, own.schedule, since - 1, now),
-    record,
-  );
+  const previous = rival && rival !== stored ? rival : current;
+  let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, since - 1, now);
+  // The ledger can't keep the ranges of two schedules apart, so only a warning names the times of a possible canary.
+  if (!isRollback && previous !== current)
+    before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
   if (!stored || state === 'off') return before;
   const { timeAfter } = own.schedule;
   // An instance that has had the job off can be a developer's machine. So the times since then are reported, but not run.
   const wasOff = current.isOff && timeAfter && timeAfter(current.since) <= now;
   if (!timeAfter || (state === 'challenged' && !wasOff)) return confirmed(before, own, now, stored);
   // A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down.
-  const startsAnew = state === 'replaced' && stored !== rival && hasMissedTime;
+  const hasOtherRun = record.schedules.some((other) => other !== stored && (other.lastRun ?? 0) > stored.seenAt);
+  const startsAnew = state === 'replaced' && hasOtherRun && hasMissedTime;
   const returned = startsAnew ? newSchedule(own.schedule, since - 1, now) : stored;
   return confirmed(before, own, now, { ...returned, returnedAt: now });
 }
@@ -157,13 +156,18 @@ function withTimesOfPrevious(
   until: number,
   now: number,
 ): JobRecord {
-  const { text, zone, nextAt = Infinity } = previous;
+  const { text, zone } = previous;
   const timeAfter = findTimeAfter(record, own, scheduleIdOf(previous));
   const schedule = timeAfter && { text, zone: zone!, timeAfter };
-  if (schedule) return withCurrentBacklog(withPassedTimes(record, schedule, until, now, ABSENT), schedule, now);
-  if (nextAt > until || !hasCommonTimes(record, previous)) return record;
-  // This instance can't read the schedule, so it knows only the first time.
-  return merge(record, [{ times: toMissedEntries(record, previous, [nextAt], now, ABSENT) }], now);
+  // If this instance can't read the schedule, it knows only the first time.
+  if (!schedule) return withFirstMiss(record, previous, until, now);
+  return withCurrentBacklog(withPassedTimes(record, schedule, until, now, ABSENT), schedule, now);
+}
+
+function withFirstMiss(record: JobRecord, schedule: RecordedSchedule, until: number, now: number): JobRecord {
+  const { nextAt = Infinity } = schedule;
+  if (nextAt > until || !hasCommonTimes(record, schedule)) return record;
+  return merge(record, [{ times: toMissedEntries(record, schedule, [nextAt], now, ABSENT) }], now);
 }
 
 /**

@@ -138,3 +138,7 @@ export function isLostExecution(entry: TimeEntry, goneTokens: ReadonlySet<number
   if (entry.state !== 'running') return false;
   return entry.type === 'loop' ? (entry.aliveUntil ?? 0) <= now : goneTokens.has(entry.token);
 }
+
+export function isOfDowntime(entry: TimeEntry): boolean {
+  return entry.type === 'unstarted' && entry.cause === 'absent';
+}
