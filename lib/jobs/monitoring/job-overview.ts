@@ -19,7 +19,7 @@ import { findWaitingSpans } from '../planning/waiting-runs.js';
 import { findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
-import { contains, intersect, overlaps, spanAt, type Span } from '../record/ledger.js';
+import { contains, spanAt, within, type Span } from '../record/ledger.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
@@ -157,13 +157,14 @@ export class JobOverview {
 
   async #resolve(job: ListedJob, span: Span): Promise<JobRecord | undefined> {
     const { record, status, now } = job;
-    const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvablePart(run, span) ?? []);
+    const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvableParts(run, span));
     const requests = (record.requests ?? []).filter(
       (request) => isOpenRequest(request) && request.state !== 'running' && contains(span, spanAt(request.time)),
     );
     const time = findTimeToResolve(record, span, now);
     const decidedRecord = time === undefined ? undefined : await this.#decideOnTime(job, 'resolved', time);
-    const parts = [...givenUp, ...findWaitingParts(record, span, now).filter(({ first }) => first !== time)];
+    const waiting = within(findWaitingSpans(record, now), span);
+    const parts = [...givenUp, ...waiting.filter(({ first }) => first !== time)];
     if (parts.length + requests.length === 0) return decidedRecord;
     return this.#change(job, (current, at) => {
       const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
@@ -216,11 +217,8 @@ export class JobOverview {
     const afterToken = lastExecutionOf(job.record, entry);
     const last = job.events.at(-1);
     if (last) {
-      const {
-        name: log,
-        type,
-        ...event
-      } = toNoteEvent(last, { kind, scheduledAt: time, afterToken }, this.history.now);
+      const note = { kind, scheduledAt: time, afterToken };
+      const { name: log, type, ...event } = toNoteEvent(last, note, this.history.now);
       await this.history.append(log, type, event);
     }
     // The record lacks the entry if no instance has the job.
@@ -262,16 +260,9 @@ function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
 }
 
 /** A range that includes completed runs can be resolved only as a whole. */
-function findResolvablePart(run: IncompleteRun, span: Span): Span | undefined {
+function findResolvableParts(run: IncompleteRun, span: Span): Span[] {
   const open = spanOf(run);
-  if (run.range?.includesCompleted ? !contains(span, open) : !overlaps(span, open)) return undefined;
-  return intersect(open, span);
-}
-
-function findWaitingParts(record: JobRecord, span: Span, now: number): Span[] {
-  return findWaitingSpans(record, now)
-    .filter((waiting) => overlaps(waiting, span))
-    .map((waiting) => intersect(waiting, span));
+  return run.range?.includesCompleted && !contains(span, open) ? [] : within([open], span);
 }
 
 function withoutDecisions(record: JobRecord): JobRecord {

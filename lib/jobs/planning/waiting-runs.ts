@@ -1,6 +1,6 @@
 import type { JobRecord } from '../record/job-record.js';
 import { enclosesBacklog } from '../record/ledger-facts.js';
-import { intersect, overlaps, spanAt, subtract, type Span } from '../record/ledger.js';
+import { spanAt, subtract, within, type Span } from '../record/ledger.js';
 import { isWaiting } from '../record/time-entry.js';
 import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
 
@@ -27,8 +27,5 @@ export function findWaitingSpans(record: JobRecord, now: number): Span[] {
 export function findResolvedSpans({ decision, ledger }: JobRecord, backlog: Span): Span[] {
   const closed = ledger?.closed ?? [];
   const decided = decision?.kind === 'resolved' ? subtract(spanAt(decision.time), closed) : [];
-  return [...closed, ...decided]
-    .filter((span) => overlaps(span, backlog))
-    .map((span) => intersect(span, backlog))
-    .sort((one, other) => one.first - other.first);
+  return within([...closed, ...decided], backlog).sort((one, other) => one.first - other.first);
 }

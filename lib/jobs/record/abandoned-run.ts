@@ -25,7 +25,6 @@ export function withAbandonedRun(
 
 export function withResolvedRun(record: JobRecord, now: number): JobRecord {
   const { abandoned } = record;
-  return abandoned
-    ? merge(record, [{ abandoned: { ...abandoned, at: abandoned.time + 1, isResolved: true } }], now)
-    : record;
+  if (!abandoned) return record;
+  return merge(record, [{ abandoned: { ...abandoned, at: abandoned.time + 1, isResolved: true } }], now);
 }

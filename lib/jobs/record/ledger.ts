@@ -123,3 +123,8 @@ function joinClosed(spans: readonly Span[], open: readonly Span[], settledBefore
   }
   return joined;
 }
+
+/** Returns the parts of the spans that lie in `limits`. */
+export function within(spans: readonly Span[], limits: Span): Span[] {
+  return spans.filter((span) => overlaps(span, limits)).map((span) => intersect(span, limits));
+}

@@ -1,5 +1,5 @@
+import { groupBy } from '../../common/group-by.js';
 import { inRegisteredBacklog, joinRegistrations, toMissedSpans, type Gap } from './earlier-registration.js';
-import { groupBy } from './group-by.js';
 import {
   CLOCK_TOLERANCE_MS,
   findTime,

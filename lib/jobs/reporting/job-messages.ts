@@ -383,12 +383,8 @@ export function describeGivenUpTimes({ name, canRetry }: NamedJob, { first, last
   );
 }
 
-export function describeLeftTimes(
-  { name, canRetry }: NamedJob,
-  first: number,
-  schedule: string,
-  flags: string,
-): string {
+export function describeLeftTimes(job: NamedJob, first: number, schedule: string, flags: string): string {
+  const { name, canRetry } = job;
   return (
     `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(first))} until the change have had no run, and this instance does not catch them up. ` +
     `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved.`

@@ -1,7 +1,7 @@
+import { groupBy } from '../../common/group-by.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { isJobKind } from '../job-kind.js';
-import { groupBy } from '../record/group-by.js';
 import { emptyRecord, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
