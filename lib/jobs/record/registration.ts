@@ -143,8 +143,8 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   const wasOff = current.isOff && timeAfter && timeAfter(current.since) <= now;
   if (!timeAfter || (state === 'challenged' && !wasOff)) return confirmed(before, own, now, stored);
   // A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down.
-  const hasOtherRun = record.schedules.some((other) => other !== stored && (other.lastRun ?? 0) > stored.seenAt);
-  const startsAnew = state === 'replaced' && hasOtherRun && hasMissedTime;
+  const hasRunBeside = stored.lastRun && record.schedules.every(({ lastRun = 0 }) => lastRun <= stored.seenAt);
+  const startsAnew = state === 'replaced' && stored !== rival && !hasRunBeside && hasMissedTime;
   const returned = startsAnew ? newSchedule(own.schedule, since - 1, now) : stored;
   return confirmed(before, own, now, { ...returned, returnedAt: now });
 }
