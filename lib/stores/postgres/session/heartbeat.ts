@@ -26,6 +26,8 @@ export const PING = sharedRead({
   text: `select pg_backend_pid() as pid, extract(epoch from clock_timestamp()) * 1000 as time,
   ${IS_READ_ONLY} as read_only, current_setting('synchronous_standby_names', true) <> '' as synchronous`,
 });
+/** No ping is sent between two queries of a statement. So this must fit into the reserve for which a new primary waits. */
+const SECOND_QUERY_MS = 500;
 /** The error for a query that has waited behind a statement that failed within a transaction. */
 const IN_FAILED_TRANSACTION = '25P02';
 
@@ -91,11 +93,14 @@ export class Heartbeat {
     this.#timeout = undefined;
   }
 
-  /** Call this if the answer to one query is followed by another one for the same statement. */
-  restartLimit(): void {
+  /** Call this before the second query of a statement. A block may have used up the limit during the first one. */
+  leaveTimeForSecondQuery(): void {
     const limitMs = this.#answerLimitMs;
+    if (limitMs === undefined) return;
+    const leastMs = Math.min(limitMs, SECOND_QUERY_MS);
+    if (this.#lastSentAt + limitMs - this.runtime.clock.monotonic() >= leastMs) return;
     this.queryAnswered();
-    if (limitMs !== undefined) this.querySent(limitMs);
+    this.querySent(leastMs);
   }
 
   stop(): void {

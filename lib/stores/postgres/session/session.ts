@@ -84,7 +84,11 @@ export class Session {
   ) {
     this.heartbeat = new Heartbeat(this, settings, runtime);
     this.#names = settings.names ?? sqlNames();
-    this.#budget = new LockBudget(client, runtime.clock, () => this.lostReason || this.heartbeat.restartLimit());
+    this.#budget = new LockBudget(
+      client,
+      runtime.clock,
+      () => this.lostReason || this.heartbeat.leaveTimeForSecondQuery(),
+    );
     client.on('error', this.#onError);
     client.on('end', this.#onEnd);
     client.on('notification', this.#onNotification);

@@ -48,7 +48,7 @@ describe('Session', () => {
     await answer;
   }
 
-  it('gives a statement its own time after a count of the locks, which further blocks do not extend', async () => {
+  it('leaves a statement half a second after a block during the count of the locks, because a new primary waits no longer', async () => {
     await answered('connected');
     for (let key = 0; key < 20; key++) session.query(ACQUIRE, { id: String(key) } as never).catch(() => undefined);
     await runtime.advance(0);
@@ -57,10 +57,9 @@ describe('Session', () => {
     client.answer([]);
     await runtime.advance(0);
     expect([client.sent.length, lost]).toEqual([3, undefined]);
-    for (let blocks = 0; blocks < 2; blocks++) {
-      runtime.pause(TIMEOUT_MS / 2);
-      await runtime.advance(0);
-    }
+    await runtime.advance(490);
+    expect(lost).toBeUndefined();
+    await runtime.advance(20);
     expect(lost?.message).toMatch(/^no answer within/);
   });
 
