@@ -131,12 +131,12 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   if (!current || state === 'established' || state === 'new') return record;
   const [rival, hasMissedTime] = [findRival(record), (stored?.nextAt ?? Infinity) < since];
   // After a visit or a rollback, the schedule in charge owes the same periods itself.
-  const isRollback = state === 'challenged' && (stored === rival || (hasMissedTime && stored!.lastRun !== undefined));
+  const isRollback = state === 'challenged' && (stored === rival || hasMissedTime);
   const previous = rival && rival !== stored ? rival : current;
   let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, since - 1, now);
-  // The ledger can't keep the ranges of two schedules apart, so only a warning names the times of a possible canary.
-  if (!isRollback && previous !== current)
-    before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
+  // If it is not known which of two schedules owes the periods, only a warning names the times of the current one.
+  const isInDoubt = isRollback ? stored !== rival && stored!.lastRun === undefined : previous !== current;
+  if (isInDoubt) before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
   if (!stored || state === 'off') return before;
   const { timeAfter } = own.schedule;
   // An instance that has had the job off can be a developer's machine. So the times since then are reported, but not run.

@@ -44,6 +44,20 @@ describe("Two schedules of a job with `times: 'all'`", () => {
     expect(linesWith('previous schedule (20 * * * *)')).toHaveLength(1);
   });
 
+  it('give up no time of one that is rolled back before the first run, because the other catches those periods up', async () => {
+    await passUntilMinute(25);
+    for (const minute of [0, 20]) {
+      const instance = await start(hourlyAt(minute));
+      await pass(3 * MINUTE_MS);
+      await Promise.all([instance.stop(), pass(1000)]);
+    }
+    await passUntilMinute(210);
+    await start(hourlyAt(0));
+    await pass(5 * MINUTE_MS);
+    expect(await givenUpMinutes()).toEqual([]);
+    expect(linesWith('previous schedule (20 * * * *)')).toHaveLength(1);
+  });
+
   it('report the time that one of them misses while they run side by side', async () => {
     const [first] = [await start(hourlyAt(0)), await start(hourlyAt(20))];
     await passUntilMinute(58);
