@@ -49,7 +49,8 @@ export class LockWarnings {
 
   constructor(private readonly log: (message: string) => void) {}
 
-  lost({ key, reason, fencingToken, explanation }: LockLostError): void {
+  lost(loss: LockLostError): void {
+    const { key, reason, fencingToken, explanation } = loss;
     this.#add(`lost ${reason} ${explanation === undefined}`, key, (locks, count) => {
       return describeLoss(count === 1 ? `${locks} (token ${fencingToken})` : locks, reason, count, explanation);
     });
