@@ -22,7 +22,9 @@ const TABLES = [
 const DENIED = { code: '42501' };
 /** The statements that the page tells administrators to run: the first block for the database, the second for the functions. */
 const page = readFileSync(join(import.meta.dirname, '../../../docs/postgres.md'), 'utf8');
-const [ONLY_LOCKS_CONNECT, ONLY_LOCKS_LOCK] = codeBlocks(page, 'sql').map(({ code }) => code);
+const [ONLY_LOCKS_CONNECT, ONLY_LOCKS_LOCK] = codeBlocks(page, 'sql')
+  .map(({ code }) => code)
+  .filter((code) => code.startsWith('revoke'));
 
 /** The roles and the database have the names of the page. `mallory` can connect, and has no other rights. */
 describe('A role that can only connect to the database of the locks', () => {
