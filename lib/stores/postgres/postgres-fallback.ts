@@ -1,12 +1,9 @@
-import type { FailoverRecord, FutureTokens, InstanceReport, RedisIdentity } from '../fallback-store.js';
-import type { AcquireResult, FailoverState } from '../lock-store.js';
+import type { FutureTokens } from '../fallback-store.js';
+import type { AcquireResult } from '../lock-store.js';
 import type { AdvisoryLocks, Attempt } from './advisory-locks.js';
-import { changeState, confirmDrained, sendReport, SIGN_OFF } from './failover-table.js';
-import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS } from './failover-table.js';
-import { hasUnguardedInstances, InstanceRegistrations } from './instance-registrations.js';
+import { LIST_FUTURE_TOKENS, LIST_KEPT_KEYS, onFailoverTable } from './failover-table.js';
 import { toExactKey, toResult } from './query-results.js';
 import type { Row } from './session/pg-client.js';
-import type { Session } from './session/session.js';
 import {
   ACQUIRE_IN_STATE,
   MARK_POSTGRES_ONLY,
@@ -23,7 +20,7 @@ const attemptIn = (state: 'POSTGRES' | 'BOTH'): Attempt => ({
 });
 const ATTEMPT_IN_STATE = { POSTGRES: attemptIn('POSTGRES'), BOTH: attemptIn('BOTH') };
 
-/** The methods that a `PostgresStore` needs only as the fallback of Redis. `FallbackStore` describes them. */
+/** The methods for keys that a `PostgresStore` needs only as the fallback of Redis. `FallbackStore` describes them. */
 export class PostgresFallback {
   readonly futureTokens: FutureTokens = {
     record: async (epoch, key, fencingToken) => {
@@ -32,11 +29,12 @@ export class PostgresFallback {
       return (await this.locks.query(key, RECORD_FUTURE_TOKEN, values)).length > 0;
     },
     list: async (limit) => {
-      const rows = await this.#onFailoverTable((session) => session.query(LIST_FUTURE_TOKENS, { limit }));
+      const rows = await onFailoverTable(this.locks.connection, (session) =>
+        session.query(LIST_FUTURE_TOKENS, { limit }),
+      );
       return rows.map(({ key, token }) => ({ key: key!, token: Number(token) }));
     },
   };
-  readonly #registrations = new InstanceRegistrations();
 
   constructor(private readonly locks: AdvisoryLocks) {}
 
@@ -106,57 +104,11 @@ export class PostgresFallback {
     });
   }
 
-  sendReport(report: InstanceReport): Promise<FailoverRecord> {
-    return this.#onFailoverTable((session) => sendReport(session, report));
-  }
-
-  changeState(
-    epoch: number,
-    to: FailoverState,
-    reason: string,
-    copiedKeys: readonly string[],
-  ): Promise<FailoverRecord> {
-    const ids = copiedKeys.map((key) => this.locks.connection.idOf(key).lock);
-    return this.#onFailoverTable((session) => changeState(session, epoch, to, reason, ids));
-  }
-
-  confirmDrained(epoch: number, instance: string, reason: string): Promise<FailoverRecord> {
-    return this.#onFailoverTable((session) => confirmDrained(session, epoch, instance, reason));
-  }
-
-  registerServers(instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
-    return this.#onFailoverTable((session) => this.#registrations.registerServers(session, instance, servers));
-  }
-
-  registerGracePeriod(instance: string, gracePeriodMs: number): Promise<void> {
-    return this.#onFailoverTable((session) =>
-      this.#registrations.registerGracePeriod(session, instance, gracePeriodMs),
-    );
-  }
-
-  hasUnguardedInstances(): Promise<boolean> {
-    return this.#onFailoverTable(hasUnguardedInstances);
-  }
-
   async listKeptKeys(exceptOwnerPrefix: string): Promise<readonly string[]> {
-    const rows = await this.#onFailoverTable((session) =>
+    const rows = await onFailoverTable(this.locks.connection, (session) =>
       session.query(LIST_KEPT_KEYS, { except_owner_prefix: exceptOwnerPrefix }),
     );
     return rows.map(({ id, key }) => toExactKey(key!, id!, this.locks.connection));
-  }
-
-  async signOff(instance: string): Promise<void> {
-    await this.#onFailoverTable((session) => session.query(SIGN_OFF, { instance }));
-  }
-
-  /** Adds the name of the server to errors. */
-  async #onFailoverTable<T>(callback: (session: Session) => Promise<T>): Promise<T> {
-    const { connection } = this.locks;
-    try {
-      return await callback(connection.session);
-    } catch (error) {
-      throw new Error(`${connection.name}: ${(error as Error).message}`, { cause: error });
-    }
   }
 }
 
