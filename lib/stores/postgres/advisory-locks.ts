@@ -2,8 +2,7 @@ import type { Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import type { StoreContext } from '../lock-store.js';
 import type { TurnRelease } from '../support/turn-taking.js';
-import { LISTEN_FOR_STATE_CHANGES } from './failover-table.js';
-import { ForceReleaseListener, LISTEN_FOR_FORCE_RELEASES } from './force-release.js';
+import { ForceReleaseListener } from './force-release.js';
 import { KeyedMutex, settled } from '../support/keyed-mutex.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { ReleaseNotifications } from './release-notifications.js';
@@ -15,6 +14,8 @@ import { hadNoEffect } from './session/statement-batch.js';
 import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import { UNMARK_POSTGRES_ONLY } from './sql/failover-statements.js';
 import {
+  LISTEN_FOR_FORCE_RELEASES,
+  LISTEN_FOR_STATE_CHANGES,
   PASS_ON,
   RELEASE,
   RELEASE_COUNTING,

@@ -273,12 +273,6 @@ export const SIGN_OFF = sessionStatement({
   text: (names) => `delete from ${names.instances} where instance = $1::text`,
 });
 
-export const LISTEN_FOR_STATE_CHANGES: SessionStatement = {
-  scope: 'session',
-  label: 'listen_for_state_changes',
-  text: (names) => `listen ${names.stateChanges}`,
-};
-
 async function runOnState(session: Session, text: (names: SqlNames) => string): Promise<FailoverRecord> {
   const [row] = await session.query({ scope: 'session', label: 'change_state', text });
   if (!row) throw new Error('the row with the failover state is missing');

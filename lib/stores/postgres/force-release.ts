@@ -4,7 +4,7 @@ import type { HeldKey } from '../support/held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { Session } from './session/session.js';
-import { batched, ifSameValues, sessionStatement, type SessionStatement } from './session/statement.js';
+import { batched, ifSameValues, sessionStatement } from './session/statement.js';
 import { advisoryLocks, lockFences, notifyWaiters } from './sql/expressions.js';
 import type { SqlNames } from './sql/schema.js';
 
@@ -88,12 +88,6 @@ const FIND_ENDED = sessionStatement({
   parameters: { ids: 'bigint[]' },
   text: (names) => `select id from ${names.fences} where id = any($1::bigint[]) and kept_until is not null`,
 });
-
-export const LISTEN_FOR_FORCE_RELEASES: SessionStatement = {
-  scope: 'session',
-  label: 'listen_for_force_releases',
-  text: (names) => `listen ${names.forced}`,
-};
 
 /**
  * Releases a lock that another session may hold, by notifying the holder until it responds. Returns false if there was

@@ -180,11 +180,13 @@ values ($1::bigint, $2::text, $3::text, ${CLOCK_US}, ${inMs('$4::float8')})
 on conflict (id) do update set kept_until = excluded.kept_until`,
 });
 
-export const LISTEN_FOR_RELEASES: SessionStatement = {
-  scope: 'session',
-  label: 'listen_for_releases',
-  text: (names) => `listen ${names.releases}`,
-};
+function listen(label: string, channel: 'releases' | 'forced' | 'stateChanges'): SessionStatement {
+  return { scope: 'session', label, text: (names) => `listen ${names[channel]}` };
+}
+
+export const LISTEN_FOR_RELEASES = listen('listen_for_releases', 'releases');
+export const LISTEN_FOR_FORCE_RELEASES = listen('listen_for_force_releases', 'forced');
+export const LISTEN_FOR_STATE_CHANGES = listen('listen_for_state_changes', 'stateChanges');
 
 /** Shows other sessions that this one waits. It only tries, as another application may hold a lock with this number. */
 export const START_WAITING = forEachId('lock_start_waiting', 'pg_try_advisory_lock_shared(id) as locked', {
