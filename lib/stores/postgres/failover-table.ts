@@ -5,7 +5,7 @@ import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import { limitLockWaits } from './session/session-setup.js';
 import type { Session } from './session/session.js';
-import { sessionStatement, type SessionStatement } from './session/statement.js';
+import { sessionStatement } from './session/statement.js';
 import { COLUMNS, createRowSql, HEADROOM_US, highestKnownToken, isBehind, MAX_LEAD_US } from './sql/failover-row.js';
 import type { AdvisoryId, SqlNames } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
@@ -169,11 +169,10 @@ const confirmationId = (instance: string, epoch: number): string =>
   `hashtextextended(${instance} || ' has confirmed epoch ${epoch}', 0)`;
 
 /** It only tries, because another session holds the lock exclusively while it creates the first row. */
-const JOIN_STATE_READERS: SessionStatement = {
-  scope: 'session',
+const JOIN_STATE_READERS = sessionStatement({
   label: 'join_state_readers',
   text: (names) => `select pg_try_advisory_lock_shared(${names.stateReaders}) as locked`,
-};
+});
 const stateReaders = new WeakSet<Session>();
 
 /** Adds the name of the server to errors. */

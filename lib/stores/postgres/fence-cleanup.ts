@@ -1,7 +1,7 @@
 import type { Runtime } from '../../common/runtime.js';
 import type { Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
-import { sessionStatement, type SessionStatement } from './session/statement.js';
+import { sessionStatement } from './session/statement.js';
 import { MIN_ADVISORY_ID } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
 
@@ -10,12 +10,11 @@ const INTERVAL_MS = 3_600_000;
 const RETENTION_US = 86_400_000_000;
 const BATCH = 500;
 
-const BECOME_CLEANER: SessionStatement = {
-  scope: 'session',
+const BECOME_CLEANER = sessionStatement({
   label: 'become_cleaner',
   priority: 'low',
   text: (names) => `select pg_try_advisory_lock(${names.cleanup}) as locked`,
-};
+});
 
 /**
  * Deletes old rows of one batch. `delete` checks its conditions again once it has locked a row. It waits
@@ -62,14 +61,13 @@ deleted as (delete from ${names.done} where (id, work) in (select id, work from 
 select id, encode(work, 'hex') as work from batch order by batch.id desc, batch.work desc limit 1`,
 });
 
-const DELETE_EXPIRED_LOGS: SessionStatement = {
-  scope: 'session',
+const DELETE_EXPIRED_LOGS = sessionStatement({
   label: 'delete_expired_logs',
   priority: 'low',
   text: (names) => `
 delete from ${names.logs}
 where name in (select name from ${names.logs} where expires_at <= clock_timestamp() for update skip locked)`,
-};
+});
 
 /**
  * Deletes the rows of keys that were not locked for a day, of forgotten work, and of expired logs. One process does it

@@ -5,7 +5,7 @@
 import { withClockDrift } from '../../common/deadline.js';
 import type { RedisIdentity, SilentInstance } from '../fallback-store.js';
 import type { Session } from './session/session.js';
-import { sessionStatement, type SessionStatement } from './session/statement.js';
+import { sessionStatement } from './session/statement.js';
 import type { SqlNames } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
 
@@ -53,13 +53,12 @@ const READ_GRACE_PERIODS = sessionStatement({
 select instance, ${gracePeriodOf(names, 'instance')} as ms from unnest($1::text[]) as silent (instance)`,
 });
 
-const FIND_UNGUARDED_INSTANCE: SessionStatement = {
-  scope: 'session',
+const FIND_UNGUARDED_INSTANCE = sessionStatement({
   text: (names) => `
 select from ${names.instances} where counts_until > clock_timestamp() and not exists (
   select from ${names.fences} where id in (${serversId('instance')}, ${gracePeriodId('instance')})
 ) limit 1`,
-};
+});
 
 /** Versions have a fixed length, so that they can be compared as text. */
 const VERSION_DIGITS = 12;

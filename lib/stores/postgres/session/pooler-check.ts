@@ -2,7 +2,7 @@ import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
 import type { Session } from './session.js';
-import type { SessionStatement } from './statement.js';
+import { sessionStatement } from './statement.js';
 
 /** The address leads to a transaction pool, where only `mode: 'transaction'` works. */
 export class TransactionPoolError extends LockOptionsError {}
@@ -15,8 +15,8 @@ const QUEUED_AFTER_MS = 500;
 const ANSWER_LIMIT_MS = 10_000;
 
 /** RDS Proxy gives a client a backend of its own after any SET. This one means nothing to other clients of a pool. */
-const PIN_SESSION: SessionStatement = { scope: 'session', label: 'pin', text: 'set nestjs_fenced_lock.pinned = on' };
-const BACKEND_PID: SessionStatement = { scope: 'session', label: 'read_pid', text: 'select pg_backend_pid() as pid' };
+const PIN_SESSION = sessionStatement({ label: 'pin', text: 'set nestjs_fenced_lock.pinned = on' });
+const BACKEND_PID = sessionStatement({ label: 'read_pid', text: 'select pg_backend_pid() as pid' });
 
 /**
  * Checks that the session has a backend process of its own. Behind a transaction-pooling proxy, one backend answers two

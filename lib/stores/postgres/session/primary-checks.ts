@@ -22,28 +22,25 @@ const PROMOTION_MARGIN_MS = 1000;
  * row, and this kind doesn't block a grant. The table has a row for each held lock, so it is never empty when it matters.
  * The statement doesn't wait for a locked table, because the next primary expects a commit with each heartbeat.
  */
-const COMMIT_A_WRITE: SessionStatement = {
-  scope: 'session',
+const COMMIT_A_WRITE = sessionStatement({
   label: 'commit_a_write',
   priority: 'urgent',
   text: (names) => `
 select set_config('lock_timeout', '1', true);
 select from ${names.fences} order by id limit 1 for key share skip locked`,
-};
+});
 
 /** A write that needs no table. It is only the second choice, because tools for change data capture receive it. */
-const COMMIT_A_MESSAGE: SessionStatement = {
-  scope: 'session',
+const COMMIT_A_MESSAGE = sessionStatement({
   label: 'commit_a_message',
   priority: 'urgent',
   text: `select pg_logical_emit_message(true, 'nestjs-fenced-lock', 'heartbeat')`,
-};
+});
 
-const FIND_READ_ONLY: SessionStatement = {
-  scope: 'session',
+const FIND_READ_ONLY = sessionStatement({
   label: 'find_read_only',
   text: `select ${IS_READ_ONLY} as read_only`,
-};
+});
 
 /** Finds commits of this application that have waited for the standby for `ms`, also those of closed connections. */
 const FIND_BLOCKED_COMMITS = sessionStatement({
@@ -59,11 +56,10 @@ where wait_event = 'SyncRep' and usename = session_user and application_name = c
 export const LAST_REPLICATED_COMMIT = `coalesce(case when pg_last_wal_receive_lsn() is not null
   then extract(epoch from pg_last_xact_replay_timestamp())::text end, '')`;
 
-const FIND_PROMOTION: SessionStatement = {
-  scope: 'session',
+const FIND_PROMOTION = sessionStatement({
   label: 'find_promotion',
   text: `select ${LAST_REPLICATED_COMMIT} as last_commit, extract(epoch from clock_timestamp()) as now`,
-};
+});
 
 type Commit = (statement: SessionStatement) => Promise<unknown>;
 

@@ -9,7 +9,7 @@ import { explainConnectError, type Row } from './pg-client.js';
 import { refuseTransactionPooling } from './pooler-check.js';
 import { whenReadyForLocks } from './primary-checks.js';
 import type { Session } from './session.js';
-import type { SessionStatement } from './statement.js';
+import { sessionStatement } from './statement.js';
 
 /** The first version with `idle_session_timeout`. */
 const MIN_VERSION = 140_000;
@@ -25,8 +25,7 @@ const PERMANENT_ERROR = /^(28|3D|3F|42)/;
  */
 const PREFER_INDEXES = 'set enable_seqscan = off; set jit = off';
 
-const SERVER_INFO: SessionStatement = {
-  scope: 'session',
+const SERVER_INFO = sessionStatement({
   label: 'server_info',
   text: (names) => {
     const { fences, failover, instances, done, logs } = names;
@@ -36,7 +35,7 @@ const SERVER_INFO: SessionStatement = {
     pg_is_in_recovery() as standby, ${exist(fences, failover, instances)} as tables, ${exist(done, logs)} as newer_tables,
     ${readProtocol(names)} as protocol`;
   },
-};
+});
 
 export interface SessionSetup {
   /** The server, for errors. */

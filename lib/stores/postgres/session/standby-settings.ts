@@ -1,15 +1,14 @@
 import { queryIfOffered } from './primary-checks.js';
 import type { Session } from './session.js';
-import type { SessionStatement } from './statement.js';
+import { sessionStatement } from './statement.js';
 
 /** Every role sees the names of the connected standbys. */
-const READ_SETTINGS: SessionStatement = {
-  scope: 'session',
+const READ_SETTINGS = sessionStatement({
   label: 'read_settings',
   text: `
 select current_setting('synchronous_standby_names') as names, current_setting('synchronous_commit') as level,
   (select coalesce(json_agg(application_name), '[]') from pg_stat_replication) as connected`,
-};
+});
 
 export interface StandbySettings {
   /** `synchronous_standby_names` */

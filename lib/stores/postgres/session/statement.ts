@@ -133,8 +133,8 @@ export function sharedRead<P extends ParameterTypes = NoParameters>(
 }
 
 /** Returns a `SessionStatement` whose type follows from its parameters. */
-export function sessionStatement<P extends ParameterTypes>(
-  definition: Sql & Traits & { readonly parameters: P },
+export function sessionStatement<P extends ParameterTypes = NoParameters>(
+  definition: Sql & Traits & { readonly parameters?: P },
 ): SessionStatement<P> {
   return { ...definition, scope: 'session' };
 }
