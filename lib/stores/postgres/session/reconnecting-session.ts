@@ -41,6 +41,7 @@ export class ReconnectingSession {
   /** The server, as errors and health checks show it. */
   readonly name: string;
   readonly description: string;
+  readonly namespace: string | undefined;
   readonly reachability: Reachability;
   readonly clock: ServerClock;
   readonly names: SqlNames;
@@ -80,19 +81,19 @@ export class ReconnectingSession {
       context.log(`${this.name} ${doubt}`);
     this.reachability = new Reachability(this.name);
     this.clock = new ServerClock(this.name, runtime, context.log);
+    this.namespace = context.namespace;
     this.names = sqlNames(context.namespace);
     const { names, clock } = this;
     const onError = (error: Error): void => void (settings.createTables && this.#tables.onError(error));
     this.#sessionSettings = { ...settings, names, clock, onError, prepare: settings.mode === 'session' };
     this.runtime = realTime(runtime);
-    const store = { name: this.name, namespace: context.namespace };
-    this.#tables = new TableRestorer(() => this.newSession(), store, this.runtime.clock, context.log);
+    this.#tables = new TableRestorer(() => this.newSession(), this, this.runtime.clock, context.log);
     this.#cleanup = new FenceCleanup(this.runtime, settings.mode === 'transaction');
     this.idleLimitMs = idleLimitMs(settings, context.ttlMs);
   }
 
   idOf(key: string): LockId {
-    return lockId(key, this.context.namespace);
+    return lockId(key, this.namespace);
   }
 
   get isOpen(): boolean {
@@ -151,7 +152,7 @@ export class ReconnectingSession {
   toUnavailable(key: string, error: unknown): LockUnavailableError {
     if (error instanceof LockUnavailableError) return error;
     const reason = messageOf(error);
-    const tableRemedy = newerTableRemedy(error, this.names, this.context.namespace);
+    const tableRemedy = newerTableRemedy(error, this.names, this.namespace);
     if (tableRemedy !== undefined) {
       return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
     }
@@ -204,7 +205,7 @@ export class ReconnectingSession {
     try {
       // This can fail too, because `pg` reads the files of the certificates for each connection.
       session = this.#opening = this.newSession();
-      await this.#setUp(session);
+      await setUpSession(session, this);
       await this.#warnAboutAccess(session);
       await this.#warnAboutStandbys(session);
       readOnly = await isReadOnly(session);
@@ -241,15 +242,6 @@ export class ReconnectingSession {
     this.#opening?.abort(reason);
     this.#tables.close(reason);
     await this.#session?.close(reason, CLOSE_LIMIT_MS);
-  }
-
-  #setUp(session: Session): Promise<void> {
-    const { name, settings, runtime } = this;
-    const setup = { name, settings, runtime, namespace: this.context.namespace };
-    if (settings.mode === 'transaction') return setUpSession(session, setup);
-    const newSession = (): Session => this.newSession();
-    const holdsLocks = { idleLimitMs: this.idleLimitMs, newSession };
-    return setUpSession(session, { ...setup, holdsLocks });
   }
 
   async #warnAboutAccess(session: Session): Promise<void> {

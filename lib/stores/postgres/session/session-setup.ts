@@ -43,8 +43,8 @@ export interface SessionSetup {
   readonly settings: PostgresSettings;
   readonly runtime: Runtime;
   readonly namespace: string | undefined;
-  /** Given if the session itself holds locks. It then must not go through a transaction-pooling proxy. */
-  readonly holdsLocks?: { readonly idleLimitMs: number; readonly newSession: () => Session };
+  readonly idleLimitMs: number;
+  newSession(): Session;
 }
 
 /**
@@ -53,13 +53,15 @@ export interface SessionSetup {
  * succeed.
  */
 export async function setUpSession(session: Session, setup: SessionSetup): Promise<void> {
-  const { name, settings, runtime, namespace, holdsLocks } = setup;
+  const { name, settings, runtime, namespace } = setup;
   const { createTables } = settings;
+  // A session that itself holds locks must not go through a transaction-pooling proxy.
+  const holdsLocks = settings.mode === 'session';
   try {
     await session.connect();
     await refuseCockroach(name, session);
     // Before any setting is changed: behind a proxy, the next client would get it.
-    if (holdsLocks) await refuseTransactionPooling(name, session, holdsLocks.newSession, runtime.timers);
+    if (holdsLocks) await refuseTransactionPooling(name, session, () => setup.newSession(), runtime.timers);
     const [info = {}] = await session.query(SERVER_INFO);
     checkServer(name, info);
     await refuseIneffectiveLocks(name, session);
@@ -71,7 +73,7 @@ export async function setUpSession(session: Session, setup: SessionSetup): Promi
     if (holdsLocks) {
       // Under another isolation level, an attempt might not see the token of the holder before it.
       const isolation = `set default_transaction_isolation = 'read committed'`;
-      const limits = `${setIdleLimit(holdsLocks.idleLimitMs)}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
+      const limits = `${setIdleLimit(setup.idleLimitMs)}; ${limitLockWaits(settings.timeoutMs, 'session')}`;
       await session.query({ scope: 'session', label: 'configure', text: `${isolation}; ${limits}; ${PREFER_INDEXES}` });
     }
     if (info['tables'] !== 't') {
