@@ -146,7 +146,8 @@ ${protectHeldLocksSql(names)}`;
     await session.query({ scope: 'session', label: 'create_tables', text }, {}, { limitMs: CREATE_TABLES_LIMIT_MS });
   } catch (error) {
     if (!['42501', '3F000'].includes(codeOf(error))) throw error;
-    throw missingTables(name, namespace, (error as Error).message);
+    const remedy = `its tables could not be created (${(error as Error).message}). ${runSchemaSql(namespace)}.`;
+    throw new LockOptionsError('store', name, remedy);
   }
 }
 
@@ -156,11 +157,6 @@ function tablesNotFound(name: string, namespace: string | undefined): LockOption
   const remedy =
     `it has no tables for locks ${scope}. Check the database, and the \`namespace\` of the application, which a command ` +
     `takes as --namespace. If both are right, the tables have not been created yet. ${runSchemaSql(namespace)}.`;
-  return new LockOptionsError('store', name, remedy);
-}
-
-function missingTables(name: string, namespace: string | undefined, reason: string): LockOptionsError {
-  const remedy = `its tables could not be created (${reason}). ${runSchemaSql(namespace)}.`;
   return new LockOptionsError('store', name, remedy);
 }
 
