@@ -20,12 +20,7 @@ export const COLUMNS = 'state, epoch, reason, lease_ms, ttl_ms, token_floor, tok
 const UNKNOWN_INSTANCES = 'instances from before the loss of the state';
 
 /** What is known about a lost row. */
-interface Remains {
-  readonly last?: FailoverRecord | undefined;
-  readonly hasRedisLease?: boolean | undefined;
-  readonly leaseMs: number;
-  readonly ttlMs: number;
-}
+type Remains = Pick<InstanceReport, 'last' | 'hasRedisLease' | 'leaseMs' | 'ttlMs'>;
 
 /** An expression for the highest token that the ceiling must cover. A reported token from the future doesn't count. */
 export function highestKnownToken(reported: string, lead: string): string {
