@@ -1,5 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { checkChoice } from '../../common/options.js';
 import type { FailoverStateChange } from '../lock-store.js';
 
 /** How and when locks move from Redis to PostgreSQL and back. docs/design/failover-protocol.md describes the protocol. */
@@ -55,9 +56,7 @@ export function toFailoverSettings(options: FailoverOptions = {}): FailoverSetti
       'it is the deprecated name of `onStateChange`. Give only one of them.',
     );
   }
-  if (policy !== 'strict' && policy !== 'available') {
-    throw new LockOptionsError('failover.policy', policy, "give 'strict' or 'available'.");
-  }
+  checkChoice('failover.policy', policy, ['strict', 'available']);
   if (typeof onStateChange !== 'function') {
     throw new LockOptionsError(`failover.${callback}`, onStateChange, 'give a function.');
   }
