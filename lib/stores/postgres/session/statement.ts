@@ -144,9 +144,9 @@ export function ifSameValues<V extends Values>(first: V, second: V): V | undefin
   return Object.keys(first).every((name) => first[name] === second[name]) ? first : undefined;
 }
 
-/** A condition that is always true. The server completes these parts of a `with` clause before it evaluates a row. */
-export function after(...parts: readonly string[]): string {
-  return parts.map((part) => `(select count(*) from ${part}) >= 0`).join(' and ');
+/** A condition that is always true. The server completes this part of a `with` clause before it evaluates a row. */
+export function after(part: string): string {
+  return `(select count(*) from ${part}) >= 0`;
 }
 
 type Column = readonly [name: string, type: string];
