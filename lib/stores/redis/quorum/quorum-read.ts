@@ -1,4 +1,5 @@
 import { LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
+import { groupBy } from '../../../common/group-by.js';
 import type { LockState } from '../../lock-store.js';
 import type { LockNode, NodeLockState } from '../node/lock-node.js';
 import { READERS } from '../node/reader-lua.js';
@@ -27,12 +28,14 @@ export class QuorumRead extends QuorumRequest<KeyView> {
     if (this.pending > 0) return undefined;
     const { yes, no, failures } = this;
     const { quorum } = this.group;
-    const statesByOwner = this.#groupByOwner();
-    const leading = [...statesByOwner].sort(([, one], [, other]) => other.length - one.length)[0];
-    const holding = leading?.[1].length ?? 0;
+    const states = yes.flatMap(({ reply }) => reply.state ?? []);
+    const leading = largestGroup(states, ({ owner }) => owner);
+    const holding = leading.length;
     const replies = [...yes, ...no].map(({ reply }) => reply);
     const fencingToken = Math.max(0, ...replies.map(({ token }) => token));
-    const lastDone = mostFrequent(replies.flatMap((reply) => reply.lastDone ?? []));
+    const works = replies.flatMap((reply) => reply.lastDone ?? []);
+    // A node that was down can have an earlier value than the others.
+    const [lastDone] = largestGroup(works, (work) => work);
     return {
       state: {
         ...this.#toLockState(leading),
@@ -40,25 +43,16 @@ export class QuorumRead extends QuorumRequest<KeyView> {
         ...(lastDone === undefined ? {} : { lastDone }),
       },
       isCertain: holding >= quorum || holding + failures.length < quorum,
-      owners: [...statesByOwner.keys()],
+      owners: [...new Set(states.map(({ owner }) => owner))],
       lockedOn: yes.map(({ node }) => node),
       failures,
     };
   }
 
-  #groupByOwner(): Map<string, NodeLockState[]> {
-    const statesByOwner = new Map<string, NodeLockState[]>();
-    for (const { reply } of this.yes) {
-      if (!reply.state) continue;
-      const { owner } = reply.state;
-      statesByOwner.set(owner, [...(statesByOwner.get(owner) ?? []), reply.state]);
-    }
-    return statesByOwner;
-  }
-
-  #toLockState(leading: [string, readonly NodeLockState[]] | undefined): LockState {
-    if (!leading) return { locked: false };
-    const [value, states] = leading;
+  /** @param states those of the nodes that name the same owner */
+  #toLockState(states: readonly NodeLockState[]): LockState {
+    const value = states[0]?.owner;
+    if (value === undefined) return { locked: false };
     const { quorum, nodes } = this.group;
     const locked = states.length >= quorum;
     // The lock ends when less than a majority has it.
@@ -77,10 +71,8 @@ export class QuorumRead extends QuorumRequest<KeyView> {
   }
 }
 
-/** A node that was down can have an earlier value than the others. */
-function mostFrequent(values: readonly string[]): string | undefined {
-  const count = (value: string): number => values.filter((other) => other === value).length;
-  return [...values].sort((one, other) => count(other) - count(one))[0];
+function largestGroup<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
+  return groupBy(items, keyOf).sort((one, other) => other.length - one.length)[0] ?? [];
 }
 
 /** Looks for the mark of completed work. */
