@@ -69,11 +69,8 @@ function hasMethod(entry: RedisNodeEntry, name: string): boolean {
 }
 
 /** One server behind a client: a single Redis, or a primary of a Cluster. */
-export interface Server {
+export interface Server extends Pick<RedisClient, 'eval' | 'evalsha' | 'info'> {
   readonly options?: object;
-  eval(script: string, keyCount: number, ...args: string[]): Promise<unknown>;
-  evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
-  info?(...sections: string[]): Promise<unknown>;
   cluster?(subcommand: string): Promise<unknown>;
   scan?(cursor: string, ...args: string[]): Promise<unknown>;
   /** Opens another connection to this server. */
