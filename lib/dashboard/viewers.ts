@@ -1,4 +1,5 @@
 import type { ServerResponse } from 'node:http';
+import { groupBy } from '../common/group-by.js';
 import type { Clock } from '../common/runtime.js';
 
 const HEADERS = {
@@ -152,12 +153,11 @@ export class Viewers {
 
   /** Sends each viewer the changes since its last update. */
   sendChanges(): void {
-    const byVersions = new Map<string, Viewer[]>();
     for (const viewer of this.#viewers) {
       if (viewer.stream.stalledMs > MAX_STALL_MS) this.#disconnect(viewer);
-      if (!viewer.stream.unsent) addTo(byVersions, JSON.stringify(viewer.sent), viewer);
     }
-    const groups = largestFirst(byVersions);
+    const ready = [...this.#viewers].filter(({ stream }) => !stream.unsent);
+    const groups = largestFirst(groupBy(ready, ({ sent }) => JSON.stringify(sent)));
     for (const viewers of groups.slice(0, MAX_DELTA_MESSAGES)) {
       this.#send(viewers, this.#composeMessage(viewers[0]!.sent));
     }
@@ -198,8 +198,7 @@ export class Viewers {
 
   /** Ends a stream of the client that has the most of these streams: the one that was not read for the longest time, or else the oldest one. */
   #disconnectOneOf(viewers: readonly Viewer[]): void {
-    const byClient = new Map<string, Viewer[]>();
-    for (const viewer of viewers) addTo(byClient, viewer.client, viewer);
+    const byClient = groupBy(viewers, ({ client }) => client);
     const ofClient = largestFirst(byClient)[0]!;
     this.#disconnect(ofClient.reduce((one, other) => (other.stream.stalledMs > one.stream.stalledMs ? other : one)));
   }
@@ -215,12 +214,6 @@ export class Viewers {
   }
 }
 
-function addTo(groups: Map<string, Viewer[]>, name: string, viewer: Viewer): void {
-  const group = groups.get(name);
-  if (group) group.push(viewer);
-  else groups.set(name, [viewer]);
-}
-
-function largestFirst(groups: ReadonlyMap<string, Viewer[]>): Viewer[][] {
-  return [...groups.values()].sort((one, other) => other.length - one.length);
+function largestFirst(groups: readonly Viewer[][]): Viewer[][] {
+  return groups.toSorted((one, other) => other.length - one.length);
 }
