@@ -1,6 +1,7 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockOptionsError } from '../common/errors.js';
 import { checkManagerName } from '../nest/decorators/inject-lock-manager.decorator.js';
+import { refuseUnknown } from '../stores/support/option-checks.js';
 
 /** Options of `LockDashboardModule.forRoot()`. */
 export interface LockDashboardOptions {
@@ -44,10 +45,7 @@ export function toDashboardSettings(options: LockDashboardOptions): DashboardSet
   if (typeof options !== 'object' || options === null) {
     throw new LockOptionsError('dashboard options', options, 'give an object such as { guards: [AdminGuard] }.');
   }
-  for (const name of Object.keys(options)) {
-    if (!OPTION_NAMES.includes(name))
-      throw new LockOptionsError('dashboard option', name, `known are ${OPTION_NAMES.join(', ')}.`);
-  }
+  refuseUnknown('dashboard option', options, OPTION_NAMES);
   const { path = '/locks', guards = [], imports = [], allowUnguarded = false, release = false, manager } = options;
   const [, trimmed] = (typeof path === 'string' && PATH.exec(path)) || [];
   if (trimmed === undefined) {
