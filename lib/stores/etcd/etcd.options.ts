@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
+import { checkOptionsObject, checkTls, toCredentials } from '../support/option-checks.js';
+import type { Credentials, TlsOptions } from '../support/option-checks.js';
 import { refuseLogins } from '../support/server-url.js';
 
 /** Options of `etcd(…)`. URLs alone are short for `{ endpoints: urls }`. */
@@ -33,10 +34,7 @@ const EXAMPLE = "'http://etcd-1:2379'";
 export function toEtcdSettings(value: string | readonly string[] | EtcdOptions): EtcdSettings {
   const isUrls = typeof value === 'string' || Array.isArray(value);
   const options = (isUrls ? { endpoints: value } : value) as Partial<EtcdOptions>;
-  if (typeof options !== 'object' || options === null) {
-    throw new LockOptionsError('etcd', value, `give a URL such as ${EXAMPLE}, or an object with \`endpoints\`.`);
-  }
-  refuseUnknown('etcd option', options, OPTIONS);
+  checkOptionsObject('etcd', options, OPTIONS, `give a URL such as ${EXAMPLE}, or an object with \`endpoints\`.`);
   const { endpoints: urls = [], tls, timeout = '1s' } = options;
   refuseLogins([urls].flat());
   const endpoints = [urls].flat().map((url) => toUrl(url, tls !== undefined));

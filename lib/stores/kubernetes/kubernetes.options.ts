@@ -1,6 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { refuseUnknown } from '../support/option-checks.js';
+import { checkOptionsObject } from '../support/option-checks.js';
 
 /** Options of `kubernetes(…)`. A pod with a service account needs none. */
 export interface KubernetesOptions {
@@ -38,10 +38,7 @@ const KUBERNETES_NAMESPACE = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /** @throws LockOptionsError naming the option, its value and what is accepted. */
 export function toKubernetesSettings(options: KubernetesOptions = {}): KubernetesSettings {
-  if (typeof options !== 'object' || options === null) {
-    throw new LockOptionsError('kubernetes', options, 'give an object, or nothing in a pod with a service account.');
-  }
-  refuseUnknown('kubernetes option', options, OPTIONS);
+  checkOptionsObject('kubernetes', options, OPTIONS, 'give an object, or nothing in a pod with a service account.');
   const { serviceAccount = SERVICE_ACCOUNT, leaseNamespace, timeout = '5s' } = options;
   if (typeof serviceAccount !== 'string' || serviceAccount === '') {
     throw new LockOptionsError('serviceAccount', serviceAccount, 'give the path of a folder.');

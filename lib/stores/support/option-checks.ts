@@ -24,6 +24,12 @@ export function refuseUnknown(what: string, options: object, known: readonly str
   if (unknown !== undefined) throw new LockOptionsError(what, unknown, `known are ${known.join(', ')}.`);
 }
 
+/** @throws LockOptionsError with `remedy` if `options` is not an object, or that names its first unknown option */
+export function checkOptionsObject(name: string, options: unknown, known: readonly string[], remedy: string): void {
+  if (typeof options !== 'object' || options === null) throw new LockOptionsError(name, options, remedy);
+  refuseUnknown(`${name} option`, options, known);
+}
+
 /** @throws LockOptionsError if only one of two options is given that belong together */
 function requireBothOrNone<T>(one: keyof T & string, other: keyof T & string, options: T): void {
   if ((options[one] === undefined) === (options[other] === undefined)) return;
@@ -54,10 +60,7 @@ export function findCertificateDoubt(option: string, tls: unknown): string | und
 /** @throws LockOptionsError for invalid options */
 export function checkTls(tls: TlsOptions | undefined): void {
   if (tls === undefined) return;
-  if (typeof tls !== 'object' || tls === null) {
-    const remedy = 'give an object such as { ca, cert, key }, or {} to trust the usual authorities.';
-    throw new LockOptionsError('tls', tls, remedy);
-  }
-  refuseUnknown('tls option', tls, TLS_OPTIONS);
+  const remedy = 'give an object such as { ca, cert, key }, or {} to trust the usual authorities.';
+  checkOptionsObject('tls', tls, TLS_OPTIONS, remedy);
   requireBothOrNone('cert', 'key', tls);
 }

@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { checkTls, refuseUnknown, toCredentials, type Credentials, type TlsOptions } from '../support/option-checks.js';
+import { checkOptionsObject, checkTls, toCredentials } from '../support/option-checks.js';
+import type { Credentials, TlsOptions } from '../support/option-checks.js';
 import { refuseLogins } from '../support/server-url.js';
 
 /** Options of `zookeeper(…)`. Addresses alone are short for `{ endpoints: addresses }`. */
@@ -54,14 +55,8 @@ const PATH = /^(\/(?!\.{1,2}(\/|$))[\w.~%-]+)*$/;
 export function toZooKeeperSettings(value: string | readonly string[] | ZooKeeperOptions): ZooKeeperSettings {
   const isAddresses = typeof value === 'string' || Array.isArray(value);
   const options = (isAddresses ? { endpoints: value } : value) as Partial<ZooKeeperOptions>;
-  if (typeof options !== 'object' || options === null) {
-    throw new LockOptionsError(
-      'zookeeper',
-      value,
-      "give addresses such as 'zk-1:2181', or an object with `endpoints`.",
-    );
-  }
-  refuseUnknown('zookeeper option', options, OPTIONS);
+  const remedy = "give addresses such as 'zk-1:2181', or an object with `endpoints`.";
+  checkOptionsObject('zookeeper', options, OPTIONS, remedy);
   const { endpoints = [], tls, sessionTimeout = '10s', path = '/' } = options;
   const addresses = typeof endpoints === 'string' ? endpoints.split(',') : endpoints;
   if (!Array.isArray(addresses) || addresses.length === 0) {
