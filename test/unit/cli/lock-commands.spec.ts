@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { formatDetails, toPrintable, toPrintableJson, formatTable } from '../../../lib/cli/lock-commands.js';
+import { formatDetails, toPrintableJson, formatTable } from '../../../lib/cli/lock-commands.js';
+import { toPrintable } from '../../../lib/common/printable.js';
 
 const NOW = new Date('2031-05-06T07:08:09.500Z');
 const ago = (ms: number): Date => new Date(NOW.getTime() - ms);
