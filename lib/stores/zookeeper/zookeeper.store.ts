@@ -298,7 +298,7 @@ export class ZooKeeperStore implements LockStore {
 
   readLogs(wanted?: readonly string[]): Promise<SharedLogs> {
     return this.#runFor('', async () => {
-      const names = wanted ?? (await this.#session.request(getChildren(this.#pathOf('logs')))).map(fromName);
+      const names = wanted ?? (await this.#session.request(getChildren(this.#pathOf('logs')))).map(decodeURIComponent);
       const read = async (log: string): Promise<[string, readonly string[] | undefined]> => {
         return [log, this.#recall(await this.#find(this.#pathOf('logs', log)))];
       };
@@ -334,7 +334,7 @@ export class ZooKeeperStore implements LockStore {
   async list({ prefix, limit, cursor }: KeyQuery): Promise<KeyPage> {
     const names = await this.#runFor('', () => this.#session.request(getChildren(this.#pathOf('keys'))));
     const isWanted = (key: string): boolean => key.startsWith(prefix) && (cursor === undefined || key > cursor);
-    const found = names.map(fromName).filter(isWanted).sort();
+    const found = names.map(decodeURIComponent).filter(isWanted).sort();
     const batch = found.slice(0, BATCH);
     const states = await Promise.all(batch.map(async (key) => ({ key, ...(await this.inspect(key)) })));
     const locked = states.filter((state) => state.locked);
@@ -487,8 +487,4 @@ export class ZooKeeperStore implements LockStore {
 /** Names of nodes must not contain slashes and control characters, or consist of dots. */
 function toName(text: string): string {
   return encodeURIComponent(text).replaceAll('.', '%2E');
-}
-
-function fromName(name: string): string {
-  return decodeURIComponent(name);
 }
