@@ -3,7 +3,7 @@ import type { LossReason } from '../../common/errors.js';
 import { withBlock } from '../../common/event-loop.js';
 import type { HoldingContext } from './holding-context.js';
 import type { Lease } from './lease.js';
-import type { RenewedLock, StoredLock } from './store-client.js';
+import type { LockRenewal, StoredLock } from './store-client.js';
 import { Timeout, type TimerBucket, type Watchable } from './watchdog.js';
 
 /** What a renewal reads from its lock. */
@@ -21,7 +21,7 @@ export interface LockEnder {
 }
 
 /** The entry of a held lock in the watchdog. It renews the lease in time, and ends the lock if that fails. */
-export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLock {
+export class Renewal<Held extends RenewableLock> implements Watchable, LockRenewal {
   timerBucket: TimerBucket | undefined = undefined;
   timerBucketIndex = 0;
   renewals = 0;
@@ -31,7 +31,7 @@ export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLo
   #callers: ((error: unknown) => void)[] | undefined = undefined;
 
   constructor(
-    private readonly lock: Held,
+    readonly lock: Held,
     private readonly lease: Lease,
     private readonly ender: LockEnder,
     private readonly context: HoldingContext<Held>,
@@ -100,24 +100,8 @@ export class Renewal<Held extends RenewableLock> implements Watchable, RenewedLo
     return this.lock.key;
   }
 
-  get keys(): StoredLock['keys'] {
-    return this.lock.keys;
-  }
-
   get owner(): string {
     return this.lock.owner;
-  }
-
-  get owners(): StoredLock['owners'] {
-    return this.lock.owners;
-  }
-
-  get ttlMs(): number {
-    return this.lock.ttlMs;
-  }
-
-  get mode(): StoredLock['mode'] {
-    return this.lock.mode;
   }
 
   get hasEnded(): boolean {

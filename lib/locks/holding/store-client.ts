@@ -11,8 +11,8 @@ export interface StoredLock extends Pick<RenewalRequest, 'key' | 'owner' | 'hasE
   readonly mode: 'exclusive' | 'shared';
 }
 
-/** A held lock that takes the answers to its renewals. */
-export type RenewedLock = StoredLock & RenewalRequest;
+/** Takes the answers to the renewals of a held lock. */
+export type LockRenewal = RenewalRequest & { readonly lock: StoredLock };
 
 /** Returns the methods for locks with this `mode`. The lock manager has checked that the store supports it. */
 export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>): LockStore | SharedLocks {
@@ -21,8 +21,8 @@ export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>)
 
 /** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
 export class StoreClient {
-  /** While a batch is collected: the locks to renew, by ttl. */
-  #batch: Map<number, RenewedLock[]> | undefined;
+  /** While a batch is collected: its renewals, by ttl. */
+  #batch: Map<number, LockRenewal[]> | undefined;
 
   constructor(
     private readonly store: LockStore,
@@ -45,13 +45,14 @@ export class StoreClient {
     else this.#collect(send);
   }
 
-  /** The store answers by calling `renewalAnswered` or `renewalFailed` of the lock. */
-  renew(lock: RenewedLock): void {
-    const { keys, ttlMs, mode } = lock;
-    if (!this.#batch || !this.store.renewMany || keys.length > 1 || mode === 'shared') return this.#renewSingle(lock);
+  /** The store answers by calling `renewalAnswered` or `renewalFailed` of the renewal. */
+  renew(renewal: LockRenewal): void {
+    const { keys, ttlMs, mode } = renewal.lock;
+    if (!this.#batch || !this.store.renewMany || keys.length > 1 || mode === 'shared')
+      return this.#renewSingle(renewal);
     const sameTtl = this.#batch.get(ttlMs);
-    if (sameTtl) sameTtl.push(lock);
-    else this.#batch.set(ttlMs, [lock]);
+    if (sameTtl) sameTtl.push(renewal);
+    else this.#batch.set(ttlMs, [renewal]);
   }
 
   /** Renews outside of any batch. Returns whether all keys were still held by this lock. */
@@ -69,20 +70,20 @@ export class StoreClient {
   }
 
   #collect(send: () => void): void {
-    const batch = (this.#batch = new Map<number, RenewedLock[]>());
+    const batch = (this.#batch = new Map<number, LockRenewal[]>());
     try {
       send();
     } finally {
       this.#batch = undefined;
-      for (const [ttlMs, locks] of batch) {
-        if (locks.length === 1) this.#renewSingle(locks[0]!);
-        else this.store.renewMany?.(locks, ttlMs);
+      for (const [ttlMs, renewals] of batch) {
+        if (renewals.length === 1) this.#renewSingle(renewals[0]!);
+        else this.store.renewMany?.(renewals, ttlMs);
       }
     }
   }
 
-  #renewSingle(lock: RenewedLock): void {
-    answerRenewal(lock, this.renewAlone(lock));
+  #renewSingle(renewal: LockRenewal): void {
+    answerRenewal(renewal, this.renewAlone(renewal.lock));
   }
 
   readonly #watchLoss = (lock: StoredLock, onLost: (reason?: LossReason) => void): (() => void) => {
