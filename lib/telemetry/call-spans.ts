@@ -16,53 +16,38 @@ export class CallSpans implements CallTracer {
   trace<T>({ manager, label, keys }: TracedCall, run: (progress: CallProgress) => Promise<T>): Promise<T> {
     const attributes = { 'lock.manager': manager, 'lock.label': label ?? '', 'lock.keys': keys.length };
     const name = label === undefined ? 'lock' : `lock ${label}`;
-    return this.otel.trace
-      .getTracer(SCOPE)
-      .startActiveSpan(name, { attributes }, (span) => new CallSpan(span, this.otel, this.clock).record(run));
-  }
-}
-
-class CallSpan implements CallProgress {
-  readonly #startedAt: number;
-  #grantedAt: number | undefined;
-
-  constructor(
-    private readonly span: Span,
-    private readonly otel: Pick<OpenTelemetryApi, 'SpanStatusCode'>,
-    private readonly clock: Clock,
-  ) {
-    this.#startedAt = clock.monotonic();
+    return this.otel.trace.getTracer(SCOPE).startActiveSpan(name, { attributes }, (span) => this.#record(span, run));
   }
 
-  granted(lock: Lock): void {
-    this.#grantedAt = this.clock.monotonic();
-    this.span.addEvent('granted');
-    this.span.setAttribute('lock.wait_ms', this.#grantedAt - this.#startedAt);
-    if (parallelOption(lock) === undefined) this.span.setAttribute('lock.fencing_token', lock.fencingToken);
-  }
-
-  async record<T>(run: (progress: CallProgress) => Promise<T>): Promise<T> {
+  async #record<T>(span: Span, run: (progress: CallProgress) => Promise<T>): Promise<T> {
+    const startedAt = this.clock.monotonic();
+    let grantedAt: number | undefined;
+    const granted = (lock: Lock): void => {
+      grantedAt = this.clock.monotonic();
+      span.addEvent('granted');
+      span.setAttribute('lock.wait_ms', grantedAt - startedAt);
+      if (parallelOption(lock) === undefined) span.setAttribute('lock.fencing_token', lock.fencingToken);
+    };
     try {
-      const result = await run(this);
-      this.span.setAttribute('lock.outcome', 'done');
+      const result = await run({ granted });
+      span.setAttribute('lock.outcome', 'done');
       return result;
     } catch (error) {
-      this.#recordError(error);
+      this.#recordError(span, error);
       throw error;
     } finally {
-      const { span } = this;
-      if (this.#grantedAt === undefined) span.setAttribute('lock.wait_ms', this.clock.monotonic() - this.#startedAt);
-      else span.setAttribute('lock.hold_ms', this.clock.monotonic() - this.#grantedAt);
+      if (grantedAt === undefined) span.setAttribute('lock.wait_ms', this.clock.monotonic() - startedAt);
+      else span.setAttribute('lock.hold_ms', this.clock.monotonic() - grantedAt);
       span.end();
     }
   }
 
-  #recordError(error: unknown): void {
+  #recordError(span: Span, error: unknown): void {
     const outcome = error instanceof LockError ? error.code.toLowerCase().replace(/^lock_/, '') : 'error';
-    this.span.setAttribute('lock.outcome', outcome);
+    span.setAttribute('lock.outcome', outcome);
     if (error instanceof LockBusyError) return;
     // The messages of lock errors contain keys.
     const message = error instanceof LockError ? error.code : messageOf(String(error));
-    this.span.setStatus({ code: this.otel.SpanStatusCode.ERROR, message });
+    span.setStatus({ code: this.otel.SpanStatusCode.ERROR, message });
   }
 }
