@@ -1,15 +1,9 @@
 import type { LockUnavailableError, LossReason } from '../common/errors.js';
 import type { Clock } from '../common/runtime.js';
 import type { WatchedJob } from '../jobs/reporting/job-attention.js';
-import type { HeldLockEvent, LockEventListener, LockEventName } from '../locks/lock-events.js';
+import type { HeldLockEvent } from '../locks/lock-events.js';
+import type { LockManager } from '../manager/lock-manager.js';
 import type { Attributes, Counter, Meter, ObservableGauge } from './opentelemetry-api.js';
-
-export interface MetricsSource {
-  readonly name: string;
-  recentJobs(): Promise<readonly WatchedJob[]>;
-  elections(): readonly { readonly label: string | undefined; readonly isFailing: boolean }[];
-  on<N extends LockEventName>(name: N, listener: LockEventListener<N>): () => void;
-}
 
 /** The methods of a lock store that report the state of its nodes. */
 export interface NodeSource {
@@ -65,7 +59,7 @@ export class LockMetrics {
   readonly #downNodes: Counter;
 
   constructor(
-    private readonly locks: MetricsSource,
+    private readonly locks: LockManager,
     meter: Meter,
   ) {
     const seconds = { unit: 's', advice: { explicitBucketBoundaries: DURATION_BUCKETS } };
