@@ -100,21 +100,17 @@ interface StoreGrant {
  * results.
  */
 export class Acquirer {
-  readonly #owners: Owners;
-
   constructor(
     private readonly store: LockStore,
     private readonly runtime: Runtime,
     private readonly context: HeldLockContext,
-    private readonly stalledHolders?: StalledHolders,
-    owners = new Owners(runtime.random),
-  ) {
-    this.#owners = owners;
-  }
+    private readonly stalledHolders: StalledHolders,
+    private readonly owners = new Owners(runtime.random),
+  ) {}
 
   /** Returns an acquirer for the same locks that sends its requests through `store`. */
   through(store: LockStore): Acquirer {
-    return new Acquirer(store, this.runtime, this.context, this.stalledHolders, this.#owners);
+    return new Acquirer(store, this.runtime, this.context, this.stalledHolders, this.owners);
   }
 
   /**
@@ -132,7 +128,7 @@ export class Acquirer {
     // Copied, because `waitingCall.key` can change before a late answer arrives.
     const key = waitingCall?.key ?? keys[0];
     // Each attempt has a new owner, so that it can't mistake leftovers of an earlier attempt for its own lock.
-    const owner = this.#owners.next(sentAt, this.store.clockCorrection?.(), settings);
+    const owner = this.owners.next(sentAt, this.store.clockCorrection?.(), settings);
     if (waitingCall) waitingCall.owner = owner;
     const request =
       keys.length === 1
@@ -143,7 +139,7 @@ export class Acquirer {
       let isPending = true;
       const onTimeout = (): void => {
         isPending = false;
-        this.#owners.recordUnanswered(owner);
+        this.owners.recordUnanswered(owner);
         resolve(unavailable(key, withBlock('no answer within the ttl', this.context.watchdog.blockedMs)));
       };
       const endsAt = sentAt.monotonic + validityMs(settings.ttlMs);
@@ -156,7 +152,7 @@ export class Acquirer {
         timeout.cancel();
       };
       request.then(onAnswer, (error: unknown) => {
-        this.#owners.recordUnanswered(owner);
+        this.owners.recordUnanswered(owner);
         onAnswer(unavailable(key, error));
       });
     });
@@ -181,7 +177,7 @@ export class Acquirer {
 
   /** Whether this is the owner of an attempt that got no answer in time, so that nobody works under its lock. */
   isUnanswered(owner: string | undefined): boolean {
-    return owner !== undefined && this.#owners.unanswered.has(owner);
+    return owner !== undefined && this.owners.unanswered.has(owner);
   }
 
   #toLock(
@@ -193,7 +189,7 @@ export class Acquirer {
   ): HeldLock | FailedAttempt {
     const at = now(this.runtime.clock);
     if (monotonicEnd(sentAt, validityMs(settings.ttlMs), at) <= at.monotonic) {
-      this.#owners.recordUnanswered(owner);
+      this.owners.recordUnanswered(owner);
       this.#undo(keys, owners ?? owner, settings);
       const reason = 'it granted the lock, but its answer arrived after the lease had expired';
       return unavailable(keys[0], withBlock(reason, this.context.watchdog.blockedMs));
@@ -211,8 +207,8 @@ export class Acquirer {
     return request.then((result) => {
       if (result.acquired) return result;
       // This process reports its own missing renewals as they happen.
-      if (!this.#owners.includes(result.owner ?? '')) this.stalledHolders?.check(key, settings.label, result);
-      return busy(key, result, this.#owners, settings.mode);
+      if (!this.owners.includes(result.owner ?? '')) this.stalledHolders.check(key, settings.label, result);
+      return busy(key, result, this.owners, settings.mode);
     });
   }
 
@@ -250,7 +246,7 @@ export class Acquirer {
         const busyAt = missing.indexOf(requested[refusedAt]!);
         // If calls keep only the keys before the busy one, they never wait for each other in a circle.
         const kept = collected ? granted.slice(0, busyAt) : [];
-        if (failure.kind === 'unavailable' && kept.length === 0) this.#owners.recordUnanswered(owner);
+        if (failure.kind === 'unavailable' && kept.length === 0) this.owners.recordUnanswered(owner);
         void this.release(granted.slice(kept.length));
         return collected
           ? { ...failure, queued: busyAt === 0 && failure.queued, reserved: [...reserved, ...kept] }
