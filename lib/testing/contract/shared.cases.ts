@@ -1,5 +1,5 @@
 import { strict as assert } from 'node:assert';
-import type { AcquireResult, SharedLocks } from '../../stores/lock-store.js';
+import type { SharedLocks } from '../../stores/lock-store.js';
 import { LONG_MS, type ContractCases, type ContractContext } from './contract-context.js';
 
 const READERS = 20;
@@ -82,23 +82,21 @@ export const sharedCases: ContractCases = {
   'shared grants a key to no new readers while an exclusive attempt waits, and again soon after': forShared(
     async (context, shared) => {
       const { key, store } = context;
-      const first = await read(context, shared);
-      await waitFor(context, async () => {
+      const keepsReadersOut = async (): Promise<boolean> => {
         await context.expectRefused(key, context.newOwner(), {});
-        return !(await tryToRead(context, shared)).acquired;
-      });
+        return !(await canRead(context, shared));
+      };
+      const first = await read(context, shared);
+      await waitFor(context, keepsReadersOut);
       assert.equal(await shared.renew(key, first, LONG_MS), true, 'renew must return true');
       // The waiting caller has crashed.
-      await waitFor(context, async () => (await tryToRead(context, shared)).acquired);
-      await waitFor(context, async () => {
-        await context.expectRefused(key, context.newOwner(), {});
-        return !(await tryToRead(context, shared)).acquired;
-      });
+      await waitFor(context, () => canRead(context, shared));
+      await waitFor(context, keepsReadersOut);
       assert.equal(await shared.release(key, first), true, 'release must return true');
       const { owner } = await context.expectGranted(key);
       await store.release(key, owner);
       // The waiting owner has had the key, so new readers can get it again.
-      await waitFor(context, async () => (await tryToRead(context, shared)).acquired);
+      await waitFor(context, () => canRead(context, shared));
     },
   ),
   'shared readers are visible, and can be released by force': forShared(async (context, shared) => {
@@ -145,15 +143,15 @@ async function read(
 }
 
 /** Makes an attempt, and releases the key again if it is granted. */
-async function tryToRead(context: ContractContext, shared: SharedLocks): Promise<AcquireResult> {
+async function canRead(context: ContractContext, shared: SharedLocks): Promise<boolean> {
   const owner = context.newOwner();
-  const result = await shared.acquire(context.key, owner, LONG_MS);
-  if (result.acquired) await shared.release(context.key, owner);
-  return result;
+  const { acquired } = await shared.acquire(context.key, owner, LONG_MS);
+  if (acquired) await shared.release(context.key, owner);
+  return acquired;
 }
 
 async function expectNoReader(context: ContractContext, shared: SharedLocks): Promise<void> {
-  const { acquired } = await tryToRead(context, shared);
+  const acquired = await canRead(context, shared);
   assert(!acquired, `key ${JSON.stringify(context.key)} has an exclusive owner, but a reader got it as well`);
 }
 
