@@ -2,10 +2,12 @@ import { Inject, Module } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { toGraphQLError } from './errors/application-filters.js';
 import { ApplicationShutdown } from './application-shutdown.js';
+import { runQueueJob } from './calls/queue-jobs.js';
 import { moveToEnd } from './internals/container.js';
 import { mapResolverErrors } from './internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
 import { observeEmitters } from './internals/listeners.js';
+import { wrapProcessors } from './internals/queue-workers.js';
 import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
 import { LeaderElections } from './leader-elections.js';
@@ -48,7 +50,7 @@ class LockFirstHooksModule extends ShutdownHooks {
     if (hasListenerWhoseErrorsEscape(this.modules.values())) observeEmitters(this.modules);
     this.shutdown.setStartingUp(true);
     this.shutdown.watchRequests();
-    this.shutdown.watchQueueJobs();
+    wrapProcessors(this.modules.values(), runQueueJob);
     this.shutdown.watchExit();
   }
 }
