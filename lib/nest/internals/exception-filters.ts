@@ -9,7 +9,7 @@ export interface FilterEntry {
 }
 
 /** Receives the filters of a handler in the order in which Nest tries them. */
-type FilterFactory = (filters: readonly FilterEntry[]) => FilterEntry | undefined;
+type FilterFactory = (filters: readonly FilterEntry[]) => FilterEntry;
 
 interface FilterContext {
   createContext: (...args: unknown[]) => FilterEntry[];
@@ -45,7 +45,6 @@ export function prependFilter(create: FilterFactory): void {
   prototype.createContext = function (...args) {
     const filters = createContext.apply(this, args);
     // Nest tries the last filter first.
-    const first = create([...filters].reverse());
-    return first ? [...filters, first] : filters;
+    return [...filters, create([...filters].reverse())];
   };
 }
