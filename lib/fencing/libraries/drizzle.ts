@@ -1,18 +1,17 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, type Library } from './library.js';
+import { ifAny, sqlClaim, type Library } from './library.js';
 import { ignoreConnectionErrors, isPgClient } from './pg.js';
 import { openSqlite } from './sqlite.js';
 
 export const drizzle: Library = {
   recognizes: (db) => hasMethods(db?.dialect, 'sqlToQuery'),
-  claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
+  claim: sqlClaim(sessionOf),
   open(db): Database {
     const client = db.$client;
     // A synchronous transaction would commit at the first `await`.

@@ -1,15 +1,14 @@
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
 import { intercept } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, type Library } from './library.js';
+import { ifAny, sqlClaim, type Library } from './library.js';
 
 export const knex: Library = {
   recognizes: (db) => hasMethods(db, 'raw', 'queryBuilder'),
-  claim: async (trx, claim) => claimInSql(sessionOf(trx), claim),
+  claim: sqlClaim(sessionOf),
   open: (db) => ({
     handle: db,
     exclusive: db.client?.dialect === 'sqlite3' ? db.client : undefined,

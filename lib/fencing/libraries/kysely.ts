@@ -1,15 +1,14 @@
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
 import { forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, type Library } from './library.js';
+import { allowOnly, sqlClaim, type Library } from './library.js';
 
 export const kysely: Library = {
   recognizes: (db) => hasMethods(db, 'executeQuery', 'selectFrom'),
-  claim: async (trx, claim) => claimInSql(sessionOf(trx), claim),
+  claim: sqlClaim(sessionOf),
   open: (db) => ({
     handle: db,
     exclusive: dialectOfKysely(db) === 'sqlite' ? db : undefined,

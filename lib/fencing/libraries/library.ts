@@ -1,5 +1,7 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { MOCK_ADVICE, type Claim } from '../fence.js';
+import { claimInSql } from '../sql-claim.js';
+import type { SqlSession } from '../sql-session.js';
 import type { Database, LibraryOptions } from '../transactions/database.js';
 
 /** All that guarded writes know about one ORM or driver. */
@@ -13,6 +15,11 @@ export interface Library {
 }
 
 const ISOLATION_LEVEL = /^(?:READ (?:UN)?COMMITTED|REPEATABLE READ|SERIALIZABLE)$/i;
+
+/** Returns the `claim` of a library for SQL databases. */
+export function sqlClaim(sessionOf: (tx: any) => SqlSession): Library['claim'] {
+  return async (tx, claim) => claimInSql(sessionOf(tx), claim);
+}
 
 /** Returns undefined for no options, because some libraries treat an empty object differently. */
 export function ifAny(options: LibraryOptions): LibraryOptions | undefined {

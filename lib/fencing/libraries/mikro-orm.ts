@@ -1,12 +1,11 @@
 import { hasMethods, type Claim } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import { routeKnex } from './knex.js';
 import { routeKysely } from './kysely.js';
-import { refuseOptions, type Library } from './library.js';
+import { refuseOptions, sqlClaim, type Library } from './library.js';
 import { EntityReload } from './mikro-orm/entity-reload.js';
 import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
 import { MissingRows } from './mikro-orm/missing-rows.js';
@@ -16,7 +15,7 @@ import { UncertainCollections } from './mikro-orm/uncertain-collections.js';
 
 export const mikroOrm: Library = {
   recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
-  claim: async (db, claim) => claimInSql(sessionOf(db.em ?? db), claim),
+  claim: sqlClaim((db) => sessionOf(db.em ?? db)),
   open(db) {
     // The injected entity manager stands for that of the current request or transaction. Timers and event handlers that
     // have started in a transaction still find its entity manager after the commit.

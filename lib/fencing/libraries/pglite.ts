@@ -1,15 +1,14 @@
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import type { Guard } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
-import { allowOnly, type Library } from './library.js';
+import { allowOnly, sqlClaim, type Library } from './library.js';
 import { sessionOfClient } from './pg.js';
 
 /** Its transactions have the `query` of pg. */
 export const pglite: Library = {
   recognizes: (db) => hasMethods(db, 'transaction', 'query', 'exec') && !hasMethods(db, 'prepare'),
-  claim: async (db, claim) => claimInSql(sessionOfClient(db), claim),
+  claim: sqlClaim(sessionOfClient),
   open: (db) => ({
     handle: db,
     exclusive: db,

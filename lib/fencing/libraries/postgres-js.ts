@@ -1,16 +1,15 @@
 import { hasCode } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { isolationClause, type Library } from './library.js';
+import { isolationClause, sqlClaim, type Library } from './library.js';
 
 export const postgresJs: Library = {
   recognizes: (db) => hasMethods(db, 'unsafe', 'json'),
-  claim: async (sql, claim) => claimInSql(sessionOf(sql), claim),
+  claim: sqlClaim(sessionOf),
   open: (sql) => ({
     handle: sql,
     // A reserved connection can't begin a transaction either.

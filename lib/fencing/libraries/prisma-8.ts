@@ -1,13 +1,12 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, type Library } from './library.js';
+import { ifAny, sqlClaim, type Library } from './library.js';
 
 /** Version 8 shares no method with earlier versions of Prisma. */
 export const prisma8: Library = {
@@ -15,7 +14,7 @@ export const prisma8: Library = {
   recognizes: (db) =>
     hasMethods(db?.raw, 'sql') ||
     (hasMethods(db, 'query', 'execute') && findSymbol(db, 'activitySource') !== undefined),
-  claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
+  claim: sqlClaim(sessionOf),
   open(db): Database {
     checkSupport(db, 'the client that `postgres()` of Prisma returns');
     return {

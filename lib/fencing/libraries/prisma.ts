@@ -1,13 +1,12 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, type Library } from './library.js';
+import { ifAny, sqlClaim, type Library } from './library.js';
 
 const CANNOT_BE_PREPARED = '1295';
 /** The code of Prisma for a deadlock in a query of a model. */
@@ -15,7 +14,7 @@ const WRITE_CONFLICT = 'P2034';
 
 export const prisma: Library = {
   recognizes: (db) => hasMethods(db, '$queryRawUnsafe'),
-  claim: async (tx, claim) => claimInSql(sessionOf(tx), claim),
+  claim: sqlClaim(sessionOf),
   open: (db) => ({
     handle: db,
     // Clients with extensions share it.

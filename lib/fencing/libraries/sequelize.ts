@@ -1,15 +1,14 @@
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { refuseOptions, unsupportedDatabase, type Library } from './library.js';
+import { refuseOptions, sqlClaim, unsupportedDatabase, type Library } from './library.js';
 
 export const sequelize: Library = {
   recognizes: (db) => isMainObject(db) || isMainObject(db?.sequelize),
-  claim: async (transaction, claim) => claimInSql(sessionOf(transaction), claim),
+  claim: sqlClaim(sessionOf),
   open(db): Database {
     if (!isMainObject(db)) throw unsupportedDatabase(db);
     return {

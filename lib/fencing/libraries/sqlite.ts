@@ -1,17 +1,16 @@
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { requireTransaction, type SqliteDatabase, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { openCalls } from '../transactions/guarded-transaction.js';
 import { createHandle, forMethods, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, type Library } from './library.js';
+import { allowOnly, sqlClaim, type Library } from './library.js';
 
 /** better-sqlite3, and each database with the same methods. */
 export const sqlite: Library = {
   recognizes: (db) => hasMethods(db, 'prepare', 'exec'),
-  claim: async (db, claim) => claimInSql(sessionOf(db), claim),
+  claim: sqlClaim(sessionOf),
   open: (db) => openSqlite(db, db, (handle) => handle),
 };
 

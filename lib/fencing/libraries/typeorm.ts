@@ -1,17 +1,16 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { hasMethods } from '../fence.js';
-import { claimInSql } from '../sql-claim.js';
 import { dialectOf, forDriver, objectToPool, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, unsupportedDatabase, type Library } from './library.js';
+import { allowOnly, sqlClaim, unsupportedDatabase, type Library } from './library.js';
 import { pgQuery } from './pg.js';
 
 export const typeOrm: Library = {
   recognizes: (db) => dataSourceOf(db) !== undefined,
-  claim: async (db, claim) => claimInSql(sessionOf(db), claim),
+  claim: sqlClaim(sessionOf),
   open(db) {
     if (!hasMethods(db, 'transaction', 'getRepository')) {
       throw hasMethods(db, 'findOneBy') ? notTheDataSource() : unsupportedDatabase(db);
