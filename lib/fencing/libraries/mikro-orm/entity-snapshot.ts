@@ -58,11 +58,9 @@ export class EntitySnapshot {
     const collection = entity[name];
     if (!collection) return;
     const items: unknown[] = collection.getItems(false);
-    const [wasInitialized, wasDirty, wasPartial] = [
-      collection.isInitialized(),
-      collection.isDirty(),
-      collection.isPartial?.(),
-    ];
+    const wasInitialized = collection.isInitialized();
+    const wasDirty = collection.isDirty();
+    const wasPartial = collection.isPartial?.();
     const saved: unknown[] = collection.getSnapshot() ?? [];
     this.#collectionRestorers.push(() => {
       const now: unknown[] = collection.getItems(false);
