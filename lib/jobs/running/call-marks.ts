@@ -1,7 +1,6 @@
 import { LONGEST_MS } from '../../common/duration.js';
-import { markName } from '../job-identity.js';
 import type { Job } from '../job.js';
-import { markOwnersOf } from '../storage/compatibility.js';
+import { markNamesOf } from '../storage/compatibility.js';
 
 /** The names of the marks that one call of a loop can leave under its key. */
 export interface CallMarks {
@@ -31,7 +30,7 @@ export interface CallName {
 }
 
 export function toCallMarks(job: Job, { id, time, count, execution, retriedFrom }: CallName): CallMarks {
-  const ended = markOwnersOf(job, id, []).map((name) => markName(name, time) + (count > 1 ? `, call ${count}` : ''));
+  const ended = markNamesOf(job, id, time).map((mark) => mark + (count > 1 ? `, call ${count}` : ''));
   const call = ended.at(-1)!;
   const attemptOf = (number: number): string => `${call}, attempt ${number}`;
   const length = retriedFrom === undefined ? 0 : execution - retriedFrom + 1;

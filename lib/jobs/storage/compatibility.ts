@@ -10,11 +10,11 @@ import { toEvent } from './job-history.js';
 /* This release writes and checks these things only to work beside the formats that `earlier-releases.ts` lists. */
 
 /**
- * Returns the names for the marks of a run, beginning with the one that the name format knows. The id survives a rename.
+ * Returns the names of the marks of a run, beginning with the one that the name format knows. The id survives a rename.
  * @param formerNames other names under which the name format has stored the job
  */
-export function markOwnersOf({ name }: JobLabel, id: string, formerNames: readonly string[]): string[] {
-  return [...new Set([name, id, ...formerNames])];
+export function markNamesOf(job: JobLabel, id: string, time: number, formerNames: readonly string[] = []): string[] {
+  return [...new Set([job.name, id, ...formerNames])].map((owner) => markName(owner, time));
 }
 
 /** Returns the names of the events that have no id. */
