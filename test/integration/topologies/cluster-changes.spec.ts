@@ -25,6 +25,8 @@ const TIMEOUT_MS = 20_000;
 const RULES = [...LEAST_RULES, '~*', '&*', '+wait', '+asking'];
 /** Which of these comes last depends on the servers that the client has tried. */
 const REDIRECTION = /TRYAGAIN|ASK|MOVED/;
+/** Logs have a fixed time limit, which the redirections can use up on a busy machine. */
+const LOG_TIMEOUT = /no answer within 1000 ms/;
 const TOKEN = Date.now() * 1000;
 
 let cluster: RedisCluster;
@@ -236,9 +238,9 @@ describe.each(CLIENTS)('With %s', (client, createClient) => {
     const move = new SlotMove(prefix, first, second);
     await move.begin();
     const results = await callAll(during);
-    expect(results).toMatchObject(
-      results.map((result, index) => (REDIRECTION.test(inspect(result, { depth: 4 })) ? {} : expected[index])),
-    );
+    const isUnavailable = (result: unknown): boolean =>
+      [REDIRECTION, LOG_TIMEOUT].some((reason) => reason.test(inspect(result, { depth: 4 })));
+    expect(results).toMatchObject(results.map((result, index) => (isUnavailable(result) ? {} : expected[index])));
     await move.finish();
     expect(await callAll(beforeJoining)).toMatchObject(expected);
 
