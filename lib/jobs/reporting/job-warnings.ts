@@ -58,6 +58,7 @@ interface News {
 
 interface TimeReport {
   readonly state: string;
+  readonly attempts: number;
   /** The outlook in the warning about the time. `nothing`: a similar warning was logged within an hour. */
   readonly told: 'nothing' | 'starts again' | 'stays incomplete';
 }
@@ -207,13 +208,15 @@ export class JobWarnings {
   #toEarlierNews({ id, job, record, timeAfter }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
     const logged = this.#loggedOf(id);
     const time = Number(run.scheduledAt);
-    const told = logged.times.get(time)?.told;
+    const { told, attempts = 0 } = logged.times.get(time) ?? {};
     const isDropped = run.retry === 'requested';
-    const mustBeNamed = told === 'starts again' || (isBacklog && told !== 'stays incomplete');
+    // The retry of an operator can end after the next scheduled time, when its time is no longer the latest one.
+    const wasRetried = run.attempts > attempts && (told === 'stays incomplete' || record.decision?.time === time);
+    const mustBeNamed = wasRetried || told === 'starts again' || (isBacklog && told !== 'stays incomplete');
     if (!isDropped && !mustBeNamed && (told !== undefined || hasOtherReport(job, run))) return [];
     const kind = isDropped ? 'dropped' : run.result;
     if (!isNews(logged, { ...run, retry: undefined }, kind, kind) && !mustBeNamed) return [];
-    logged.times.set(time, { state: kind, told: 'stays incomplete' });
+    logged.times.set(time, { state: kind, attempts: run.attempts, told: 'stays incomplete' });
     const last = run.attempts === 0 && timeAfter ? findLastMiss(record, time, timeAfter) : undefined;
     const text = describeEarlierRun(job, run, this.context.warnings.commandFlags);
     const missed = !isDropped && !mustBeNamed && isMissed(run) ? run : undefined;
@@ -318,7 +321,7 @@ function hasOtherReport(job: WatchedJob, { result, cause }: IncompleteRun): bool
  */
 function isNews(
   { times, kinds }: Logged,
-  run: { scheduledAt: Date; retry?: string | undefined; requested?: true },
+  run: { scheduledAt: Date; attempts: number; retry?: string | undefined; requested?: true },
   kind: string,
   state: string,
 ): boolean {
@@ -331,7 +334,7 @@ function isNews(
   const told = run.retry ? 'starts again' : 'stays incomplete';
   // The order of the map is that of the reports, because an operator can ask for any earlier time.
   times.delete(time);
-  times.set(time, { state, told: isNew ? told : (last?.told ?? 'nothing') });
+  times.set(time, { state, attempts: run.attempts, told: isNew ? told : (last?.told ?? 'nothing') });
   if (times.size > REMEMBERED_TIMES) times.delete(times.keys().next().value!);
   return isNew;
 }

@@ -1,0 +1,81 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+
+const world = setUpApplications();
+const { linesWith, start } = world;
+const NAME = 'Billing.bill';
+const EVERY_20_MINUTES = '*/20 * * * *';
+const MINUTE_MS = 60_000;
+let failingTimes: Date[];
+let runMs: number;
+
+beforeEach(() => {
+  failingTimes = [DUE];
+  runMs = 100;
+});
+
+function job(schedule: string) {
+  const bill = async (time: Date) => {
+    await sleep(runMs);
+    if (failingTimes.some((failing) => Number(failing) === Number(time))) throw new RangeError();
+  };
+  return jobClass(NAME, [Cron(schedule, UTC), WithLock('billing')], bill, [ScheduledTime()]);
+}
+
+const atMinute = (minute: number) => new Date(Number(DUE) + minute * MINUTE_MS);
+const passUntilMinute = (minute: number) => pass(Number(atMinute(minute)) - Date.now());
+
+describe('A retry that lasts beyond the next scheduled time', () => {
+  async function retryAtMinute(minute: number) {
+    await passUntilMinute(minute);
+    runMs = 4 * MINUTE_MS;
+    await world.operator.retryJob(NAME);
+  }
+
+  it('is named once if it fails', async () => {
+    await start(job(EVERY_20_MINUTES));
+    await retryAtMinute(18);
+    await passUntilMinute(25);
+    expect(linesWith('03:00:00 UTC was not completed')).toHaveLength(1);
+  });
+
+  it('is named if it fails after an operator has resolved the skipped time', async () => {
+    await start(job(EVERY_20_MINUTES));
+    await retryAtMinute(18);
+    await passUntilMinute(21);
+    expect(await world.operator.resolveJob(NAME, atMinute(20))).toBe(true);
+    await passUntilMinute(25);
+    expect(linesWith('03:00:00 UTC was not completed')).toHaveLength(1);
+  });
+
+  it('is named if it fails, although its first failure was too similar to an earlier one for a warning', async () => {
+    failingTimes = [DUE, atMinute(5)];
+    await start(job('*/5 * * * *'));
+    await retryAtMinute(8);
+    await passUntilMinute(14);
+    expect(linesWith('03:05:00 UTC was not completed')).toHaveLength(1);
+  });
+
+  it('is named by another instance if its own crashes', async () => {
+    const first = await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(16);
+    const second = await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(17);
+    second.store.fail('acquire', 'hang');
+    await retryAtMinute(18);
+    await passUntilMinute(21);
+    first.crash();
+    await passUntilMinute(25);
+    expect(linesWith('03:00:00 UTC was not completed. ')).toContainEqual(expect.stringContaining('has crashed'));
+  });
+
+  it('is not named if it succeeds', async () => {
+    await start(job(EVERY_20_MINUTES));
+    await retryAtMinute(18);
+    failingTimes = [];
+    await passUntilMinute(25);
+    expect([linesWith('03:00:00 UTC was not completed'), linesWith('is now completed').length]).toEqual([[], 1]);
+  });
+});
