@@ -114,6 +114,6 @@ function describeWaitingRuns(record: JobRecord, now: number): string | undefined
   return `the open runs ${start} ${end}, oldest first${exceptions}`;
 }
 
-function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {
+export function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {
   return `\`${commandFor(name, flags)} --resolve --at ${new Date(time).toISOString()}\``;
 }
