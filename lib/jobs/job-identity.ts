@@ -37,11 +37,6 @@ export interface JobIdentity {
 export class JobIdentities {
   readonly #byKeys = new Map<string, Map<string, JobDescription>>();
 
-  #add(job: JobDescription): void {
-    const keys = JSON.stringify(job.keys);
-    this.#byKeys.set(keys, (this.#byKeys.get(keys) ?? new Map<string, JobDescription>()).set(JSON.stringify(job), job));
-  }
-
   /** The ids of all jobs of the application. */
   get ids(): Set<string> {
     return new Set(
@@ -51,11 +46,12 @@ export class JobIdentities {
 
   /** Also adds the job, because a lazy module can bring further ones. */
   identify(job: JobDescription): JobIdentity {
-    this.#add(job);
     const { method, givenName, keys, schedule } = job;
-    const withSameKeys = [...this.#byKeys.get(JSON.stringify(keys))!.values()];
+    const withSameKeys = this.#byKeys.get(JSON.stringify(keys)) ?? new Map<string, JobDescription>();
+    withSameKeys.set(JSON.stringify(job), job);
+    this.#byKeys.set(JSON.stringify(keys), withSameKeys);
     const isShared = (field: keyof JobDescription): boolean =>
-      withSameKeys.filter((each) => each[field] === job[field]).length > 1;
+      [...withSameKeys.values()].filter((each) => each[field] === job[field]).length > 1;
     const name = isShared('method') ? `${method} (${givenName ?? schedule})` : method;
     return { id: shortHash([keys, givenName, isShared('givenName') && name]), name };
   }
