@@ -154,7 +154,7 @@ export class JobRecords {
       return [cached];
     };
     const found = await inSlices(await readJobs(logs, expected, this.history.now), (slice) => slice.flatMap(absorb));
-    const ownIds = new Set(expected.map(({ label }) => recordIdOf(label)));
+    const ownIds = new Set(expected.map(({ job }) => recordIdOf(job)));
     if (!skipsArchive) await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
     const foundJobs = new Set(found);
@@ -280,7 +280,7 @@ export class JobRecords {
     const logs = this.history.withoutCopies(read, false);
     const jobs = await readJobs(
       logs,
-      [{ label: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
+      [{ job: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
       readAt,
     );
     const job = jobs.find(({ record }) => recordIdOf(record.label) === cached.id);

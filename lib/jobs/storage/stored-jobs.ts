@@ -2,7 +2,7 @@ import { groupBy } from '../../common/group-by.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { isJobKind } from '../job-kind.js';
-import { emptyRecord, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { emptyRecord, recordIdOf, type JobRecord, type ScheduleName } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
@@ -21,8 +21,8 @@ export interface StoredJob {
 
 /** A job of this instance. */
 export interface ExpectedJob {
-  readonly label: JobLabel;
-  readonly schedule: { readonly text: string; readonly zone?: string | undefined };
+  readonly job: JobLabel;
+  readonly schedule: ScheduleName;
 }
 
 /** The fields that identify the job of an event, of a record, or of a job of this instance. */
@@ -67,7 +67,7 @@ export async function readJobs(
     mode: kind === 'cron' ? undefined : kind,
   });
   const traces = [
-    ...expectedJobs.map((expected) => ({ ...traceOf(expected.label, expected.schedule.text), expected })),
+    ...expectedJobs.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
     ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
     ...events.sort(compareEvents).map((event) => ({ ...event, event })),
   ];
@@ -80,7 +80,7 @@ function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
   const expected = traces.find((trace) => trace.expected)?.expected;
   const copies = traces.flatMap(({ copy }) => copy ?? []).sort((one, other) => other.label.at - one.label.at);
   const all = traces.flatMap(({ event }) => event ?? []).sort(compareEvents);
-  const found = expected?.label ?? copies[0]?.label ?? labelOf(all);
+  const found = expected?.job ?? copies[0]?.label ?? labelOf(all);
   const hasChangingKey = copies.some(({ label }) => label.hasChangingKey);
   const stored = merge(emptyRecord(hasChangingKey ? { ...found, variant: undefined } : found), copies, now);
   const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
@@ -98,9 +98,9 @@ function labelOf(events: JobEvents): JobLabel {
 
 /** Earlier releases know no variants, so the key or the schedule of an event shows to which one it belongs. */
 function splitByVariant(family: readonly Trace[]): Trace[][] {
-  if (family.some(({ copy, expected }) => (copy ?? expected)?.label.hasChangingKey)) return [[...family]];
+  if (family.some(({ copy, expected }) => (copy?.label ?? expected?.job)?.hasChangingKey)) return [[...family]];
   const variantOf = ({ event, copy, expected }: Trace): string | undefined =>
-    (event ?? copy?.label ?? expected?.label)?.variant;
+    (event ?? copy?.label ?? expected?.job)?.variant;
   const plain = family.filter((trace) => variantOf(trace) === undefined);
   const withVariant = family.filter((trace) => variantOf(trace) !== undefined);
   if (withVariant.length === 0) return [plain];
