@@ -11,7 +11,7 @@ import {
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
-import { findRequests } from '../record/requested-runs.js';
+import { findRequest, findRequests } from '../record/requested-runs.js';
 import { describeDifference } from '../record/schedule-states.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
@@ -187,7 +187,7 @@ export class JobWarnings {
     const isGivenUp = ({ scheduledAt, attempts, retry }: IncompleteRun): boolean =>
       isBacklog && hasBacklog(scheduledAt) && attempts === 0 && retry !== 'requested';
     const others = earlier
-      .filter((run) => !isGivenUp(run))
+      .filter((run) => !isGivenUp(run) && !startsOnRequest(record, run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
     return [...others, ...this.#findGivenUpNews(finding)];
   }
@@ -211,7 +211,8 @@ export class JobWarnings {
     const { told, attempts = 0 } = logged.times.get(time) ?? {};
     const isDropped = run.retry === 'requested';
     // The retry of an operator can end after the next scheduled time, when its time is no longer the latest one.
-    const wasRetried = run.attempts > attempts && (told === 'stays incomplete' || record.decision?.time === time);
+    const isAwaited = told === 'stays incomplete' || (!job.isFrequent && record.decision?.time === time);
+    const wasRetried = isAwaited && run.attempts > attempts;
     const mustBeNamed = wasRetried || told === 'starts again' || (isBacklog && told !== 'stays incomplete');
     if (!isDropped && !mustBeNamed && (told !== undefined || hasOtherReport(job, run))) return [];
     const kind = isDropped ? 'dropped' : run.result;
@@ -304,6 +305,12 @@ function findLastMiss(record: JobRecord, time: number, timeAfter: TimeAfter): nu
   // After a pause or a change of the schedule, the times before the next run were not due.
   const isContinued = next.schedule === scheduleIdOf(current!) && !(time < current!.since && current!.since <= next.at);
   return next.executions === 0 || isContinued ? latestTime(timeAfter, next.time - 1) : undefined;
+}
+
+/** Such a run is reported if its request fails. The report of a time without a run also names the times after it. */
+function startsOnRequest(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
+  const state = findRequest(record, Number(scheduledAt))?.state;
+  return attempts > 0 && (state === 'waiting' || state === 'running');
 }
 
 function isMissed({ result, attempts, blockedBy }: IncompleteRun): boolean {

@@ -51,11 +51,19 @@ describe('A retry that lasts beyond the next scheduled time', () => {
   });
 
   it('is named if it fails, although its first failure was too similar to an earlier one for a warning', async () => {
+    failingTimes = [DUE, atMinute(20)];
+    await start(job(EVERY_20_MINUTES));
+    await retryAtMinute(38);
+    await passUntilMinute(45);
+    expect(linesWith('03:20:00 UTC was not completed')).toHaveLength(1);
+  });
+
+  it('keeps the limit on the warnings of a frequent job', async () => {
     failingTimes = [DUE, atMinute(5)];
     await start(job('*/5 * * * *'));
     await retryAtMinute(8);
     await passUntilMinute(14);
-    expect(linesWith('03:05:00 UTC was not completed')).toHaveLength(1);
+    expect(linesWith('03:05:00 UTC was not completed')).toEqual([]);
   });
 
   it('is named by another instance if its own crashes', async () => {
@@ -77,5 +85,31 @@ describe('A retry that lasts beyond the next scheduled time', () => {
     failingTimes = [];
     await passUntilMinute(25);
     expect([linesWith('03:00:00 UTC was not completed'), linesWith('is now completed').length]).toEqual([[], 1]);
+  });
+});
+
+describe('A retry that is requested in a downtime, after the next scheduled time,', () => {
+  async function requestInDowntime() {
+    const first = await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(1);
+    await first.stop();
+    await passUntilMinute(22);
+    await world.operator.retryJob(NAME, { at: DUE });
+    world.lines.length = 0;
+  }
+
+  it('gets no warning that its run does not start again', async () => {
+    await requestInDowntime();
+    failingTimes = [];
+    await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(25);
+    expect([linesWith('03:00:00 UTC was not completed'), linesWith('is now completed').length]).toEqual([[], 1]);
+  });
+
+  it('is named if it fails', async () => {
+    await requestInDowntime();
+    await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(25);
+    expect(linesWith('03:00:00 UTC is not completed: it has failed')).toHaveLength(1);
   });
 });
