@@ -48,11 +48,6 @@ export function overlaps(one: Span, other: Span): boolean {
   return one.first <= other.last && other.first <= one.last;
 }
 
-/** The spans must overlap. */
-export function intersect(one: Span, other: Span): Span {
-  return { first: Math.max(one.first, other.first), last: Math.min(one.last, other.last) };
-}
-
 /** Returns the parts of a span that lie outside of all others. */
 export function subtract<S extends Span>(span: S, others: readonly Span[]): S[] {
   const cut = others.find((other) => overlaps(other, span));
@@ -126,5 +121,7 @@ function joinClosed(spans: readonly Span[], open: readonly Span[], settledBefore
 
 /** Returns the parts of the spans that lie in `limits`. */
 export function within(spans: readonly Span[], limits: Span): Span[] {
-  return spans.filter((span) => overlaps(span, limits)).map((span) => intersect(span, limits));
+  return spans
+    .filter((span) => overlaps(span, limits))
+    .map((span) => ({ first: Math.max(span.first, limits.first), last: Math.min(span.last, limits.last) }));
 }
