@@ -62,8 +62,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
       : confirmed(before, own, now, { ...newSchedule(own.schedule, from, now), knownSince });
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
-  const passed = withPassedTimes(afterDowntime(registered, own, since, now), own.schedule, dueUntil, now, causeOf);
-  const next = withCurrentBacklog(passed, own.schedule, now);
+  const next = withPassedTimes(afterDowntime(registered, own, since, now), own.schedule, dueUntil, now, causeOf);
   const [current] = next.schedules;
   const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
   const isCurrent = current === findSchedule(next, own.schedule) && hasRules;
@@ -87,7 +86,7 @@ export function reached(record: JobRecord, own: ScheduledJob, time: number, now:
   const from = Math.max(time, now - START_GRACE_MS);
   const before = takenOver(record, own, own.switch?.since ?? time, now);
   const registered = isChangedSchedule ? confirmed(before, own, now, newSchedule(own.schedule, from, now)) : before;
-  return withCurrentBacklog(withPassedTimes(registered, own.schedule, time, now), own.schedule, now);
+  return withPassedTimes(registered, own.schedule, time, now);
 }
 
 export function newSchedule(schedule: JobSchedule, from: number, now: number): RecordedSchedule {
@@ -161,7 +160,7 @@ function withTimesOfPrevious(
   const schedule = timeAfter && { text, zone: zone!, timeAfter };
   // If this instance can't read the schedule, it knows only the first time.
   if (!schedule) return withFirstMiss(record, previous, until, now);
-  return withCurrentBacklog(withPassedTimes(record, schedule, until, now, ABSENT), schedule, now);
+  return withPassedTimes(record, schedule, until, now, ABSENT);
 }
 
 function withFirstMiss(record: JobRecord, schedule: RecordedSchedule, until: number, now: number): JobRecord {
@@ -182,7 +181,10 @@ function afterDowntime(record: JobRecord, own: ScheduledJob, since: number, now:
   return confirmed(record, own, now, { ...stored, overdueAt: overdueTime(own.schedule, now, 0) });
 }
 
-/** Adds the times of this schedule until `until` that the record does not cover. The end of a pause is a new registration. */
+/**
+ * Adds the times of this schedule until `until` that the record does not cover, and the next time of its backlog. The end
+ * of a pause is a new registration.
+ */
 export function withPassedTimes(
   record: JobRecord,
   schedule: JobSchedule,
@@ -191,18 +193,18 @@ export function withPassedTimes(
   causeOf?: CauseOf,
 ): JobRecord {
   const stored = findSchedule(record, schedule);
-  if (!stored || stored.isOff) return record;
+  if (!stored || stored.isOff) return withCurrentBacklog(record, schedule, now);
   const pauses = findSuspensions(record, stored);
   let current = record;
   for (const pause of pauses) {
     current = withMisses(current, schedule, Math.min(until, pause.since), now, causeOf);
-    if (pause.until === undefined) return current;
+    if (pause.until === undefined) return withCurrentBacklog(current, schedule, now);
     const since = pause === pauses.at(-1) ? Math.max(pause.until, now) : pause.until;
     const from = Math.max(pause.until, (stored.nextAt ?? 0) - 1);
     const resumed = { ...stored, ...newSchedule(schedule, from, now), since, seenAt: nextStamp(current, now) };
     current = merge(current, [{ schedules: [resumed] }], now);
   }
-  return withMisses(current, schedule, until, now, causeOf);
+  return withCurrentBacklog(withMisses(current, schedule, until, now, causeOf), schedule, now);
 }
 
 /** Records only the first and the last missed time. If a backlog is too long, also records the two times at its limit. */

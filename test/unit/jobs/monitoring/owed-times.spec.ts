@@ -113,6 +113,19 @@ describe('A time that was missed before a deployment', () => {
     expect((await status()).givenUp).toMatchObject([{ scheduledAt: new Date('2030-01-01T04:00Z') }]);
   });
 
+  it("is named after a resolved one, if the job loses `times: 'all'` and is due before its first check", async () => {
+    await missDueTime(ALL_TIMES, '0 * * * *');
+    await pass(3 * 3_600_000);
+    expect(await world.operator.resolveJob(NAME, DUE)).toBe(true);
+    await pass(Number(new Date('2030-01-01T07:00Z')) - 50 - Date.now());
+    await start(job({ catchUp: '30m' }, '0 * * * *'));
+    await pass(10_000);
+    expect(world.lines).toEqual([
+      expect.stringContaining('from 2030-01-01 04:00:00 UTC to 2030-01-01 05:00:00 UTC'),
+      expect.stringContaining('at 2030-01-01 06:00:00 UTC was not completed'),
+    ]);
+  });
+
   it('is given up, and does not hold up the new schedule, if that is due before its first check', async () => {
     await interruptBacklog(2);
     const first = new Date('2030-01-01T05:30Z');
