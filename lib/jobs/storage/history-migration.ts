@@ -1,6 +1,6 @@
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { LONGEST_DEPLOYMENT_MS } from '../job-periods.js';
-import { isCopy, readEvents, type JobEvents, type StoredEvent } from './job-events.js';
+import { isCopy, readEvents, type JobEvents } from './job-events.js';
 
 /*
  * Earlier releases have their events in the shared logs, and an instance that has the job moves them to the archive.
@@ -28,15 +28,11 @@ export function planMoves(logs: SharedLogs, events: JobEvents, isOver: boolean):
       const [event] = readEvents(new Map([[log, [entry]]]));
       return event && ofJob.has(JSON.stringify(event)) ? { entry, event } : [];
     });
-    const moved = isOver ? found : found.slice(0, -1).filter(({ event }) => isOnlyShown(event));
+    // No decision depends on a recorded event. Releases without a record decide by their events.
+    const moved = isOver ? found : found.slice(0, -1).filter(({ event }) => event.recorded === true);
     const removed = [...moved.map(({ entry }) => entry), ...(isOver ? entries.filter(isCopy) : [])];
     return removed.length > 0 ? { log, entries: removed, events: moved.map(({ event }) => event) } : [];
   });
-}
-
-/** Whether no decision depends on the event. Releases without a record decide by their events. */
-function isOnlyShown({ recorded }: StoredEvent): boolean {
-  return recorded === true;
 }
 
 /** Leaves out the events that `planMoves` takes at once. No decision needs them, and they are many. */
