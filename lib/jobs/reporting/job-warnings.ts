@@ -247,12 +247,16 @@ export class JobWarnings {
       !hasOtherReport(job, incomplete) &&
       isNews(logged, incomplete, `latest ${incomplete.result}`, stateOf(incomplete));
     // For a rare job, the warning about its incomplete run has already given the advice.
-    const isExplained = incomplete && !incomplete.retry && !job.isFrequent && job.runs[0]?.result !== 'running';
+    const needsAdvice = incomplete && !incomplete.retry && !job.isFrequent;
+    const isExplained = needsAdvice && job.runs[0]?.result !== 'running';
     const isNewlyOverdue = overdue && !wasOverdue && !isExplained;
     if (!isNewRun && !isNewlyOverdue) return recovery;
-    const text = describeProblem(job, this.context.warnings.commandFlags)!;
-    const canBeListed = !overdue && isMissed(incomplete!) && !isUnattended(job);
-    return [...recovery, { job, text, missed: canBeListed ? incomplete : undefined }];
+    const describe = (each: WatchedJob): string => describeProblem(each, this.context.warnings.commandFlags)!;
+    const missed = !overdue && isMissed(incomplete!) && !isUnattended(job) ? incomplete : undefined;
+    const news = [...recovery, { job, text: describe(job), missed }];
+    // During an execution, the text about an overdue job names only that execution.
+    const isRunLeftOut = isNewRun && overdue && needsAdvice && !isExplained;
+    return isRunLeftOut ? [...news, { job, text: describe({ ...job, overdue: false }) }] : news;
   }
 
   /** In the status, a problem of the latest time hides a request that has failed. */

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
 
 const world = setUpApplications();
@@ -16,12 +16,12 @@ beforeEach(() => {
   runMs = 100;
 });
 
-function job(schedule: string) {
+function job(schedule: string, options: WithLockDecoratorOptions = {}) {
   const bill = async (time: Date) => {
     await sleep(runMs);
     if (failingTimes.some((failing) => Number(failing) === Number(time))) throw new RangeError();
   };
-  return jobClass(NAME, [Cron(schedule, UTC), WithLock('billing')], bill, [ScheduledTime()]);
+  return jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]);
 }
 
 const atMinute = (minute: number) => new Date(Number(DUE) + minute * MINUTE_MS);
@@ -111,5 +111,17 @@ describe('A retry that is requested in a downtime, after the next scheduled time
     await start(job(EVERY_20_MINUTES));
     await passUntilMinute(25);
     expect(linesWith('03:00:00 UTC is not completed: it has failed')).toHaveLength(1);
+  });
+});
+
+describe('A time that a long retry holds up beyond the window of `catchUp`', () => {
+  it('is named although the job is overdue', async () => {
+    await start(job(EVERY_20_MINUTES, { catchUp: '10m' }));
+    await passUntilMinute(18);
+    runMs = 15 * MINUTE_MS;
+    await world.operator.retryJob(NAME);
+    await passUntilMinute(35);
+    expect(linesWith('is overdue')).not.toEqual([]);
+    expect(linesWith('--retry --at 2030-01-01T03:20:00.000Z')).toHaveLength(1);
   });
 });
