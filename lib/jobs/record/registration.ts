@@ -237,7 +237,7 @@ function withMisses(
 
 /** Leaves out the times that `catchUp` must not start, until the oldest one that remains has an entry. */
 function withCurrentBacklog(record: JobRecord, schedule: JobSchedule, now: number): JobRecord {
-  let current = withoutCoveredTimes(record, schedule, now);
+  let current = schedule.timeAfter ? withoutCoveredTimes(record, schedule, now) : record;
   // Each time can take two steps: one adds its entry, and one leaves it out.
   for (let step = 0; step <= 2 * LONGEST_BACKLOG; step++) {
     const next = advanceBacklog(current, schedule, now);

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { Cron, type CronOptions } from '@nestjs/schedule';
+import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { formatJobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
@@ -211,6 +212,19 @@ describe('A run that waits for the store', () => {
     store.heal();
     await pass(40_000);
     expect([started, linesWith(PHRASES.incompleteRun), (await status()).incomplete]).toEqual([[DUE], [], undefined]);
+  });
+
+  it('starts although its job has been moved to a date', async () => {
+    const { app, store } = await start(job({ catchUp: '1h' }));
+    await pass(15_000);
+    const date = new Date(Number(DUE) + 120_000);
+    for (const cronJob of app.get(SchedulerRegistry).getCronJobs().values()) cronJob.setTime(new CronTime(date));
+    await pass(114_000);
+    store.fail('acquire', 'reject');
+    await pass(4000);
+    store.heal();
+    await pass(20_000);
+    expect(started).toEqual([DUE, date]);
   });
 
   it('is missed when its instance gives up', async () => {
