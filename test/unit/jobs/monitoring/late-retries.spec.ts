@@ -121,7 +121,7 @@ describe('A time that a long retry holds up beyond the window of `catchUp`', () 
     runMs = 15 * MINUTE_MS;
     await world.operator.retryJob(NAME);
     await passUntilMinute(35);
-    expect(linesWith('is overdue')).not.toEqual([]);
+    expect(linesWith('is overdue')).toHaveLength(1);
     expect(linesWith('--retry --at 2030-01-01T03:20:00.000Z')).toHaveLength(1);
   });
 });
