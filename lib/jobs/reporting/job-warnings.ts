@@ -253,11 +253,10 @@ export class JobWarnings {
     if (!isNewRun && !isNewlyOverdue) return recovery;
     const describe = (each: WatchedJob): string => describeProblem(each, this.context.warnings.commandFlags)!;
     const missed = !overdue && isMissed(incomplete!) && !isUnattended(job) ? incomplete : undefined;
-    const problem = { job, text: describe(job), missed };
+    const news = [...recovery, { job, text: describe(job), missed }];
     // During an execution, the text about an overdue job names only that execution.
     const isRunLeftOut = isNewRun && overdue && needsAdvice && !isExplained;
-    if (!isRunLeftOut) return [...recovery, problem];
-    return [...(isNewlyOverdue ? [problem] : []), { job, text: describe({ ...job, overdue: false }) }];
+    return isRunLeftOut ? [...news, { job, text: describe({ ...job, overdue: false }) }] : news;
   }
 
   /** In the status, a problem of the latest time hides a request that has failed. */

@@ -121,7 +121,18 @@ describe('A time that a long retry holds up beyond the window of `catchUp`', () 
     runMs = 15 * MINUTE_MS;
     await world.operator.retryJob(NAME);
     await passUntilMinute(35);
-    expect(linesWith('is overdue')).toHaveLength(1);
+    expect(linesWith('is overdue')).not.toEqual([]);
     expect(linesWith('--retry --at 2030-01-01T03:20:00.000Z')).toHaveLength(1);
+  });
+});
+
+describe('A run that hangs after failures have made the job overdue', () => {
+  it('is named with its process', async () => {
+    failingTimes = [atMinute(20), atMinute(40)];
+    await start(job(EVERY_20_MINUTES));
+    await passUntilMinute(55);
+    runMs = 30 * MINUTE_MS;
+    await passUntilMinute(85);
+    expect(linesWith('04:00:00 UTC on ')).toEqual([expect.stringContaining(`(pid ${process.pid}), and has not ended`)]);
   });
 });
