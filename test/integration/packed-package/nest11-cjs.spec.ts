@@ -8,16 +8,16 @@ describe('a CommonJS application with Nest 11', () => {
   // Only the thorough tests need the development dependencies of this application.
   const app = installApplication('nest11-cjs', IS_THOROUGH ? '--include=dev' : '--omit=dev');
 
-  testNestApplication(app, { node10: 'commonjs', bundler: 'esnext' });
-
   it('shares classes between the CommonJS entry points, and loads optional packages on demand', () =>
     app.node('--no-experimental-require-module', 'commonjs.cjs'));
 
   it('locks when Jest installs fake timers before it loads the package', () =>
     app.tool('node_modules/jest/bin/jest.js', '--config', 'fake-timers/jest.config.json'));
 
-  // The application with Nest 12 always runs the tests of Nest, and `bare-esm.spec.ts` runs a bundle.
+  // The applications with Nest 10 and 12 always run such tests, and `bare-esm.spec.ts` runs a bundle.
   if (!IS_THOROUGH) return;
+
+  testNestApplication(app, { node10: 'commonjs', bundler: 'esnext' });
 
   it('runs as a single file built by webpack', async () => {
     await app.tool('node_modules/@nestjs/cli/bin/nest.js', 'build', '--builder', 'webpack');

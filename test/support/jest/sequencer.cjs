@@ -2,9 +2,9 @@ const { default: TestSequencer } = require('@jest/test-sequencer');
 
 /** The files that take longest, in groups from long to short. In a new clone, Jest knows no durations. */
 const LONG = [
-  /\/(simulation|differential|sql|nest12-esm|kubernetes\.store|sample|sample-page|jobs\/jobs|replicas\/replicas)\.spec/,
-  /\/(packed-package|deploys|schedule|libraries|site|alerts|incidents|silent)\//,
-  /\/(every-store|server-states|history|soak|cli|stores|lab|types|failover|get-started|[\w-]*contract)\.spec/,
+  /\/(simulation|stories|differential|sql|nest12-esm|kubernetes\.store|sample|sample-page|jobs\/jobs|replicas\/replicas)\.spec/,
+  /\/(packed-package|deploys|schedule|libraries|site|alerts|incidents|silent|blocked)\//,
+  /\/(every-store|server-states|reconnects|history|soak|cli|stores|lab|types|failover|get-started|[\w-]*contract)\.spec/,
 ];
 /** The last long file starts when this share of the others has started. */
 const SHARE_BESIDE_LONG = 0.7;
