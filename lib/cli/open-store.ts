@@ -23,6 +23,7 @@ import { type CliArguments, KUBERNETES, UsageError } from './usage.js';
 /** With the additional `s`, the connections are encrypted. */
 const ZOOKEEPER_URL = /^zookeepers?:/;
 const ETCD_URL = /^https?:/;
+const POSTGRES_URL = /^postgres(?:ql)?:/i;
 
 /** The address of the lock store. */
 export interface StoreAddress {
@@ -95,6 +96,9 @@ export function readStoreAddress(
 
 function toRedisUrl(node: string, index: number): string {
   const problem = `node ${index + 1} is not a URL such as redis://host:6379`;
+  if (POSTGRES_URL.test(node)) {
+    throw new UsageError(`node ${index + 1} is a URL of PostgreSQL; put it into DATABASE_URL instead`);
+  }
   if (!/^(?:redis|valkey)s?:\/\//i.test(node)) throw new UsageError(problem);
   try {
     return parseRedisUrl(node);

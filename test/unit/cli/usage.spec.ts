@@ -143,6 +143,16 @@ describe('readStoreAddress', () => {
     },
   );
 
+  it.each([
+    ['ls --node postgres://u:hunter22@db/app', {}],
+    ['ls --node redis://cache --node postgresql://u:hunter22@db/app', {}],
+    ['ls', { REDIS_NODES: 'postgres://u:hunter22@db/app' }],
+  ])('says where a URL of PostgreSQL belongs for "%s" with %j', (command, variables) => {
+    const message = refusal(() => readStoreAddress(args(command), variables));
+    expect(message).toContain('is a URL of PostgreSQL; put it into DATABASE_URL');
+    expect(message).not.toContain('hunter22');
+  });
+
   it('names the variable of a certificate for etcd that does not exist', () => {
     const variables = { ETCDCTL_CACERT: '/missing/ca.pem' };
     const message = refusal(() => readStoreAddress(args('ls --node https://etcd:2379'), variables));
