@@ -16,37 +16,60 @@ const PROCESS_LIVES_ON =
   'so a consumer that is still connected can drop its messages. As PID 1, Node ignores the signal with which Nest ends it. ' +
   'Start the container with an init process, such as `docker run --init`, or close each consumer in `onModuleDestroy`.';
 
+/** The last step of a shutdown that a signal has started. */
+interface LastStep {
+  readonly shutdowns: readonly Shutdown[];
+  /** Resolves when all lock managers of the application have shut down. */
+  readonly closed: Promise<unknown>;
+}
+
 /**
  * Delays the refusals in the last step of a shutdown that a signal has started. A consumer that Nest doesn't stop may
  * acknowledge a refused message and take the next one, and so empty its queue while the running work ends. If the
  * process exits before the consumer learns of the refusal, the broker delivers the message again.
+ *
+ * One line of the log names these calls, and those whose wait the shutdown has ended earlier.
  */
 export class LateRefusals {
+  readonly #keysOfEndedWaits = new Set<string>();
   /** The keys of the delayed calls. Undefined once the log has named them. */
   #keys: Set<string> | undefined = new Set();
+  #lastStep: LastStep | undefined;
   #due: Promise<void> | undefined;
 
-  /** @param closed resolves when all lock managers of the application have shut down */
-  constructor(
-    private readonly shutdowns: readonly Shutdown[],
-    private readonly closed: Promise<unknown>,
-  ) {}
+  waitEnded(key: string): void {
+    this.#keysOfEndedWaits.add(key);
+  }
+
+  startDelaying(shutdowns: readonly Shutdown[], closed: Promise<unknown>): void {
+    this.#lastStep ??= { shutdowns, closed };
+  }
 
   /** Resolves if the process outlives the shutdown, or if the shutdown may be waiting for the caller. */
-  async delay(key: string): Promise<void> {
+  delay(key: string): Promise<void> | undefined {
+    return this.#lastStep && this.#delay(key, this.#lastStep);
+  }
+
+  /** The process exits before a caller gets its error, or a consumer drops it, so this line is often the only trace. */
+  logCalls(): void {
+    const keys = new Set([...this.#keysOfEndedWaits, ...(this.#keys ?? [])]);
+    this.#keysOfEndedWaits.clear();
+    this.#keys?.clear();
+    if (keys.size > 0) logger.log(describeLateCalls([...keys]));
+  }
+
+  async #delay(key: string, { shutdowns, closed }: LastStep): Promise<void> {
     this.#keys?.add(key);
-    const due = (this.#due ??= this.#waitForExit());
+    const due = (this.#due ??= this.#waitForExit(closed));
     await waitAtMost(systemRuntime, UNKNOWN_HOLDER_MS, due);
-    if (this.shutdowns.some(({ hasUnknownHolder }) => hasUnknownHolder)) this.#keys?.delete(key);
+    if (shutdowns.some(({ hasUnknownHolder }) => hasUnknownHolder)) this.#keys?.delete(key);
     else await due;
   }
 
-  async #waitForExit(): Promise<void> {
-    await this.closed;
-    const keys = [...this.#keys!];
+  async #waitForExit(closed: Promise<unknown>): Promise<void> {
+    await closed;
+    this.logCalls();
     this.#keys = undefined;
-    // The process usually exits before the callers get their error, so this line is the only trace of their calls.
-    if (keys.length > 0) logger.log(describeLateCalls(keys));
     await pause(systemRuntime, EXIT_DELAY_MS);
     logger.warn(PROCESS_LIVES_ON);
   }
@@ -54,7 +77,7 @@ export class LateRefusals {
 
 function describeLateCalls(keys: readonly string[]): string {
   return (
-    `Calls for ${describeLocks(keys)} came too late in the shutdown, and have not run. ` +
-    'If no broker delivers such work again, stop its source in `onModuleDestroy`.'
+    `Calls for ${describeLocks(keys)} came too late in the shutdown or were still waiting for their key, and have not run. ` +
+    'If no broker delivers such work again, stop its source in `onModuleDestroy`, and set `shutdownTimeout` well above `wait`.'
   );
 }

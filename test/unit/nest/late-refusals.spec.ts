@@ -105,3 +105,48 @@ describe('A call in the last step of a shutdown', () => {
     expect(warnings).toEqual([]);
   });
 });
+
+describe('A call whose wait the shutdown ends', () => {
+  /** Another manager holds the keys `busy` and `standby`. The application waits for `standby` since its startup. */
+  async function start(options: { shutdownTimeout?: string } = {}) {
+    const store = new MemoryStore();
+    const elsewhere = new LockManager(store);
+    await elsewhere.acquire(['busy', 'standby'], { ttl: '10s', autoRenew: false });
+    class Standby {
+      onModuleInit(): void {
+        watch(app.get(LockManager).acquire('standby', { wait: '1h' }));
+      }
+    }
+    const imports = [DistributedLockModule.forRoot({ store, ...options })];
+    const app = await Test.createTestingModule({ imports, providers: [Standby] }).compile();
+    await app.init();
+    return { app, locks: app.get(LockManager) };
+  }
+
+  const lateCalls = (): string[] => infos.filter((line) => line.includes('have not run'));
+
+  it.each(['SIGTERM', undefined])('is named in one line with the signal %s, unless it is a standby', async (signal) => {
+    const { app, locks } = await start();
+    const calls = [1, 2].map(() => watch(locks.withLock('busy', { wait: '1m' }, async () => undefined)));
+    await jest.advanceTimersByTimeAsync(10);
+
+    await Promise.all([app.close(signal), jest.advanceTimersByTimeAsync(7000)]);
+
+    expect(calls.map(({ outcome }) => outcome)).toEqual(Array(2).fill({ error: expect.any(LockShutdownError) }));
+    expect(lateCalls()).toEqual([
+      'Calls for lock "busy" came too late in the shutdown or were still waiting for their key, and have not run. ' +
+        'If no broker delivers such work again, stop its source in `onModuleDestroy`, and set `shutdownTimeout` well above `wait`.',
+    ]);
+  });
+
+  it('runs instead with a longer `shutdownTimeout`', async () => {
+    const { app, locks } = await start({ shutdownTimeout: '30s' });
+    const call = watch(locks.withLock('busy', { wait: '20s' }, async () => 'done'));
+    await jest.advanceTimersByTimeAsync(10);
+
+    await Promise.all([app.close(), jest.advanceTimersByTimeAsync(30_000)]);
+
+    expect(call.outcome).toEqual({ value: 'done' });
+    expect(lateCalls()).toEqual([]);
+  });
+});

@@ -9,6 +9,7 @@ export function hostWith(changes: Partial<ShutdownHost>): ShutdownHost {
     callStarted: () => undefined,
     isScheduled: () => false,
     isCallerTooLate: () => false,
+    waitEnded: () => undefined,
     findAwaitedWork: () => undefined,
     delayRefusal: () => undefined,
     ...changes,
