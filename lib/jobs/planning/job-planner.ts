@@ -18,6 +18,7 @@ import {
   asLost,
   handoversOf,
   hasFailure,
+  isWaiting,
   retryTimeOf,
   tokenOf,
   type MethodEntry,
@@ -75,7 +76,8 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const latest = latestEntry(record, now);
   const incomplete = latest && toIncompleteRun(record, latest, now);
   const next = findNextCatchUp(record, now);
-  const settledBefore = Math.min(findSettledTime(record, entries, now), next?.time ?? Infinity);
+  const firstOwed = next ?? findBacklogWhileOff(record, entries, now);
+  const settledBefore = Math.min(findSettledTime(record, entries, now), firstOwed?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
   const earlierEntries = [...earlierTimes]
     .map((time) => decidingEntry(entries, time))
@@ -217,6 +219,14 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   if (!loop)
     return { time, nextTime, schedule, repeat: { reason, afterToken, ...(hasFailure(entry) && { hasFailed: true }) } };
   return { time, nextTime, schedule, repeat: { reason, afterToken: 0, loop } };
+}
+
+/** Returns the oldest entry of a backlog that can still start if the job is turned on again. */
+function findBacklogWhileOff(record: JobRecord, entries: readonly TimeEntry[], now: number): TimeEntry | undefined {
+  if (!record.schedules[0]?.isOff) return undefined;
+  // A waiting entry also stands for the times after it, whose windows end later.
+  const canStart = (entry: TimeEntry): boolean => isWaiting(entry) || now < (entry.catchUpUntil ?? 0);
+  return entries.find((entry) => entry.backlog !== undefined && !isDoneOrResolved(record, entry) && canStart(entry));
 }
 
 /** Until its schedule is in charge, a time without a run settles nothing, because it can belong to a removed canary. */

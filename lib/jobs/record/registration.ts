@@ -132,7 +132,9 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   // After a visit or a rollback, the schedule in charge owes the same periods itself.
   const isRollback = state === 'challenged' && (stored === rival || hasMissedTime);
   const previous = rival && rival !== stored ? rival : current;
-  let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, since - 1, now);
+  const replacedAt = current.isOff ? Math.min(current.since, since) : since;
+  let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, replacedAt - 1, now);
+  if (!isRollback) before = withoutTimesWhileOff(before, previous, replacedAt, since, now);
   // If it is not known which of two schedules owes the periods, only a warning names the times of the current one.
   const isInDoubt = isRollback ? stored !== rival && stored!.lastRun === undefined : previous !== current;
   if (isInDoubt) before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
@@ -161,6 +163,21 @@ function withTimesOfPrevious(
   // If this instance can't read the schedule, it knows only the first time.
   if (!schedule) return withFirstMiss(record, previous, until, now);
   return withPassedTimes(record, schedule, until, now, ABSENT);
+}
+
+/**
+ * A schedule stays on when the job is turned off with another one, which can belong to a console. If it has not come back
+ * when the job is turned on again, the job was really off. So that schedule must not owe those times after a rollback.
+ */
+function withoutTimesWhileOff(
+  record: JobRecord,
+  previous: ScheduleName,
+  offSince: number,
+  offUntil: number,
+  now: number,
+): JobRecord {
+  const { nextAt = Infinity } = findSchedule(record, previous) ?? {};
+  return offSince <= nextAt && nextAt < offUntil ? switchedOff(record, previous, now) : record;
 }
 
 function withFirstMiss(record: JobRecord, schedule: RecordedSchedule, until: number, now: number): JobRecord {
