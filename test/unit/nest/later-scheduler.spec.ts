@@ -6,6 +6,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
+import { SchedulerObserver } from '../../../lib/nest/internals/scheduler.js';
 import { cacheCronSearches } from '../../support/cron-cache.js';
 import { PHRASES } from '../../support/phrases.js';
 
@@ -108,6 +109,13 @@ function bypassFireOnTick(): void {
   });
 }
 
+function restartWith(expression: string, job: CronJob): void {
+  const wasActive = job.isActive;
+  void job.stop();
+  job.setTime(new CronTime(expression));
+  if (wasActive) job.start();
+}
+
 describe('A later scheduler', () => {
   it.each([
     ['adds its jobs without `addCronJob`', [bypassRegistry]],
@@ -138,16 +146,37 @@ describe('A later scheduler', () => {
     expect([await runsOfFirstMinute(), warnings]).toEqual([['locked', 'plain'], []]);
   });
 
-  it('causes a warning at startup if its jobs can not be found', async () => {
+  it('wakes the monitor of the jobs when it creates them after its last hook', async () => {
+    await compile();
+    mountLater();
+    await app.init();
+    const onSwitch = jest.fn();
+    app.get(SchedulerObserver).listeners.add({ onTick: () => undefined, onSwitch });
+    await jest.advanceTimersByTimeAsync(100);
+    expect(onSwitch).toHaveBeenCalled();
+  });
+
+  it('runs all jobs, and causes one warning, if its jobs can not be found', async () => {
     await compile();
     registerWith((registry, name, job) => {
       registry.addCronJob(`cron:${name}`, job);
       delete orchestrator.cronJobs[name].ref;
     });
-    await app.init();
-    expect(warnings).toEqual([
-      expect.stringMatching(new RegExp(`schedule ${PHRASES.unsupportedVersion}\\. \`@Cron\` methods may never run`)),
-    ]);
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+    expect(warnings).toEqual([expect.stringMatching(RUNS_ON_EACH_INSTANCE)]);
+  });
+
+  it('keeps `waitForCompletion` for a job that it adds without `addCronJob`', async () => {
+    class Slow {
+      @Cron('* * * * * *', { waitForCompletion: true })
+      async run(): Promise<void> {
+        runs.push('slow');
+        await new Promise((resolve) => setTimeout(resolve, 8000));
+      }
+    }
+    await compile([Slow]);
+    bypassRegistry();
+    expect(await runsOfFirstMinute()).toEqual(['slow']);
   });
 });
 
@@ -166,6 +195,21 @@ describe('An application that wraps `addCronJob`', () => {
       ['locked', 'plain'],
     ],
     ['stops each job and then adds it', (add) => (name, job) => void (job.stop(), add(name, job)), []],
+    [
+      'restarts each active job with other times',
+      (add) => (name, job) => (restartWith('1 * * * * *', job), add(name, job)),
+      ['locked', 'plain'],
+    ],
+    [
+      'leaves out each job that is not active',
+      (add) => (name, job) => (job.isActive ? add(name, job) : undefined),
+      ['locked', 'plain'],
+    ],
+    [
+      'fires each job before it adds it',
+      (add) => (name, job) => (void job.fireOnTick(), add(name, job)),
+      ['locked', 'locked', 'plain', 'plain'],
+    ],
   ];
 
   describe.each(['before', 'after'])('%s this package', (order) => {
@@ -184,6 +228,75 @@ describe('An application that wraps `addCronJob`', () => {
       expect(await runsOfFirstMinute()).toEqual(expected);
       expect(warnings.join()).not.toContain(PHRASES.unsupportedVersion);
     });
+  });
+});
+
+describe('A scheduled time that passes while `cron` starts a job', () => {
+  const TIME = Date.UTC(2030, 0, 1, 0, 1);
+
+  /** Lets the next scheduled time pass in the next start of a job, which then runs the job at once. */
+  function passTimeInNextStart(): void {
+    const { getTimeout } = CronTime.prototype;
+    jest.spyOn(console, 'warn').mockReturnValue();
+    jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementationOnce(function (this: CronTime) {
+      jest.setSystemTime(Date.now() + getTimeout.call(this) + 5);
+      return -5;
+    });
+  }
+
+  async function compileJob(options: CronOptions = {}): Promise<void> {
+    class Job {
+      @Cron('* * * * *', options)
+      async run(): Promise<void> {
+        runs.push(`for ${currentTick.getStore()?.tick.time}`);
+      }
+    }
+    await compile([Job]);
+  }
+
+  async function runsOfStart(): Promise<string[]> {
+    await app.init();
+    await new Promise((resolve) => setImmediate(resolve));
+    return runsOfFirstMinute();
+  }
+
+  it.each([{}, { waitForCompletion: true }])('has one run with its tick, with the options %j', async (options) => {
+    await compileJob(options);
+    passTimeInNextStart();
+    expect([await runsOfStart(), warnings]).toEqual([[`for ${TIME}`], []]);
+  });
+
+  it('also has it if the application restarts the job on its way to the registry', async () => {
+    await compileJob();
+    registerWith((registry, name, job) => {
+      passTimeInNextStart();
+      restartWith('0 * * * * *', job);
+      registry.addCronJob(name, job);
+    });
+    expect([await runsOfStart(), warnings]).toEqual([[`for ${TIME}`], []]);
+  });
+
+  it.each<[string, Parameters<typeof registerWith>[0]]>([
+    ['stops the job and leaves it out', (_registry, _name, job) => job.stop()],
+    ['adds the job and then stops it', (registry, name, job) => (registry.addCronJob(name, job), job.stop())],
+    ['gives it other times', (registry, name, job) => (restartWith('0 3 * * *', job), registry.addCronJob(name, job))],
+    [
+      'gives it a date',
+      (registry, name, job) => (job.setTime(new CronTime(new Date(TIME + 60_000))), registry.addCronJob(name, job)),
+    ],
+  ])('has no run if the application %s', async (_, addCronJob) => {
+    await compileJob();
+    registerWith(addCronJob);
+    passTimeInNextStart();
+    expect([await runsOfStart(), warnings]).toEqual([[], []]);
+  });
+
+  it('has a run without a tick, and causes a warning, if the job never reaches the registry', async () => {
+    await compileJob();
+    bypassRegistry();
+    passTimeInNextStart();
+    expect(await runsOfStart()).toEqual(['for undefined']);
+    expect(warnings).toEqual([expect.stringMatching(RUNS_ON_EACH_INSTANCE)]);
   });
 });
 
