@@ -108,15 +108,26 @@ export async function findTopology(server: Server, root: string, prefix = ''): P
   const names = Array.from({ length: PROBED_SLOTS }, (_, index) => probeName(root, String(index)));
   const refusal = await errorFor(...names);
   // A hash tag in the prefix gives all names one slot, so that a member runs the script too.
-  if (refusal === '' && prefix.includes('{') && (await hasOtherMembers(server))) return 'member';
+  if (refusal === '' && prefix.includes('{') && (await hasOtherShards(server, names))) return 'member';
   if (!isCrossSlot(refusal)) return refusal === '' ? 'single' : undefined;
   const errors = await Promise.all(names.map((name) => errorFor(name)));
   return errors.some((error) => /^(?:MOVED|ASK)\b/.test(error)) ? 'member' : 'sharded';
 }
 
-/** A server that doesn't tell its members counts as one of several. Dragonfly may only report a Cluster. */
-async function hasOtherMembers(server: Server): Promise<boolean> {
+/** A client adds no prefix to an argument. Each script has one key, because Valkey 9 fails after keys across slots. */
+const READ_ARGUMENT = "return redis.call('PTTL', ARGV[1])";
+
+/**
+ * A Cluster with one shard works like a primary with replicas, so only a proof of further shards counts. Dragonfly may
+ * only report a Cluster.
+ * @param names of keys in different slots
+ */
+async function hasOtherShards(server: Server, names: readonly string[]): Promise<boolean> {
   const info = String(await server.info?.().catch(() => undefined));
   if (!info.includes('cluster_enabled:1') || info.includes('dragonfly_version:')) return false;
-  return !/^cluster_known_nodes:1\b/m.test(String(await server.cluster?.('INFO').catch(() => undefined)));
+  const shards = /^cluster_size:(\d+)/m.exec(String(await server.cluster?.('INFO').catch(() => undefined)))?.[1];
+  if (shards !== undefined) return Number(shards) > 1;
+  // The user may not run CLUSTER.
+  const errors = await Promise.all(names.map((name) => server.eval(READ_ARGUMENT, 0, name).then(() => '', reasonOf)));
+  return errors.some((error) => error.includes('non local key'));
 }

@@ -112,6 +112,26 @@ describe('A server that is listed twice', () => {
   });
 });
 
+const WITHOUT_CLUSTER = ['~*', '&*', '+@all', '-cluster'];
+
+const withHashTag = ({ port }: RedisServer) => ({ host: '127.0.0.1', port, keyPrefix: '{app}:' });
+
+describe('The primary of a Cluster with one shard and a replica, with a hash tag in the prefix,', () => {
+  let shard: RedisCluster | undefined;
+  beforeAll(async () => void (shard = await RedisCluster.start({ primaries: 1, replicas: true })));
+  afterAll(() => shard?.stop());
+
+  it.each([
+    ['all rights', ['~*', '&*', '+@all']],
+    ['no right to CLUSTER', WITHOUT_CLUSTER],
+    ['no right to CLUSTER or to keys without the prefix', ['~{app}:*', '&*', '+@all', '-cluster']],
+  ])('grants locks to a user with %s', async (rights, rules) => {
+    const primary = shard!.servers[0]!;
+    const store = await open([{ ...withHashTag(primary), ...(await setUser(primary, rules)) }]);
+    expect(await store.acquire(rights, 'o', TTL_MS)).toMatchObject({ acquired: true });
+  });
+});
+
 describe('Members of a Cluster as nodes of their own', () => {
   it('are refused at startup with MOVED as the reason', async () => {
     const urls = cluster!.servers.map(({ url }) => url);
@@ -125,6 +145,13 @@ describe('Members of a Cluster as nodes of their own', () => {
   it('are refused also if a hash tag in the prefix puts all keys into one of their slots', async () => {
     for (const { port } of cluster!.servers) {
       expect((await refusal([{ host: '127.0.0.1', port, keyPrefix: '{app}:' }])).message).toContain('MOVED');
+    }
+  });
+
+  it('are refused with a hash tag also if the user may not run CLUSTER, but may read keys of other shards', async () => {
+    for (const server of cluster!.servers) {
+      const user = await setUser(server, WITHOUT_CLUSTER);
+      expect((await refusal([{ ...withHashTag(server), ...user }])).message).toContain('MOVED');
     }
   });
 
