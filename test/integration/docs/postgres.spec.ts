@@ -73,9 +73,11 @@ describe('docs/postgres.md', () => {
     for (const role of ['api', 'worker'])
       await admin.query(`create role ${role} login; create schema authorization ${role}`);
     expect(await runAs('api', ['a'])).toEqual({ handled: ['a'], warnings: [] });
-    expect((await runAs('worker', ['b'])).warnings).toEqual([
-      expect.stringMatching(/schemas api, worker.*search_path/),
-    ]);
+    await runAs('worker', ['b']);
+    // The server publishes the statistics of a session a moment after its end.
+    await eventually(async () =>
+      expect((await runAs('worker', [])).warnings).toEqual([expect.stringMatching(/schemas api, worker.*search_path/)]),
+    );
 
     await admin.query(/```sql\n(grant usage on schema api[^`]+)/.exec(text)![1]!);
     expect(await runAs('worker', ['a', 'b', 'c'])).toEqual({ handled: ['c'], warnings: [] });

@@ -68,13 +68,16 @@ describe('connectPostgres', () => {
     expect(tables).toHaveLength(5);
   });
 
-  it('warns of tables in a second schema of the same owner only when an instance has used them', async () => {
-    const url = await database('tenants');
+  it.each([
+    ['the same owner', 'tenants', 'create schema tenant'],
+    ['another owner', 'owners', 'create role tenant login; create schema authorization tenant; set role tenant'],
+  ])('warns of tables in a second schema of %s only when an instance has used them', async (_, name, createSchema) => {
+    const url = await database(name);
     const { Client } = (await import('pg')).default;
     const admin = new Client(url);
     await admin.connect();
     lab.onEnd(() => admin.end());
-    await admin.query(`create schema tenant; set search_path = tenant; ${schemaSql()}`);
+    await admin.query(`${createSchema}; set search_path = tenant; ${schemaSql()}`);
     const warningsOfStart = async (): Promise<string[]> => {
       const warnings: string[] = [];
       await (await lab.open({}, url, warnings)).close();
