@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { LockShutdownError } from '../../../../lib/common/errors.js';
-import { manualLocks } from '../../../support/manual-locks.js';
+import { manualLocks, watch } from '../../../support/manual-locks.js';
 import { awaiting, hostWith } from './hosts.js';
 
 it.each([
@@ -12,4 +12,15 @@ it.each([
   locks.context.shutdown.attach(hostWith({ ...changes, delayRefusal: () => Promise.reject(new Error('delayed')) }));
   await locks.shutdown();
   await expect(locks.acquire('key')).rejects.toThrow(LockShutdownError);
+});
+
+it('A shutdown does not wait for a waiting call whose refusal it delays', async () => {
+  const { locks, memory, runtime } = manualLocks();
+  locks.context.shutdown.attach(hostWith({ delayRefusal: () => new Promise(() => undefined) }));
+  await memory.acquire('key', 'another instance', 60_000);
+  const waiting = watch(locks.acquire('key', { wait: '1m' }));
+  await runtime.advance(0);
+  const shutdown = watch(locks.shutdown(7000));
+  await runtime.advance(0);
+  expect([shutdown.outcome, waiting.outcome]).toEqual([{ value: undefined }, 'pending']);
 });
