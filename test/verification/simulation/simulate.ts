@@ -3,10 +3,14 @@
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
+ * `--compare <commit>` plays stories on that commit and on the working tree, or on `--commit <commit>`. The exit code is 1 if they differ.
+ * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree.
  */
 import { parseArgs } from 'node:util';
 import { campaign, explainFailure } from './campaign.js';
-import { ENTRIES, type Entry } from './entries.js';
+import type { Entry } from './entries.js';
+import { compare } from './stories/builds/compare.js';
+import { judgeBuild } from './stories/builds/judge-build.js';
 
 // Runs create thousands of errors for refused locks. Their stack traces are not used, and would take time.
 Error.stackTraceLimit = 0;
@@ -23,12 +27,11 @@ const { values } = parseArgs({
     trace: { type: 'boolean', default: false },
     'without-mutations': { type: 'boolean', default: false },
     mutations: { type: 'boolean', default: false },
+    compare: { type: 'string' },
+    commit: { type: 'string' },
   },
 });
 const seed = Number(values.seed);
-const selected = ENTRIES.filter(
-  ({ scenario, isMutation }) => scenario.includes(values.scenario) && !(isMutation && values['without-mutations']),
-);
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
   console.log(scenario);
@@ -73,11 +76,29 @@ async function detect({ campaign: name, scenario, simulate }: Entry): Promise<bo
   return first !== undefined;
 }
 
-let passed = selected.length > 0;
-if (values.mutations) {
-  console.log('| campaign | mutation | seeds until detected | detected as |\n| --- | --- | --- | --- |');
-  for (const entry of selected) if (entry.isMutation) passed = (await detect(entry)) && passed;
-} else {
-  for (const entry of selected) passed = (await (values.trace ? printTrace(entry) : check(entry))) && passed;
+async function simulateEntries(): Promise<boolean> {
+  // A comparison needs none of them, and they take seconds to load.
+  const { ENTRIES } = await import('./entries.js');
+  const selected = ENTRIES.filter(
+    ({ scenario, isMutation }) => scenario.includes(values.scenario) && !(isMutation && values['without-mutations']),
+  );
+  let passed = selected.length > 0;
+  if (values.mutations) {
+    console.log('| campaign | mutation | seeds until detected | detected as |\n| --- | --- | --- | --- |');
+    for (const entry of selected) if (entry.isMutation) passed = (await detect(entry)) && passed;
+  } else {
+    for (const entry of selected) passed = (await (values.trace ? printTrace(entry) : check(entry))) && passed;
+  }
+  return passed;
 }
-process.exitCode = passed ? 0 : 1;
+
+function run(): Promise<boolean> {
+  if (values.compare === undefined && values.commit === undefined) return simulateEntries();
+  const length = Number(values.seeds ?? (values.trace ? 1 : 200));
+  const selection = { ...values, seeds: Array.from({ length }, (_, index) => seed + index) };
+  return values.compare === undefined
+    ? judgeBuild(selection, console.log)
+    : compare(values.compare, selection, console.log);
+}
+
+process.exitCode = (await run()) ? 0 : 1;

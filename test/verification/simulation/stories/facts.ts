@@ -53,6 +53,10 @@ export class Facts {
     return this.seen.pauses.some((pause) => isDuring(pause, time));
   }
 
+  isOff(time: number): boolean {
+    return this.deployedAt(time).every(({ isDisabled }) => isDisabled);
+  }
+
   /** Returns the owed times that are neither done nor resolved, and that the instances have had the time to notice. */
   openAt(at: number): number[] {
     const hasRecentRun = (time: number): boolean =>
@@ -77,6 +81,8 @@ export class Facts {
 
   /** If the last instances before a downtime had different schedules, only their common times are certain. */
   #isOwed(time: number): boolean {
+    // One disabled instance turns the job off for all.
+    if (this.deployedAt(time).some(({ isDisabled }) => isDisabled)) return false;
     const isDue = this.deployedAt(time).map(({ schedule }) => hasTime(schedule, time));
     return !this.isPaused(time) && (this.hasInstances(time) ? isDue.includes(true) : !isDue.includes(false));
   }

@@ -1,8 +1,11 @@
 import { syncBuiltinESMExports } from 'node:module';
 import nodeTimers from 'node:timers';
+import type { Random } from '../../../../lib/common/runtime.js';
+import { Prng } from '../prng.js';
 
 /** A process. Each timer belongs to the one that has started it, so a crash is exact: that process never runs again. */
 export interface TimerOwner {
+  readonly id?: number;
   isDead?: boolean;
 }
 
@@ -30,13 +33,16 @@ export class GlobalClock {
   #timers: Timer[] = [];
   readonly #originals: [target: object, name: string, value: unknown][] = [];
 
-  constructor(public now: number) {}
+  constructor(
+    public now: number,
+    private readonly seed: number,
+  ) {}
 
   get nextTimerAt(): number {
     return this.#timers[0]?.at ?? Infinity;
   }
 
-  install(random: () => number): void {
+  install(random: Random): void {
     const startedAt = this.now;
     useTimersOf(this);
     const construct = (Real: DateConstructor, args: unknown[]): Date =>
@@ -44,12 +50,22 @@ export class GlobalClock {
     this.#replace(Date, 'now', () => this.now);
     this.#replace(globalThis, 'Date', new Proxy(Date, { construct }));
     this.#replace(performance, 'now', () => this.now - startedAt);
-    this.#replace(Math, 'random', random);
+    // Nest takes its ids from `Math.random`, so only the package gets these numbers.
+    this.#replace(random, 'fraction', () => this.random());
   }
 
   uninstall(): void {
     for (const [target, name, value] of this.#originals.splice(0)) Reflect.set(target, name, value);
     useTimersOf(undefined);
+  }
+
+  /**
+   * Depends only on the seed, the process, the minute and the purpose. With a sequence, a build that needs one more
+   * number would get other numbers for the rest of the story.
+   */
+  random(purpose = ''): number {
+    const parts = [this.owner.id ?? 0, Math.floor(this.now / 60_000), ...Buffer.from(purpose)];
+    return new Prng(parts.reduce((hash, part) => Math.imul(hash, 1_000_003) + part, this.seed)).fraction();
   }
 
   sleep(ms: number): Promise<void> {

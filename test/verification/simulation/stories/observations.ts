@@ -26,6 +26,12 @@ export interface Run extends Period {
   result: 'running' | 'done' | 'failed' | 'interrupted' | 'crashed';
 }
 
+export interface Warning {
+  readonly at: number;
+  readonly text: string;
+  readonly life: Life;
+}
+
 /** One call of `jobs --check`. */
 export interface Check {
   readonly at: number;
@@ -36,14 +42,22 @@ export interface Check {
   readonly named: readonly (Times & { readonly isPromised: boolean; readonly isRequested: boolean })[];
 }
 
+/** What `health()` returns in a running instance. */
+export interface Health {
+  readonly at: number;
+  readonly status: string;
+}
+
+/** Plain data, so that another process can send it. */
 export class Observations {
   readonly lives: Life[] = [];
   readonly runs: Run[] = [];
   readonly pauses: Period[] = [];
   readonly resolved: (Times & { readonly at: number })[] = [];
   readonly requests: { readonly at: number; readonly time: number }[] = [];
-  readonly warnings: { readonly at: number; readonly text: string; readonly life: Life }[] = [];
+  readonly warnings: Warning[] = [];
   readonly checks: Check[] = [];
+  readonly health: Health[] = [];
   end = Infinity;
 }
 

@@ -1,5 +1,5 @@
-import { LockManager, LockOptionsError, type IncompleteRun, type JobStatus } from '../../../../lib/index.js';
-import type { LockStore } from '../../../../lib/index.js';
+import type { IncompleteRun, JobStatus, LockManager, LockStore } from '../../../../lib/index.js';
+import type { Build } from './build.js';
 import type { GlobalClock } from './global-clock.js';
 import { includesTime, type Observations, type Times } from './observations.js';
 import { MINUTE, timesOf } from './story.js';
@@ -9,6 +9,7 @@ export class Operator {
   #readWarnings = 0;
 
   constructor(
+    private readonly build: Build,
     private readonly store: LockStore,
     private readonly clock: GlobalClock,
     private readonly seen: Observations,
@@ -87,13 +88,13 @@ export class Operator {
       if (job) await action(locks, job);
     } catch (error) {
       // The operator accepts a refusal.
-      if (!(error instanceof LockOptionsError)) throw error;
+      if (!(error instanceof this.build.LockOptionsError)) throw error;
     }
   }
 
   #connect(): LockManager {
     this.clock.owner = {};
-    return new LockManager(this.store);
+    return new this.build.LockManager(this.store);
   }
 }
 

@@ -1,6 +1,7 @@
 import { formatTime } from '../../../../lib/common/errors.js';
 import { Facts, PATIENCE_MS } from './facts.js';
-import { includesTime, isDuring, type Check, type Observations, type Run, type Times } from './observations.js';
+import { includesTime, isDuring, type Check, type Observations, type Run } from './observations.js';
+import { readCheck, readWarning, type Report } from './reports.js';
 import { DAY, hasTime, MINUTE, nextTime, START, timesOf } from './story.js';
 
 /* The rules of docs/scheduled-jobs.md, catch-up.md, job-rules.md and runbook.md. */
@@ -12,31 +13,6 @@ export interface Verdict {
   readonly wrongReports: readonly string[];
 }
 
-/** Times that the log or the check calls incomplete. */
-interface Report extends Times {
-  readonly at: number;
-  /** `overlap` is the warning about a skipped run, which names no time. */
-  readonly source: 'log' | 'overlap' | 'check' | 'check without instances';
-  /** It says that a run is still to come. */
-  readonly isPromised: boolean;
-}
-
-const TIME = String.raw`(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC`;
-const BEFORE_NAMED_TIMES = [
-  'is completed for',
-  'The run for',
-  String.raw`^The run of \S+ at`,
-  String.raw`^The retry of \S+ for`,
-  String.raw`interrupted the run of \S+ for`,
-  String.raw`\.run \(`,
-  'without a run:',
-  'scheduled time from',
-  'runs from',
-  String.raw`\) from`,
-];
-const NAMED_TIMES = new RegExp(`(?:${BEFORE_NAMED_TIMES.join('|')}) ?${TIME}(?: to ${TIME}|( until the change))?`, 'g');
-const PROMISE =
-  /An instance that has the job (starts|repeats) it|`catchUp` starts them again|another instance starts it again/;
 /** The latest run of a job needs no person if the next one is due within this time. */
 const FREQUENT_MS = 15 * MINUTE;
 
@@ -49,21 +25,6 @@ export function judge(seen: Observations): Verdict {
     ...reports.flatMap((report) => judgeReport(report, seen, facts)),
   ];
   return { violations: [...new Set(violations)], wrongReports: [...new Set(wrongReports)] };
-}
-
-function readWarning({ at, text, life }: Observations['warnings'][number]): Report[] {
-  if (text.startsWith('Skipped')) return [{ at, first: at - MINUTE, last: at, source: 'overlap', isPromised: false }];
-  return [...text.matchAll(NAMED_TIMES)].map(([, first, last = first, untilChange]) => ({
-    at,
-    first: Date.parse(`${first}Z`),
-    last: untilChange ? life.from : Date.parse(`${last}Z`),
-    source: 'log',
-    isPromised: PROMISE.test(text),
-  }));
-}
-
-function readCheck({ at, named, hasInstances }: Check): Report[] {
-  return named.map((times) => ({ ...times, at, source: hasInstances ? 'check' : 'check without instances' }));
 }
 
 /** Returns the rules that are broken, each with the scheduled time. */
@@ -88,9 +49,11 @@ function judgeStart(run: Run, { runs }: Observations, facts: Facts): string[] {
   return listBroken(time, {
     'a completed time starts again': facts.isDone(time, at),
     'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
+    'a disabled job runs': life.isDisabled,
     'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000),
     'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
-    'a dropped time starts': isAutomatic && (facts.isPaused(time) || facts.isResolved(time, at - 1000)),
+    'a dropped time starts':
+      isAutomatic && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
     'catchUp repeats the period of another schedule': isCaughtUp && runs.some(coversPeriod),
   });
 }
@@ -122,6 +85,7 @@ function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
   const isRecent = (moment: number): boolean => at - PATIENCE_MS <= moment && moment <= at;
   const isCalm =
     !facts.isPaused(at) &&
+    !facts.deployedAt(at).some(({ isDisabled }) => isDisabled) &&
     !seen.lives.some(({ from, until }) => isRecent(from) || isRecent(until)) &&
     !seen.runs.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
     !seen.requests.some((request) => isRecent(request.at));
@@ -167,6 +131,7 @@ function judgeReport(report: Report, { lives }: Observations, facts: Facts): str
     [`${source} names a completed time`]: named.some((time) => facts.isDone(time, at - 5000)),
     [`${source} names a resolved time`]: facts.isResolved(first, at - PATIENCE_MS),
     [`${source} names a time in a pause`]: isUntouched && facts.isPaused(first),
+    [`${source} names a time of a disabled job`]: isUntouched && facts.isOff(first),
     [`${source} names a time that was not due`]: isUntouched && !wasDue,
   });
 }

@@ -1,5 +1,6 @@
 import type { CatchUpOptions, Duration } from '../../../../lib/index.js';
 import { Prng } from '../prng.js';
+import type { Scenario } from './scenarios.js';
 
 /* Random stories of a team with one scheduled job. */
 
@@ -12,8 +13,9 @@ export const GRID_MS = 10 * MINUTE;
 export interface Schedule {
   readonly cron: string;
   readonly zone?: string;
-  /** Takes the minute and the hour in UTC, so that the rules need no cron library. */
-  readonly has: (minute: number, hour: number) => boolean;
+  /** The same times, counted from midnight in UTC, so that the rules need no cron library. */
+  readonly everyMs: number;
+  readonly offsetMs: number;
 }
 
 export type Mode = 'none' | 'latest' | 'retries' | 'all';
@@ -23,6 +25,7 @@ export interface Version {
   readonly schedule: Schedule;
   readonly mode: Mode;
   readonly className: string;
+  readonly isDisabled: boolean;
 }
 
 export interface Family {
@@ -44,10 +47,10 @@ const NIGHTLY: Family = {
   periodMs: DAY,
   catchUps: catchUpsFor('12h', '3d'),
   schedules: [
-    { cron: '0 2 * * *', has: (minute, hour) => minute === 0 && hour === 2 },
-    { cron: '0 3 * * *', has: (minute, hour) => minute === 0 && hour === 3 },
-    { cron: '0 2 * * *', zone: 'Europe/Berlin', has: (minute, hour) => minute === 0 && hour === 1 },
-    { cron: '0 2,14 * * *', has: (minute, hour) => minute === 0 && hour % 12 === 2 },
+    { cron: '0 2 * * *', everyMs: DAY, offsetMs: 2 * HOUR },
+    { cron: '0 3 * * *', everyMs: DAY, offsetMs: 3 * HOUR },
+    { cron: '0 2 * * *', zone: 'Europe/Berlin', everyMs: DAY, offsetMs: HOUR },
+    { cron: '0 2,14 * * *', everyMs: 12 * HOUR, offsetMs: 2 * HOUR },
   ],
 };
 
@@ -55,17 +58,15 @@ const HOURLY: Family = {
   periodMs: HOUR,
   catchUps: catchUpsFor('45m', '3h'),
   schedules: [
-    { cron: '0 * * * *', has: (minute) => minute === 0 },
-    { cron: '20 * * * *', has: (minute) => minute === 20 },
-    { cron: '0 * * * *', zone: 'Asia/Kolkata', has: (minute) => minute === 30 },
-    { cron: '0 */2 * * *', has: (minute, hour) => minute === 0 && hour % 2 === 0 },
+    { cron: '0 * * * *', everyMs: HOUR, offsetMs: 0 },
+    { cron: '20 * * * *', everyMs: HOUR, offsetMs: 20 * MINUTE },
+    { cron: '0 * * * *', zone: 'Asia/Kolkata', everyMs: HOUR, offsetMs: 30 * MINUTE },
+    { cron: '0 */2 * * *', everyMs: 2 * HOUR, offsetMs: 0 },
   ],
 };
 
-export function nextTime({ has }: Schedule, after: number): number {
-  let time = (Math.floor(after / GRID_MS) + 1) * GRID_MS;
-  while (!has((time / MINUTE) % 60, Math.floor(time / HOUR) % 24)) time += GRID_MS;
-  return time;
+export function nextTime({ everyMs, offsetMs }: Schedule, after: number): number {
+  return (Math.floor((after - offsetMs) / everyMs) + 1) * everyMs + offsetMs;
 }
 
 export function timesOf(schedule: Schedule, after: number, until: number): number[] {
@@ -89,6 +90,9 @@ export type Event =
   /** The operator finds the last gaps in the application's own data, and asks for each run. */
   | { readonly type: 'fill gaps'; readonly intervalMs: number }
   | { readonly type: 'stop all' | 'pause' | 'resume' | 'resolve' | 'retry' | 'follow advice' };
+
+/** Both are deployments: with `disabled: true` in `@Cron`, and without it. */
+type Action = Event['type'] | 'turn off' | 'turn on';
 
 export interface Story {
   readonly family: Family;
@@ -119,26 +123,53 @@ const TROUBLES: readonly Event['type'][] = ['stop all', 'crash', 'fail', 'slow r
 const MODES: readonly Mode[] = ['none', 'none', 'latest', 'retries', 'all', 'all', 'all'];
 const OVERLAPS_MS = [30_000, 30_000, 30_000, 5 * MINUTE, 40 * MINUTE, -20_000, -20_000];
 
-export function generateStory(seed: number): Story {
+/** Chance alone would rarely put these steps in this order. Random steps come between them. */
+const PLOTS_WITH_DISABLED_JOB: readonly (readonly Action[])[] = [
+  ['turn off', 'turn on'],
+  ['fail', 'turn off', 'turn on'],
+  ['stop all', 'turn off', 'turn on'],
+  ['stop all', 'turn off', 'turn on'],
+  ['turn off', 'stop all', 'turn on'],
+  ['pause', 'turn off', 'resume', 'turn on'],
+  ['pause', 'turn off', 'resume', 'turn on'],
+  ['turn off', 'pause', 'turn on', 'resume'],
+];
+
+export function generateStory(seed: number, scenario: Scenario): Story {
   const prng = new Prng(seed);
   const family = prng.pick([NIGHTLY, HOURLY]);
-  const version = { schedule: prng.pick(family.schedules), mode: prng.pick(MODES), className: 'Job' };
+  const version = {
+    schedule: prng.pick(family.schedules),
+    mode: prng.pick(MODES),
+    className: 'Job',
+    isDisabled: false,
+  };
+  const plot = scenario.disablesJob ? [...prng.pick(PLOTS_WITH_DISABLED_JOB)] : [];
   const staysUp = prng.chance(0.4);
   const steps: Story['steps'][number][] = [];
   let { schedule } = version;
   let [isDown, isPaused, hasTrouble] = [false, false, false];
   // Most jobs have had a run before anything happens.
   let at = START + (prng.chance(0.85) ? family.periodMs : MINUTE);
-  for (let count = 4 + prng.below(5); count > 0; count--) {
-    const type: Event['type'] = prng.weightedPicker({
+  for (let count = 4 + prng.below(plot.length > 0 ? 2 : 5); count > 0 || plot.length > 0; count--) {
+    const pickAction: () => Action = prng.weightedPicker({
       ...WEIGHTS,
       ...(isDown && { 'stop all': 0, crash: 0, fail: 1, 'slow run': 0, rollback: 2, deploy: 10 }),
       ...(isPaused && { pause: 0, resume: 6 }),
       ...(hasTrouble && { resolve: 2, retry: 2, 'follow advice': 2, 'fill gaps': 2 }),
       ...(staysUp && { 'stop all': 0, fail: 3, 'slow run': 2 }),
-    })();
-    const event = toEvent(type, family, staysUp, prng);
-    at = pickMoment(type, at, nextTime(schedule, at + 2 * MINUTE), family, prng);
+    });
+    const action = plot.length > 0 && prng.chance(0.75) ? plot.shift()! : pickAction();
+    const event = toEvent(action, family, staysUp, prng);
+    const { type } = event;
+    // A backlog needs a long downtime, and a job that is enabled again within its `catchUp`.
+    const timing =
+      action === 'turn off' && isDown
+        ? 'muchLater'
+        : action === 'turn on' && prng.chance(0.4)
+          ? 'soon'
+          : pickTiming(type, prng);
+    at = pickMoment(timing, at, nextTime(schedule, at + 2 * MINUTE), family, prng);
     steps.push({ at, event });
     if (event.type === 'deploy') schedule = event.change.schedule ?? schedule;
     if (type === 'deploy' || type === 'rollback') isDown = false;
@@ -157,13 +188,19 @@ export function generateStory(seed: number): Story {
   };
 }
 
-function toEvent(type: Event['type'], { schedules }: Family, staysUp: boolean, prng: Prng): Event {
+function toEvent(type: Action, { schedules }: Family, staysUp: boolean, prng: Prng): Event {
   switch (type) {
     case 'deploy': {
       const schedule = { schedule: prng.pick(schedules) };
       const [mode, name] = [{ mode: prng.pick(MODES) }, { className: `Job${prng.below(9)}` }];
       const change = prng.pick([schedule, schedule, schedule, mode, name, {}, {}]);
       return { type, change, overlapMs: prng.pick(OVERLAPS_MS) };
+    }
+    case 'turn off':
+    case 'turn on': {
+      const schedule = prng.chance(type === 'turn off' ? 0.5 : 0.2) && { schedule: prng.pick(schedules) };
+      const change = { ...schedule, isDisabled: type === 'turn off' };
+      return { type: 'deploy', change, overlapMs: prng.pick(OVERLAPS_MS) };
     }
     case 'rollback':
       return { type, overlapMs: prng.pick(OVERLAPS_MS) };
@@ -185,7 +222,14 @@ function toEvent(type: Event['type'], { schedules }: Family, staysUp: boolean, p
   }
 }
 
-function pickMoment(type: Event['type'], previous: number, dueAt: number, { periodMs }: Family, prng: Prng): number {
+type Timing = 'soon' | 'withinPeriod' | 'muchLater' | 'nearRun' | 'inRun';
+
+function pickTiming(type: Event['type'], prng: Prng): Timing {
+  if (type === 'crash') return 'inRun';
+  return prng.weightedPicker({ soon: 2, withinPeriod: 4, muchLater: 2, nearRun: 1, inRun: 1 })();
+}
+
+function pickMoment(timing: Timing, previous: number, dueAt: number, { periodMs }: Family, prng: Prng): number {
   const moments = {
     soon: previous + 10_000 + prng.below(10 * MINUTE),
     withinPeriod: previous + 10_000 + prng.below(periodMs),
@@ -193,7 +237,6 @@ function pickMoment(type: Event['type'], previous: number, dueAt: number, { peri
     nearRun: dueAt - 90_000 + prng.below(180_000),
     inRun: dueAt - 1000 + prng.below(5000),
   };
-  const pickTiming = prng.weightedPicker({ soon: 2, withinPeriod: 4, muchLater: 2, nearRun: 1, inRun: 1 });
   // No step falls on a whole second, where its order with a tick would be undefined.
-  return Math.floor(moments[type === 'crash' ? 'inRun' : pickTiming()] / 1000) * 1000 + 500;
+  return Math.floor(moments[timing] / 1000) * 1000 + 500;
 }

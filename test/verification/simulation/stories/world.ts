@@ -2,7 +2,8 @@ import { setImmediate } from 'node:timers/promises';
 import { Module, type INestApplicationContext, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { DistributedLockModule, LockSignal, MemoryStore, ScheduledTime, WithLock } from '../../../../lib/index.js';
+import type { MemoryStore } from '../../../../lib/index.js';
+import type { Build } from './build.js';
 import type { GlobalClock, TimerOwner } from './global-clock.js';
 import { Observations, type Life, type Run } from './observations.js';
 import { Operator } from './operator.js';
@@ -13,20 +14,24 @@ import { nextTime, START, type Event, type Story, type Version } from './story.j
 const CHECK_AFTER_MS = 140_000;
 const RESTART_MS = 10_000;
 /** The clock jumps at most this far during a run, which keeps its lock alive, and while instances react to an event. */
-const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [8000, 34_000];
+const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [18_000, 34_000];
 /** Shutdown hooks tell the package that a process is no script. */
 export const SHUTDOWN_SIGNAL = 'SIGUSR2';
 
-type Instance = Life & TimerOwner & { app?: INestApplicationContext };
+type Instance = Life & TimerOwner;
 
 /** Plays a story on real Nest applications that share one store. */
 export class World {
   readonly #seen = new Observations();
-  readonly #store = new MemoryStore();
+  readonly #store: MemoryStore;
   readonly #operator: Operator;
   readonly #versions: Version[];
+  readonly #apps = new Map<Life, INestApplicationContext>();
   readonly #agenda: { readonly at: number; readonly action: () => unknown }[] = [];
-  readonly #check = (): Promise<void> => this.#operator.check();
+  readonly #check = async (): Promise<void> => {
+    await this.#operator.check();
+    this.#probeHealth();
+  };
   /** Counts the events after which no earlier deployment or crash starts further instances. */
   #generation = 0;
   #failingRuns = 0;
@@ -35,11 +40,13 @@ export class World {
   #lastStepAt = START;
 
   constructor(
+    private readonly build: Build,
     private readonly story: Story,
     private readonly scenario: Scenario,
     private readonly clock: GlobalClock,
   ) {
-    this.#operator = new Operator(this.#store, clock, this.#seen);
+    this.#store = new build.MemoryStore();
+    this.#operator = new Operator(build, this.#store, clock, this.#seen);
     this.#versions = [story.version];
   }
 
@@ -92,7 +99,9 @@ export class World {
     if ((!isCalm && idleMs <= 4500) || nextTimerAt <= now + 500) return;
     const idleJumpMs = isCalm || idleMs >= CHECK_AFTER_MS ? Infinity : JUMP_AFTER_EVENT_MS;
     const jumpMs = this.#running.length > 0 ? JUMP_IN_RUN_MS : idleJumpMs;
-    this.clock.now = Math.max(now, Math.min(now + jumpMs, nextEventAt - 500));
+    // Jumps end on a grid, so that a build with one more timer gets the same ones.
+    const target = now + jumpMs - (idleMs % jumpMs);
+    this.clock.now = Math.max(now, Math.min(target, nextEventAt - 500));
   }
 
   #plan(at: number, action: () => unknown): void {
@@ -128,11 +137,9 @@ export class World {
         this.#slowRunMs = event.durationMs;
         return;
       case 'fill gaps':
-        for (const [index, time] of operator.findGaps().entries())
-          this.#plan(this.clock.now + index * event.intervalMs, () => operator.retryAt(time));
-        return;
+        return this.#fillGaps(event.intervalMs);
       case 'follow advice':
-        return operator.followAdvice();
+        return this.scenario.ignoresAdvice ? this.#fillGaps(0) : operator.followAdvice();
       case 'pause':
       case 'resume':
       case 'resolve':
@@ -141,10 +148,25 @@ export class World {
     }
   }
 
+  #fillGaps(intervalMs: number): void {
+    for (const [index, time] of this.#operator.findGaps().entries())
+      this.#plan(this.clock.now + index * intervalMs, () => this.#operator.retryAt(time));
+  }
+
+  /** The answer can need timers, so the story goes on meanwhile. */
+  #probeHealth(): void {
+    const [instance, at] = [this.#living[0], this.clock.now];
+    if (!instance) return;
+    this.clock.owner = instance;
+    const locks = this.#apps.get(instance)!.get(this.build.LockManager);
+    void locks.health().then(({ status }) => this.#seen.health.push({ at, status }));
+  }
+
   async #recover(): Promise<void> {
     this.#slowRunMs = undefined;
     await this.#operator.resume();
-    if (this.#living.length === 0) await this.#deploy(this.#version, 0);
+    if (this.#living.length === 0 || this.#version.isDisabled)
+      await this.#deploy({ ...this.#version, isDisabled: false }, 0);
     const { schedule } = this.#version;
     this.#seen.end = nextTime(schedule, nextTime(schedule, this.clock.now)) + 2 * CHECK_AFTER_MS;
     this.#plan(this.#seen.end, this.#check);
@@ -179,7 +201,10 @@ export class World {
     for (const instance of instances.filter(({ until }) => until === Infinity)) {
       this.clock.owner = instance;
       instance.until = this.clock.now;
-      void instance.app!.close().then(() => this.#kill(instance));
+      void this.#apps
+        .get(instance)!
+        .close()
+        .then(() => this.#kill(instance));
       await setImmediate();
     }
   }
@@ -195,23 +220,24 @@ export class World {
     const instance: Instance = { ...version, id: lives.length + 1, from: this.clock.now, until: Infinity };
     lives.push(instance);
     this.clock.owner = instance;
-    const imports = [DistributedLockModule.forRoot({ store: this.#connect() }), ScheduleModule.forRoot()];
+    const imports = [this.build.DistributedLockModule.forRoot({ store: this.#connect() }), ScheduleModule.forRoot()];
     @Module({ imports, providers: [this.#defineJob(instance)] })
     class AppModule {}
     const warn = (text: unknown): void => {
       if (!this.scenario.hasNoLog) warnings.push({ at: this.clock.now, life: instance, text: String(text) });
     };
     const logger = { log: () => undefined, warn, error: warn };
-    instance.app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
-    instance.app.enableShutdownHooks([SHUTDOWN_SIGNAL]);
+    const app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
+    this.#apps.set(instance, app.enableShutdownHooks([SHUTDOWN_SIGNAL]));
     await setImmediate();
   }
 
   #defineJob(life: Life): Type {
+    const { LockSignal, ScheduledTime, WithLock } = this.build;
     const catchUp = this.story.family.catchUps[life.mode];
     const work = (time: Date, signal: AbortSignal): Promise<void> => this.#work(life, Number(time), signal);
     class Job {
-      @Cron(life.schedule.cron, { timeZone: life.schedule.zone ?? 'UTC' })
+      @Cron(life.schedule.cron, { timeZone: life.schedule.zone ?? 'UTC', disabled: life.isDisabled })
       @WithLock('job', catchUp ? { catchUp } : {})
       async run(@ScheduledTime() time?: Date, @LockSignal() signal?: AbortSignal): Promise<void> {
         await work(time!, signal!);
@@ -225,6 +251,8 @@ export class World {
     const [durationMs, fails] = [this.#slowRunMs ?? this.story.runMs, this.#failingRuns-- > 0];
     this.#slowRunMs = undefined;
     this.#seen.runs.push(run);
+    // The clock must not jump over its end.
+    this.#plan(run.from + durationMs, () => undefined);
     const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve));
     await Promise.race([this.clock.sleep(durationMs), aborted]);
     this.#lastActivityAt = this.clock.now;
@@ -240,18 +268,19 @@ export class World {
 
   /** Delays each request and each reply by a random part of the latency. */
   #connect(): MemoryStore {
-    const store = this.scenario.hasSeparateStores ? new MemoryStore() : this.#store;
+    const store = this.scenario.hasSeparateStores ? new this.build.MemoryStore() : this.#store;
     const { latencyMs } = this.story;
-    const travel = (): Promise<void> => this.clock.sleep(Math.random() * latencyMs);
+    const travel = (name: string | symbol): Promise<void> =>
+      this.clock.sleep(this.clock.random(String(name)) * latencyMs);
     return new Proxy(store, {
       get(_, name) {
         const member: unknown = Reflect.get(store, name);
         if (typeof member !== 'function' || name === 'constructor') return member;
         if (latencyMs === 0 || name === 'onRelease') return member.bind(store);
         return async (...args: unknown[]) => {
-          await travel();
+          await travel(name);
           const result: unknown = await member.apply(store, args);
-          await travel();
+          await travel(name);
           return result;
         };
       },

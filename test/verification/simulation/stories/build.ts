@@ -1,0 +1,2 @@
+/** The package: today's code, or that of a commit. */
+export type Build = typeof import('../../../../lib/index.js') & typeof import('../../../../lib/common/runtime.js');

@@ -1,0 +1,34 @@
+import { describe, expect, it } from '@jest/globals';
+import { compare } from './compare.js';
+
+const [BEFORE, AFTER] = ['75a0c01', '9b1f4b1'];
+
+async function compareReleases(seeds: number[], trace = false): Promise<{ isSame: boolean; lines: string[] }> {
+  const lines: string[] = [];
+  const selection = { commit: AFTER, scenario: 'disabled', seeds, trace };
+  return { isSame: await compare(BEFORE, selection, (line) => lines.push(line.trim())), lines };
+}
+
+describe('The comparison of the stories of 0.7.2 and 0.7.3', () => {
+  it('finds the backlog that a disabled job drops, and the warnings about times in which it was off', async () => {
+    const { isSame, lines } = await compareReleases([2, 7, 18]);
+    expect(isSame).toBe(false);
+    expect(lines).toEqual(
+      expect.arrayContaining([
+        'runs, 2027-03-03 03:00:00 UTC: done -> no run',
+        'times in warnings, 2027-03-05 14:00:00 UTC: not named -> named',
+        'runs: different in 1 (seeds 7)',
+        'check: different in 2 (seeds 7, 18)',
+        'health: different in 2 (seeds 7, 18)',
+        'times in warnings: different in 1 (seeds 18)',
+      ]),
+    );
+  });
+
+  it('prints a story without a difference once for each build', async () => {
+    const { isSame, lines } = await compareReleases([2], true);
+    expect(isSame).toBe(true);
+    expect(lines.filter((line) => line.includes(' #1 starts with '))).toHaveLength(2);
+    expect(lines).toContain('runs: same');
+  });
+});

@@ -1,0 +1,43 @@
+import type { Check, Times, Warning } from './observations.js';
+import { MINUTE } from './story.js';
+
+/** Times that the log or the check calls incomplete. */
+export interface Report extends Times {
+  readonly at: number;
+  /** `overlap` is the warning about a skipped run, which names no time. */
+  readonly source: 'log' | 'overlap' | 'check' | 'check without instances';
+  /** It says that a run is still to come. */
+  readonly isPromised: boolean;
+}
+
+const TIME = String.raw`(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?: UTC|(?:\.\d+)?Z)`;
+const BEFORE_NAMED_TIMES = [
+  'is completed for',
+  'The run for',
+  String.raw`^The run of \S+ at`,
+  String.raw`^The retry of \S+ for`,
+  String.raw`interrupted the run of \S+ for`,
+  String.raw`\.run \(`,
+  'without a run:',
+  'scheduled time from',
+  String.raw`\) from`,
+];
+const NAMED_TIMES = new RegExp(`(?:${BEFORE_NAMED_TIMES.join('|')}) ?${TIME}(?: to ${TIME}|( until the change))?`, 'g');
+const RANGES = new RegExp(`from ${TIME} to ${TIME}`, 'g');
+const PROMISE =
+  /An instance that has the job (starts|repeats) it|`catchUp` starts them again|another instance starts it again/;
+
+export function readWarning({ at, text, life }: Warning): Report[] {
+  if (text.startsWith('Skipped')) return [{ at, first: at - MINUTE, last: at, source: 'overlap', isPromised: false }];
+  return [...text.matchAll(NAMED_TIMES), ...text.matchAll(RANGES)].map(([, first, last = first, untilChange]) => ({
+    at,
+    first: Date.parse(`${first}Z`),
+    last: untilChange ? life.from : Date.parse(`${last}Z`),
+    source: 'log',
+    isPromised: PROMISE.test(text),
+  }));
+}
+
+export function readCheck({ at, named, hasInstances }: Check): Report[] {
+  return named.map((times) => ({ ...times, at, source: hasInstances ? 'check' : 'check without instances' }));
+}

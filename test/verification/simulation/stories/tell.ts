@@ -1,0 +1,37 @@
+import { formatTime } from '../../../../lib/common/errors.js';
+import type { Observations } from './observations.js';
+import type { Story } from './story.js';
+
+export function format(time: number): string {
+  return formatTime(new Date(time));
+}
+
+/** Returns the steps of a story and all that was seen, in the order of time. */
+export function tell(
+  { steps }: Story,
+  { lives, runs, warnings, checks, health, requests, resolved }: Observations,
+): string[] {
+  const events = [
+    ...steps.map(({ at, event }) => ({
+      at,
+      text: JSON.stringify(event, (key, value) => (key === 'everyMs' || key === 'offsetMs' ? undefined : value)),
+    })),
+    ...lives.map(({ from, id, schedule, mode, isDisabled }) => ({
+      at: from,
+      text: `#${id} starts with ${schedule.cron} in ${schedule.zone ?? 'UTC'}, catchUp: ${mode}${isDisabled ? ', disabled' : ''}`,
+    })),
+    ...runs.map(({ from, life, time, result }) => ({ at: from, text: `#${life.id} runs ${format(time)}: ${result}` })),
+    ...warnings.map(({ at, life, text }) => ({ at, text: `#${life.id}: ${text}` })),
+    ...requests.map(({ at, time }) => ({ at, text: `the operator asks for ${format(time)}` })),
+    ...resolved.map(({ at, first, last }) => ({
+      at,
+      text: `the operator resolves ${format(first)} to ${format(last)}`,
+    })),
+    ...checks.map(({ at, fails, named }) => ({
+      at,
+      text: fails ? `the check fails: ${named.map(({ first }) => format(first)).join(', ')}` : 'the check passes',
+    })),
+    ...health.filter(({ status }) => status !== 'up').map(({ at, status }) => ({ at, text: `health is ${status}` })),
+  ];
+  return events.sort((one, other) => one.at - other.at).map(({ at, text }) => `${format(at)} ${text}`);
+}
