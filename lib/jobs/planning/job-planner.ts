@@ -12,7 +12,7 @@ import {
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
-import { findOtherInCharge, findRival } from '../record/schedule-states.js';
+import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
 import { findRequests } from '../record/requested-runs.js';
 import {
   asLost,
@@ -214,7 +214,7 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   if (!isInTurn || now < retryAt) return undefined;
   // The run of a canary would do the work of the period a second time. A frequent job does not wait for that answer,
   // because its later times would have to wait too.
-  const mayBeCanary = findOtherInCharge(record, now) && findRival(record, now);
+  const mayBeCanary = findOtherInCharge(record, now) && findPredecessor(record, now);
   if (mayBeCanary && entry.executions === 0 && !isFrequent(time, nextTime)) return undefined;
   if (!loop)
     return { time, nextTime, schedule, repeat: { reason, afterToken, ...(hasFailure(entry) && { hasFailed: true }) } };

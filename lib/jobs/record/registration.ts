@@ -21,7 +21,14 @@ import {
   type ScheduleName,
 } from './job-record.js';
 import { merge } from './record-merge.js';
-import { findOffSchedules, findRival, findSchedule, findTimeAfter, seemsNew, standingOf } from './schedule-states.js';
+import {
+  findOffSchedules,
+  findPredecessor,
+  findSchedule,
+  findTimeAfter,
+  seemsNew,
+  standingOf,
+} from './schedule-states.js';
 import { isWaiting, type MissCause, type TimeEntry } from './time-entry.js';
 
 /* The transitions that register a schedule, and add the times that have passed without a run. */
@@ -66,8 +73,8 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const [current] = next.schedules;
   const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
   const isCurrent = current === findSchedule(next, own.schedule) && hasRules;
-  const hasOutlastedRival = findRival(next) !== undefined && findRival(next, now) === undefined;
-  return isCurrent && !hasOutlastedRival ? next : confirmed(next, own, now, findSchedule(next, own.schedule)!);
+  const hasOutlastedPredecessor = findPredecessor(next) !== undefined && findPredecessor(next, now) === undefined;
+  return isCurrent && !hasOutlastedPredecessor ? next : confirmed(next, own, now, findSchedule(next, own.schedule)!);
 }
 
 /** No instance is known to have the job, so only its stored next time shows a missed run. */
@@ -75,7 +82,7 @@ export function presumed(record: JobRecord, now: number): JobRecord {
   const [current] = record.schedules;
   if (current?.nextAt === undefined || isPaused(record) || isInPause(record, current.nextAt)) return record;
   const dueUntil = now - START_GRACE_MS;
-  return (findRival(record)?.nextAt ?? 0) > dueUntil ? record : withFirstMiss(record, current, dueUntil, now);
+  return (findPredecessor(record)?.nextAt ?? 0) > dueUntil ? record : withFirstMiss(record, current, dueUntil, now);
 }
 
 /** The scheduler has come to this time, so the record must cover the times up to it. */
@@ -128,15 +135,15 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   const stored = findSchedule(record, own.schedule);
   const state = stored ? standingOf(record, stored, now).state : 'lost';
   if (!current || state === 'established' || state === 'new') return record;
-  const [rival, hasMissedTime] = [findRival(record), (stored?.nextAt ?? Infinity) < since];
-  // After a visit or a rollback, the schedule in charge owes the same periods itself.
-  const isRollback = state === 'challenged' && (stored === rival || hasMissedTime);
-  const previous = rival && rival !== stored ? rival : current;
+  const [predecessor, hasMissedTime] = [findPredecessor(record), (stored?.nextAt ?? Infinity) < since];
+  // After a canary or a rollback, the schedule in charge owes the same periods itself.
+  const isRollback = state === 'challenged' && (stored === predecessor || hasMissedTime);
+  const previous = predecessor && predecessor !== stored ? predecessor : current;
   const replacedAt = current.isOff ? Math.min(current.since, since) : since;
   let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, replacedAt - 1, now);
   if (!isRollback) before = withoutTimesWhileOff(before, previous, replacedAt, since, now);
   // If it is not known which of two schedules owes the periods, only a warning names the times of the current one.
-  const isInDoubt = isRollback ? stored !== rival && stored!.lastRun === undefined : previous !== current;
+  const isInDoubt = isRollback ? stored !== predecessor && stored!.lastRun === undefined : previous !== current;
   if (isInDoubt) before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
   if (!stored || state === 'off') return before;
   const { timeAfter } = own.schedule;
@@ -145,7 +152,7 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
   if (!timeAfter || (state === 'challenged' && !wasOff)) return confirmed(before, own, now, stored);
   // A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down.
   const hasRunBeside = stored.lastRun && record.schedules.every(({ lastRun = 0 }) => lastRun <= stored.seenAt);
-  const startsAnew = state === 'replaced' && stored !== rival && !hasRunBeside && hasMissedTime;
+  const startsAnew = state === 'replaced' && stored !== predecessor && !hasRunBeside && hasMissedTime;
   const returned = startsAnew ? newSchedule(own.schedule, since - 1, now) : stored;
   return confirmed(before, own, now, { ...returned, returnedAt: now });
 }

@@ -46,7 +46,10 @@ export function findOtherInCharge(record: JobRecord, now: number): RecordedSched
  * current one ends that doubt with a run, or with a confirmation after all other instances have had their turn.
  * @param confirmedAt by default, the last confirmation of the current schedule
  */
-export function findRival(record: JobRecord, confirmedAt = record.schedules[0]?.seenAt): RecordedSchedule | undefined {
+export function findPredecessor(
+  record: JobRecord,
+  confirmedAt = record.schedules[0]?.seenAt,
+): RecordedSchedule | undefined {
   const [current, other] = record.schedules;
   if (!current || !other || !isOn(other) || other.seenAt <= (current.lastRun ?? 0)) return undefined;
   const aloneSince = Math.max(standingOf(record, current, confirmedAt!).tookOverAt, other.seenAt);

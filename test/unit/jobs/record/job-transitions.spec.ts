@@ -228,19 +228,19 @@ describe('An instance without the job presumes', () => {
     ['nothing for a job that is off', record({ schedules: [off(T - HOUR)] }), NOW, []],
     ['nothing for an interval', record({}, { kind: 'interval' }), NOW, []],
     [
-      'nothing while a rival is not due',
+      'nothing while a predecessor is not due',
       record({ schedules: [schedule(), east({ seenAt: T - DAY - 1, nextAt: T + DAY })] }),
       NOW,
       [],
     ],
     [
-      'a miss when the rival is due too',
+      'a miss when the predecessor is due too',
       record({ schedules: [schedule(), east({ seenAt: T - DAY - 1 })] }),
       NOW,
       ['0 missed'],
     ],
     [
-      'a miss if a run has replaced the rival',
+      'a miss if a run has replaced the predecessor',
       record({ schedules: [current, east({ seenAt: T - DAY, nextAt: T + DAY })] }),
       NOW,
       ['0 missed'],
