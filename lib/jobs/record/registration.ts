@@ -21,14 +21,8 @@ import {
   type ScheduleName,
 } from './job-record.js';
 import { merge } from './record-merge.js';
-import {
-  findOffSchedules,
-  findPredecessor,
-  findSchedule,
-  findTimeAfter,
-  seemsNew,
-  standingOf,
-} from './schedule-states.js';
+import { findOffSchedules, findPredecessor, findSchedule, findTimeAfter, seemsNew } from './schedule-states.js';
+import { hasMissedTime, situationOf } from './takeover.js';
 import { isWaiting, type MissCause, type TimeEntry } from './time-entry.js';
 
 /* The transitions that register a schedule, and add the times that have passed without a run. */
@@ -131,49 +125,93 @@ function switchedOff(record: JobRecord, { text, zone }: ScheduleName, now: numbe
  * @param since when the instance has started to run its schedule
  */
 export function takenOver(record: JobRecord, own: ScheduledJob, since: number, now: number): JobRecord {
-  const [current] = record.schedules;
-  const stored = findSchedule(record, own.schedule);
-  const state = stored ? standingOf(record, stored, now).state : 'lost';
-  if (!current || state === 'established' || state === 'new') return record;
-  const [predecessor, hasMissedTime] = [findPredecessor(record), (stored?.nextAt ?? Infinity) < since];
-  // After a canary or a rollback, the schedule in charge owes the same periods itself.
-  const isRollback = state === 'challenged' && (stored === predecessor || hasMissedTime);
-  const previous = predecessor && predecessor !== stored ? predecessor : current;
-  const replacedAt = current.isOff ? Math.min(current.since, since) : since;
-  let before = isRollback ? record : withTimesOfPrevious(record, previous, own.schedule, replacedAt - 1, now);
-  if (!isRollback) before = withoutTimesWhileOff(before, previous, replacedAt, since, now);
-  // If it is not known which of two schedules owes the periods, only a warning names the times of the current one.
-  const isInDoubt = isRollback ? stored !== predecessor && stored!.lastRun === undefined : previous !== current;
-  if (isInDoubt) before = withFirstMiss(before, { ...current, catchesUpAll: undefined }, since - 1, now);
-  if (!stored || state === 'off') return before;
-  const { timeAfter } = own.schedule;
-  // An instance that has had the job off can be a developer's machine. So the times since then are reported, but not run.
-  const wasOff = current.isOff && timeAfter && timeAfter(current.since) <= now;
-  if (!timeAfter || (state === 'challenged' && !wasOff)) return confirmed(before, own, now, stored);
-  // A replaced schedule owes no time of its absence. Another one had those days, also if it was paused or down.
-  const hasRunBeside = stored.lastRun && record.schedules.every(({ lastRun = 0 }) => lastRun <= stored.seenAt);
-  const startsAnew = state === 'replaced' && stored !== predecessor && !hasRunBeside && hasMissedTime;
-  const returned = startsAnew ? newSchedule(own.schedule, since - 1, now) : stored;
-  return confirmed(before, own, now, { ...returned, returnedAt: now });
+  const { schedule } = own;
+  switch (situationOf(record, schedule, since, now)) {
+    case 'first deployment':
+    case 'same schedule':
+      return record;
+    case 'new schedule':
+    case 'switched on':
+      // The caller registers the schedule, and decides from when it counts.
+      return withTimesOfPrevious(record, schedule, since, now);
+    case 'end of a canary':
+      // The times of a canary were never owed.
+      return confirmed(record, own, now, asContinued(record, schedule, now));
+    case 'early rollback': {
+      const before = withTimesOfPrevious(record, schedule, since, now);
+      return confirmed(before, own, now, asContinued(record, schedule, now));
+    }
+    case 'late rollback': {
+      // The schedule owes the same periods itself. But before the first run of the job, they can be those of either one.
+      const hasRun = findSchedule(record, schedule)!.lastRun !== undefined;
+      const before = hasRun ? record : withDoubtfulMiss(record, record.schedules[0]!, since, now);
+      return confirmed(before, own, now, asContinued(record, schedule, now));
+    }
+    case 'side by side': {
+      const before = withTimesOfPrevious(record, schedule, since, now);
+      return confirmed(before, own, now, asReturned(record, schedule, now));
+    }
+    case 'return': {
+      const before = withTimesOfPrevious(record, schedule, since, now);
+      return confirmed(before, own, now, asRestarted(record, schedule, since, now));
+    }
+  }
 }
 
-function withTimesOfPrevious(
+/**
+ * Returns the stored schedule, which still owes the times that it has missed. But if the job has been off for one of them,
+ * they are only reported, because the instance that has had it off can be a deployment or a canary.
+ */
+function asContinued(record: JobRecord, own: JobSchedule, now: number): RecordedSchedule {
+  const current = record.schedules[0]!;
+  const wasOff = current.isOff && own.timeAfter && own.timeAfter(current.since) <= now;
+  return wasOff ? asReturned(record, own, now) : findSchedule(record, own)!;
+}
+
+/** Returns the stored schedule, whose missed times are reported, but not caught up. */
+function asReturned(record: JobRecord, own: JobSchedule, now: number): RecordedSchedule {
+  const stored = findSchedule(record, own)!;
+  return own.timeAfter ? { ...stored, returnedAt: now } : stored;
+}
+
+/** Returns the schedule without the times of its absence. Another one had those days, also if it was paused or down. */
+function asRestarted(record: JobRecord, own: JobSchedule, since: number, now: number): RecordedSchedule {
+  if (!own.timeAfter || !hasMissedTime(findSchedule(record, own)!, since)) return asReturned(record, own, now);
+  return { ...newSchedule(own, since - 1, now), returnedAt: now };
+}
+
+/** Adds the times that the previous deployment has missed, until this instance started or the job was turned off. */
+function withTimesOfPrevious(record: JobRecord, own: JobSchedule, since: number, now: number): JobRecord {
+  const current = record.schedules[0]!;
+  const predecessor = findPredecessor(record);
+  const previous = predecessor && !isSameSchedule(predecessor, own) ? predecessor : current;
+  const replacedAt = current.isOff ? Math.min(current.since, since) : since;
+  const withTimes = withTimesOfOther(record, previous, own, replacedAt - 1, now);
+  const next = withoutTimesWhileOff(withTimes, previous, replacedAt, since, now);
+  return previous === current ? next : withDoubtfulMiss(next, current, since, now);
+}
+
+function withTimesOfOther(
   record: JobRecord,
-  previous: RecordedSchedule,
+  other: RecordedSchedule,
   own: JobSchedule,
   until: number,
   now: number,
 ): JobRecord {
-  const { text, zone } = previous;
-  const timeAfter = findTimeAfter(record, own, scheduleIdOf(previous));
-  const schedule = timeAfter && { text, zone: zone!, timeAfter };
+  const { text, zone } = other;
+  const timeAfter = findTimeAfter(record, own, scheduleIdOf(other));
   // If this instance can't read the schedule, it knows only the first time.
-  if (!schedule) return withFirstMiss(record, previous, until, now);
-  return withPassedTimes(record, schedule, until, now, ABSENT);
+  if (!timeAfter) return withFirstMiss(record, other, until, now);
+  return withPassedTimes(record, { text, zone: zone!, timeAfter }, until, now, ABSENT);
+}
+
+/** It is not known whether this schedule was deployed. So a warning names its first missed time, which gets no backlog. */
+function withDoubtfulMiss(record: JobRecord, schedule: RecordedSchedule, since: number, now: number): JobRecord {
+  return withFirstMiss(record, { ...schedule, catchesUpAll: undefined }, since - 1, now);
 }
 
 /**
- * A schedule stays on when the job is turned off with another one, which can belong to a console. If it has not come back
+ * A schedule stays on when the job is turned off with another one, which can belong to a canary. If it has not come back
  * when the job is turned on again, the job was really off. So that schedule must not owe those times after a rollback.
  */
 function withoutTimesWhileOff(
