@@ -15,6 +15,7 @@ import { ReconnectGate } from '../support/reconnect-gate.js';
 import {
   ApiError,
   CONFLICT,
+  INTERNAL_ERROR,
   isUndecided,
   NOT_FOUND,
   toApiError,
@@ -75,6 +76,8 @@ export class ApiClient {
   readonly #agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS });
   #files: { readonly token: string; readonly ca: string } | undefined;
   #filesReadAt = 0;
+  /** Whether a response has left its connection open. Some proxies close each one, which then says nothing. */
+  #hasKeptConnection = false;
 
   /** @throws LockOptionsError outside of a pod, unless `settings` name a server. */
   constructor(
@@ -181,12 +184,16 @@ export class ApiClient {
       if ([OK, CREATED, NOT_FOUND, CONFLICT].includes(status)) return response;
       const body = parse(await text(response));
       const error = toApiError(status, body);
+      const isShuttingDown = this.#isShuttingDown(response);
+      if (isShuttingDown || status >= INTERNAL_ERROR) this.#closeIdleConnections();
       if (error.isPermanent && !(await this.#isReady(signal))) {
+        this.#closeIdleConnections();
         throw new ApiError(status, { message: `the API server is not ready: ${new ApiError(status, body).message}` });
       }
       const leftMs = endsAt - clock.monotonic();
       const askedMs = Number(response.headers['retry-after'] ?? Number.NaN) * 1000 * (1 + random.fraction() / 4);
-      let pauseMs = Math.max(askedMs, RECONNECT_BACKOFF.pauseMs(failures, random));
+      // The pause that a server asks for in its shutdown doesn't concern the one that a new connection reaches.
+      let pauseMs = Math.max(isShuttingDown ? 0 : askedMs, RECONNECT_BACKOFF.pauseMs(failures, random));
       if ((error.isPermanent || status === UNAUTHORIZED) && !wasRefused) {
         wasRefused = true;
         pauseMs = Math.min(CONFIRM_REFUSAL_AFTER_MS, leftMs / 2);
@@ -200,6 +207,7 @@ export class ApiClient {
   startTimeout(abort: AbortController, limitMs = this.settings.timeoutMs): () => void {
     const timeout = new ServerTimeout(this.#runtime.timers, limitMs, () => {
       const reason = new Error(timeout.explain('no answer in time'));
+      this.#closeIdleConnections();
       this.reachability.down(reason.message);
       abort.abort(reason);
     });
@@ -218,11 +226,26 @@ export class ApiClient {
     this.#agent.destroy();
   }
 
+  /**
+   * Call this when a server has failed. A load balancer leads only new connections to another one, so each idle
+   * connection would fail a further request.
+   */
+  #closeIdleConnections(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  }
+
+  /** An overloaded server also asks for a pause, but keeps the connection. */
+  #isShuttingDown({ headers }: IncomingMessage): boolean {
+    return this.#hasKeptConnection && headers.connection === 'close' && headers['retry-after'] !== undefined;
+  }
+
   /** A server that is starting refuses everything until it has loaded the roles. Then every account may ask this. */
   async #isReady(signal: AbortSignal): Promise<boolean> {
-    const { statusCode } = (await this.#send({ path: '/readyz' }, signal)).resume();
+    const response = await this.#send({ path: '/readyz' }, signal);
+    // The connection is idle only when the body has been read.
+    await text(response);
     // A proxy may not know this path.
-    return statusCode === OK || statusCode === NOT_FOUND;
+    return response.statusCode === OK || response.statusCode === NOT_FOUND;
   }
 
   async #exchange(apiRequest: ApiRequest, signal: AbortSignal): Promise<IncomingMessage> {
@@ -231,6 +254,7 @@ export class ApiClient {
     const response = await this.#send(apiRequest, signal);
     // The token has expired, and there may be a new one.
     if (response.statusCode === UNAUTHORIZED) this.#files = undefined;
+    if (response.headers.connection !== 'close') this.#hasKeptConnection = true;
     onResponse?.();
     this.reachability.up();
     const time = timeOf(response);
@@ -262,7 +286,7 @@ export class ApiClient {
       sent.on('error', (error: NodeJS.ErrnoException) => {
         // The reader of the response gets this error too.
         if (hasResponse) return;
-        const untrusted = toCertificateError(error);
+        const untrusted = toCertificateError(error, this.#server);
         if (untrusted) {
           this.#files = undefined;
           return reject(untrusted);

@@ -4,7 +4,7 @@ export const FORBIDDEN = 403;
 export const NOT_FOUND = 404;
 export const CONFLICT = 409;
 export const GONE = 410;
-const INTERNAL_ERROR = 500;
+export const INTERNAL_ERROR = 500;
 
 /** The API server has refused a request. */
 export class ApiError extends Error {
@@ -52,12 +52,18 @@ export function toApiError(status: number, body: { readonly message?: string }):
 }
 
 /** Returns undefined if the connection has failed for another reason than the certificate of the server. */
-export function toCertificateError({ code = '', message }: NodeJS.ErrnoException): CredentialsError | undefined {
+export function toCertificateError(
+  { code = '', message }: NodeJS.ErrnoException,
+  server: URL,
+): CredentialsError | undefined {
   if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return undefined;
-  return new CredentialsError(
-    `the certificate of the API server is not trusted (${message}). Check that \`ca.crt\` of the service account ` +
-      'belongs to this cluster, and that `server` is a name in the certificate',
-  );
+  // Node.js compares the names only after it has verified the authority.
+  const isAboutIPv6 = code === 'ERR_TLS_CERT_ALTNAME_INVALID' && server.hostname.startsWith('[');
+  const remedy = isAboutIPv6
+    ? 'Give a name from the certificate as `server`, in a pod https://kubernetes.default.svc. Some versions of Node.js ' +
+      "can't verify an IPv6 address, even if the certificate has it"
+    : 'Check that `ca.crt` of the service account belongs to this cluster, and that `server` is a name in the certificate';
+  return new CredentialsError(`the certificate of the API server is not trusted (${message}). ${remedy}`);
 }
 
 /** Whether the server may have executed the request. */

@@ -32,6 +32,7 @@ const SPARE_MS = 10_000;
 const BACKOFF = new Backoff(100, 5000);
 /** The server also accepts a watch that it then fails, so only one that lasts this long counts as a success. */
 const STABLE_MS = 10_000;
+const SERVER_FAILED = new Error('another request has got no answer');
 
 /**
  * Reports all changes of the locks of an application, with one request that stays open. It always starts from the
@@ -103,11 +104,12 @@ export class LeaseWatch {
     );
   }
 
-  /** Resolves when the server ends the watch. */
+  /** Resolves when the server ends the watch, or has not answered another request. */
   async #watch(version: string, onConnected: () => void): Promise<void> {
     const connection = (this.#connection = new AbortController());
     let stopTimer = this.api.startTimeout(connection);
     let stableAt = Number.POSITIVE_INFINITY;
+    let stopObserving: (() => void) | undefined;
     try {
       const path = `${this.path}&watch=true&allowWatchBookmarks=true&timeoutSeconds=${WATCH_S}&resourceVersion=${version}`;
       const response = await this.api.open({ path }, connection.signal);
@@ -115,9 +117,16 @@ export class LeaseWatch {
       stableAt = this.runtime.clock.monotonic() + STABLE_MS;
       stopTimer();
       stopTimer = this.runtime.timers.start(() => this.restart(), WATCH_S * 1000 + SPARE_MS);
+      // A server that hangs leaves the watch open, and reports nothing.
+      const nodeDown = (): void => connection.abort(SERVER_FAILED);
+      stopObserving = this.api.reachability.observe({ nodeDown, nodeUp: () => undefined });
       onConnected();
       for await (const line of linesOf(response)) this.#handle(JSON.parse(line) as WatchEvent);
+    } catch (error) {
+      // The next watch continues from the last version, because a list would add to the load of a slow server.
+      if (connection.signal.reason !== SERVER_FAILED) throw error;
     } finally {
+      stopObserving?.();
       stopTimer();
       connection.abort();
       if (this.runtime.clock.monotonic() >= stableAt) {

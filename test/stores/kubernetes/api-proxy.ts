@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, request, type Server } from 'node:https';
+import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { freePort } from '../../support/free-port.js';
 import type { KubernetesServer, Verb } from '../../support/kubernetes-server.js';
@@ -18,6 +19,8 @@ export class ApiProxy {
   /** The watches that report changes: the response to the client, and the one of the server. */
   readonly watches = new Map<ServerResponse, IncomingMessage>();
   readonly #listener: Server;
+  readonly #usedConnections = new Set<Socket>();
+  #failedServer: { readonly connections: ReadonlySet<Socket>; readonly reply: Reply } | undefined;
 
   private constructor(
     private readonly target: KubernetesServer,
@@ -49,6 +52,11 @@ export class ApiProxy {
     this.script = (each) => (each === kind ? replies.pop() : undefined);
   }
 
+  /** Acts as a load balancer whose server has failed: the present connections get `reply`, and new ones work. */
+  failPresentConnections(reply: Reply): void {
+    this.#failedServer = { connections: new Set(this.#usedConnections), reply };
+  }
+
   /** Keeps the present watches open, but reports nothing to them any more. */
   silenceWatches(): void {
     for (const [response, upstream] of this.watches) upstream.unpipe(response);
@@ -66,7 +74,9 @@ export class ApiProxy {
     const { method = '', url = '', headers } = incoming;
     const kind = kindOf(method, url);
     this.requests.push(kind);
-    const reply = this.script?.(kind, url);
+    this.#usedConnections.add(incoming.socket);
+    const hasFailed = this.#failedServer?.connections.has(incoming.socket);
+    const reply = hasFailed ? this.#failedServer!.reply : this.script?.(kind, url);
     if (reply && reply !== 'lost') {
       response.writeHead(reply.status, reply.headers).end(`${JSON.stringify(reply.body)}\n`);
       return;

@@ -1,4 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
+import { LockUnavailableError } from '../../../lib/common/errors.js';
+import type { KubernetesStore } from '../../../lib/stores/kubernetes/index.js';
 import { blockEventLoop } from '../../support/block-event-loop.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';
@@ -110,6 +112,51 @@ export function requestsCases(lab: KubernetesLab): void {
     setTimeout(() => blockEventLoop(3), 2050);
     setImmediate(() => blockEventLoop(2200));
     expect(await attempt).toMatchObject({ acquired: true });
+  });
+
+  describe('behind a load balancer', () => {
+    /** Opens a store with several idle connections. */
+    async function openAfterBurst(timeout = '20s'): Promise<KubernetesStore> {
+      const store = await lab.open({ timeout });
+      await Promise.all(Array.from({ length: 8 }, (_, index) => store.inspect(`key:${index}`)));
+      return store;
+    }
+
+    it.each([
+      { failure: 'hangs', reply: 'lost' as const, timeout: '2s' },
+      { failure: 'has lost its etcd', reply: refusal(500, 'etcdserver: request timed out'), timeout: '20s' },
+      { failure: 'is not ready', reply: refusal(403, 'forbidden'), timeout: '20s' },
+    ])('leave all idle connections to a server that $failure', async ({ reply, timeout }) => {
+      const store = await openAfterBurst(timeout);
+      lab.api.failPresentConnections(reply);
+      await expect(store.inspect('k')).rejects.toThrow(LockUnavailableError);
+      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+    });
+
+    it('move the watch away from a server that hangs, without reading all objects again', async () => {
+      const store = await lab.open({ timeout: '2s' });
+      lab.api.failPresentConnections('lost');
+      lab.api.silenceWatches();
+      await expect(store.inspect('k')).rejects.toThrow(/no answer in time/);
+      await eventually(() => expect(lab.api.watches.size).toBe(1));
+      expect(lab.count('list')).toBe(1);
+    });
+
+    it('go to another server at once if theirs is shutting down', async () => {
+      const store = await openAfterBurst();
+      takeRequests();
+      const headers = { 'retry-after': '30', connection: 'close' };
+      lab.api.failPresentConnections(refusal(429, 'The apiserver is shutting down', headers));
+      expect(await store.acquire('k', 'a', TTL_MS)).toMatchObject({ acquired: true });
+      expect(lab.count('create')).toBe(2);
+    });
+
+    it('respect the pause of an overloaded server if each connection is closed', async () => {
+      lab.api.script = () => refusal(429, 'Too many requests', { 'retry-after': '30', connection: 'close' });
+      const store = await lab.open();
+      await expect(store.acquire('k', 'a', TTL_MS)).rejects.toThrow(/Too many requests/);
+      expect(lab.count('create')).toBe(1);
+    });
   });
 
   describe('to watch for changes', () => {
