@@ -39,6 +39,8 @@ export class MemberError extends Error {
   readonly mayHaveRun: boolean;
   /** Whether an open connection has broken. `@grpc/grpc-js` pauses only after those that it could not open. */
   readonly hasBrokenConnection: boolean;
+  /** Whether the server has not answered in time. */
+  readonly isTimeout: boolean;
 
   /** @param noAnswer the reason if the store has cancelled the request after its timeout */
   constructor({ code, details, message }: GrpcError, noAnswer?: string) {
@@ -48,7 +50,8 @@ export class MemberError extends Error {
     const isLearner = details.includes(LEARNER);
     this.isTemporary = isLearner || CONNECTION_CODES.includes(code);
     this.mayHaveRun = this.isTemporary && !isLearner && !details.startsWith(NOT_SENT);
-    this.hasBrokenConnection = this.mayHaveRun && noAnswer === undefined && BROKEN.test(details);
+    this.isTimeout = noAnswer !== undefined;
+    this.hasBrokenConnection = this.mayHaveRun && !this.isTimeout && BROKEN.test(details);
   }
 }
 

@@ -42,9 +42,13 @@ export class Login {
       try {
         return await request(this.metadata);
       } catch (error) {
-        if (!isFirst || !(hasToken ? EXPIRED : REQUIRED).test(String(error))) throw error;
+        const isRefused = (hasToken ? EXPIRED : REQUIRED).test(String(error));
+        // A token names the raft index of its login, and the server holds a request back until it has reached that
+        // index. After a restore from a backup, it therefore stays silent instead of refusing the token.
+        const mayBeOutdated = hasToken && (error as MemberError).isTimeout;
         // A parallel request may have started the next login already.
-        if (this.#attempt === attempt) this.#attempt = undefined;
+        if ((isRefused || mayBeOutdated) && this.#attempt === attempt) this.#attempt = undefined;
+        if (!isRefused || !isFirst) throw error;
       }
     }
   }

@@ -8,6 +8,7 @@ import { connectEtcd, type EtcdOptions } from '../../../lib/stores/etcd/index.js
 import { CertificateAuthority, type Certificate } from '../../support/certificates.js';
 import { eventually } from '../../support/eventually.js';
 import { addLocksUser, sendToEtcd, startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { checkLocking, TTL_MS } from '../fixtures/store-checks.js';
 import { EtcdLab } from './etcd-lab.js';
 
@@ -147,6 +148,17 @@ describe('EtcdStore with authentication', () => {
     await store.acquire('kept', 'a', 60_000);
     expect(await store.release('kept', 'a', 60_000)).toBe(true);
     await store.close();
+  });
+
+  it('logs in again after a restore from a backup, when etcd holds back requests with a newer token', async () => {
+    const [server] = servers!;
+    await server!.backUp();
+    // The token of the store gets a raft index that the restored server doesn't reach in this test.
+    for (let logins = 0; logins < 50; logins++) await sendToEtcd(server!, 'Auth/UserList');
+    const store = await connectEtcd(login('app', 'secret'));
+    onTestFinished(() => store.close());
+    await server!.restore();
+    await eventually(() => checkLocking(store, 'restored'));
   });
 
   it.each([
