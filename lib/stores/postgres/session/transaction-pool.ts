@@ -67,6 +67,8 @@ export class TransactionPool {
       if (idle) return await this.#beginOn(idle, lock, limits);
     } catch {
       // The connection may have been dropped while this process was frozen, or lead to a new primary. Any other error occurs again.
+      // The other idle connections are at least as old, and each of them could use up a timeout.
+      this.closeIdle();
     }
     return this.#beginOn(await this.#connect(), lock, limits);
   }

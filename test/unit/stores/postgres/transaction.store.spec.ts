@@ -53,6 +53,14 @@ describe('TransactionStore', () => {
     expect(server.connection.isEnded).toBe(true);
   });
 
+  it('closes all idle connections when one of them has failed', async () => {
+    for (const key of ['first', 'second']) await store.acquire(key, 'a', TTL_MS);
+    for (const key of ['first', 'second']) await store.release(key, 'a');
+    server.once('begin_with_lock', new Error('read ECONNRESET'));
+    expect(await store.acquire('third', 'a', TTL_MS)).toMatchObject({ acquired: true });
+    expect(server.connections.map(({ isEnded }) => isEnded)).toEqual([false, true, true, false]);
+  });
+
   it('opens no more than `connections` for locks, and none after it is closed', async () => {
     for (const key of ['first', 'second']) await store.acquire(key, 'a', TTL_MS);
     await expect(store.acquire('third', 'a', TTL_MS)).rejects.toThrow(LockUnavailableError);
