@@ -15,6 +15,8 @@ export interface NodeFailure {
   readonly permanent?: true;
   /** @internal The node responds, but this process has not sent the request. Its earlier ones need about this long. */
   readonly backlogMs?: number;
+  /** @internal A release has failed, and the connection that held the lock may have ended long before. */
+  readonly wasDisconnected?: true;
 }
 
 /** The base class of all errors of this module. Their `code` is stable. */

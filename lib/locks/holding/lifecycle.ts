@@ -1,5 +1,5 @@
 import { now, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
-import type { LockLostError, LossReason } from '../../common/errors.js';
+import { toNodeFailures, type LockLostError, type LossReason } from '../../common/errors.js';
 import { AVOID_BLOCKS, SHORTEST_BLOCK_MS, withBlock } from '../../common/event-loop.js';
 import { runInBackground } from '../../common/runtime.js';
 import type { HoldingContext } from './holding-context.js';
@@ -249,8 +249,9 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     // The loss of a lost lock has already been reported.
     const wasHeld = released.loss === undefined;
     if (wasHeld) {
-      if (error !== undefined) listener.onRequestFailed(lock, 'release', error);
-      else if (!isOwner) this.#state = { ...released, loss: lock.toLostError('taken') };
+      const reason = findLossAtRelease(isOwner, error);
+      if (reason) this.#state = { ...released, loss: lock.toLostError(reason) };
+      else if (error !== undefined) listener.onRequestFailed(lock, 'release', error);
       listener.onEnded(lock, this.#state.loss);
     }
     this.settle();
@@ -266,4 +267,10 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     this.#receiver?.lockSettled();
     this.#receiver = undefined;
   }
+}
+
+/** Returns the reason if the outcome of a release shows that the lock was lost before. */
+function findLossAtRelease(isOwner: boolean, error: unknown): LossReason | undefined {
+  if (error === undefined) return isOwner ? undefined : 'taken';
+  return toNodeFailures(error).some(({ wasDisconnected }) => wasDisconnected) ? 'disconnected' : undefined;
 }

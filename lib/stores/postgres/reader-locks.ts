@@ -149,7 +149,8 @@ export class ReaderLocks implements SharedLocks, Readers {
 
   async release(key: string, owner: string): Promise<boolean> {
     const held = this.#find(key, owner);
-    if (held) await this.#release(held);
+    const { connection } = this.locks;
+    if (held) await connection.runRelease(key, connection.session, () => this.#release(held));
     return held !== undefined;
   }
 

@@ -117,8 +117,9 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
 
   async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
     const held = this.findOwned(key, owner);
-    if (!held) return false;
-    await this.#release(held, keepForMs);
+    const transaction = held && this.#transactions.get(held);
+    if (!transaction) return false;
+    await this.#connection.runRelease(key, transaction.session, () => this.#release(held, keepForMs));
     return true;
   }
 

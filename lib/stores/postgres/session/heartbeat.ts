@@ -20,6 +20,9 @@ interface WatchedSession {
 export const IS_READ_ONLY =
   "(current_setting('transaction_read_only')::boolean or current_setting('default_transaction_read_only')::boolean)";
 
+/** A column for checks. Pgpool-II may send a query to a standby, unless it has a volatile function such as this one. */
+export const ON_PRIMARY = 'clock_timestamp()';
+
 export const PING = sharedRead({
   name: 'lock_ping',
   priority: 'urgent',
@@ -36,6 +39,7 @@ export class Heartbeat {
   /** How long the answer to the present query may take. Undefined while no query is under way. */
   #answerLimitMs: number | undefined;
   #lastSentAt = 0;
+  #confirmedAt = 0;
   #lastPingAt = 0;
   #lastPing: { readonly rows: Promise<readonly Row[]>; readonly checked: Promise<void> } | undefined;
   #checkPing: ((ping: Row) => Promise<void>) | undefined;
@@ -51,6 +55,11 @@ export class Heartbeat {
     private readonly settings: HeartbeatSettings,
     private readonly runtime: Runtime,
   ) {}
+
+  /** When the last answered query was sent. Its answer may have waited in the socket while the event loop was blocked. */
+  get confirmedAt(): number {
+    return this.#confirmedAt;
+  }
 
   /** Ends the session when another backend process answers a ping: a proxy may have several. Undefined accepts any. */
   expectBackend(pid: string | undefined): void {
@@ -88,6 +97,7 @@ export class Heartbeat {
 
   queryAnswered(): void {
     this.#answerLimitMs = undefined;
+    this.#confirmedAt = this.#lastSentAt;
     this.#isConnected = true;
     this.#timeout?.cancel();
     this.#timeout = undefined;
@@ -116,7 +126,8 @@ export class Heartbeat {
     });
     if (this.#expectedPid === undefined || ping['pid'] === this.#expectedPid) return this.#checkPing?.(ping);
     const reason = new Error(
-      'another backend process answers than before, so there is a transaction-pooling proxy in front of the server',
+      'another backend process answers than before, so there is a transaction-pooling proxy in front of the server, ' +
+        'or one that sends reads to a standby, as Pgpool-II does',
     );
     this.session.abort(reason);
     throw reason;

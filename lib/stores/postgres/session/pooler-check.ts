@@ -1,6 +1,7 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import type { Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
+import { ON_PRIMARY } from './heartbeat.js';
 import type { Session } from './session.js';
 import { sessionStatement } from './statement.js';
 
@@ -16,7 +17,7 @@ const ANSWER_LIMIT_MS = 10_000;
 
 /** RDS Proxy gives a client a backend of its own after any SET. This one means nothing to other clients of a pool. */
 const PIN_SESSION = sessionStatement({ label: 'pin', text: 'set nestjs_fenced_lock.pinned = on' });
-const BACKEND_PID = sessionStatement({ label: 'read_pid', text: 'select pg_backend_pid() as pid' });
+const BACKEND_PID = sessionStatement({ label: 'read_pid', text: `select pg_backend_pid() as pid, ${ON_PRIMARY}` });
 
 /**
  * Checks that the session has a backend process of its own. Behind a transaction-pooling proxy, one backend answers two

@@ -2,7 +2,7 @@ import { pause } from '../../../common/promises.js';
 import type { Runtime } from '../../../common/runtime.js';
 import type { PostgresSettings } from '../postgres.options.js';
 import { isLockTimeout, type Row } from './pg-client.js';
-import { IS_READ_ONLY } from './heartbeat.js';
+import { IS_READ_ONLY, ON_PRIMARY } from './heartbeat.js';
 import type { Session } from './session.js';
 import { sessionStatement, type ParameterTypes, type SessionStatement, type Values } from './statement.js';
 
@@ -39,7 +39,7 @@ const COMMIT_A_MESSAGE = sessionStatement({
 
 const FIND_READ_ONLY = sessionStatement({
   label: 'find_read_only',
-  text: `select ${IS_READ_ONLY} as read_only`,
+  text: `select ${IS_READ_ONLY} as read_only, ${ON_PRIMARY}`,
 });
 
 /** Finds commits of this application that have waited for the standby for `ms`, also those of closed connections. */

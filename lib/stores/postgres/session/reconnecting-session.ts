@@ -122,6 +122,24 @@ export class ReconnectingSession {
   }
 
   /**
+   * Runs the release of a lock that `session` holds. A running process notices the end of its session within `heartbeat`
+   * and `timeout`. A blocked one notices it only now, when another process may have had the key for long. The error says
+   * so, and the holder then gets a loss instead of a failed release.
+   */
+  async runRelease(key: string, session: Session, release: () => Promise<void>): Promise<void> {
+    const startedAt = this.runtime.clock.monotonic();
+    try {
+      await release();
+    } catch (error) {
+      const { heartbeatMs, timeoutMs } = this.settings;
+      if (!session.lostReason || startedAt - session.heartbeat.confirmedAt <= heartbeatMs + timeoutMs) throw error;
+      throw new LockUnavailableError(key, [
+        { node: this.name, reason: session.lostReason.message, wasDisconnected: true },
+      ]);
+    }
+  }
+
+  /**
    * Runs `callback` once more if it fails with its session, and the next one opens within `timeout`. A process that was
    * frozen notices only with its next request that the server has ended the session. The same goes for tables
    * that were dropped, and are created again.
