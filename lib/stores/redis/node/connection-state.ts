@@ -10,6 +10,7 @@ import { HangDetector } from './hang-detector.js';
 import {
   adviseOnLocalRedis,
   CLIENT_CLOSED,
+  CONNECTION_CLOSED,
   CONNECTION_LOST,
   IN_MONITOR_MODE,
   isClientTimeout,
@@ -23,7 +24,6 @@ import {
 const QUIT_TIMEOUT_MS = 500;
 /** An error and a closed connection for two attempts. After that, a busy process reports a silent server, too. */
 const MOST_IGNORED_TIMEOUTS = 4;
-const CONNECTION_CLOSED = 'connection closed';
 const NOT_ANSWERING = 'not answering';
 
 /** Follows the events of a client: whether its node is connected and answers, and otherwise why not. */
@@ -271,7 +271,7 @@ export class ConnectionState {
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     if (this.#isFirstStart) {
       // A server with too many clients resets the connection like a port for TLS, so its own reason comes first.
-      const reason = this.#lastError ?? this.#downReason ?? CONNECTION_CLOSED;
+      const reason = this.#lastError ?? this.#downReason ?? this.#withHint(CONNECTION_CLOSED);
       void findRefusal(this.client, this.timers).then((refusal) => this.#setDown(refusal ?? reason));
     } else {
       // An earlier error says more, such as a refused connection or a wrong password.

@@ -3,6 +3,7 @@ import type { NodeReply, NodeRequest, NodeVerb } from './lock-node.js';
 
 /** The connection broke while a command was running, so its outcome is unknown. */
 export const CONNECTION_LOST = 'connection lost';
+export const CONNECTION_CLOSED = 'connection closed';
 
 const OWN_CLIENT = 'give the lock module a client of its own';
 /** A client in one of these two modes sends no lock commands, until the application changes the mode. */
@@ -37,6 +38,8 @@ const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|ver
 const LACKS_IP = /^Hostname\/IP does not match certificate's altnames: IP: \S+ is not in the cert's list:[^`]*$/;
 const UNANSWERED_HANDSHAKE =
   /^(?:not connected|connect ETIMEDOUT|Connection timeout)$|wrong version number|packet length too long/;
+/** Such a proxy closes the connection at a command that it doesn't know. */
+const BYPASS_PROXY = 'if the address is that of a proxy without INFO, such as twemproxy, connect to Redis itself';
 
 /** Returns why a call failed, as a text for users. It contains no secrets. */
 export function reasonOf(error: unknown): string {
@@ -63,9 +66,11 @@ export function withConnectionHint(reason: string, options: object | undefined):
   // A port without TLS waits for the end of a command, or answers in plain text.
   if (tls && UNANSWERED_HANDSHAKE.test(reason))
     return `${reason}: check that the server is reachable and has TLS on this port. If it has no TLS, use redis:// and remove the option \`tls\``;
+  const wasReset = /\b(?:ECONNRESET|EPIPE)$/.test(reason);
   // A port for TLS resets a plain connection without a message.
-  if (tls || !/\b(?:ECONNRESET|EPIPE)$/.test(reason)) return reason;
-  return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\``;
+  if (wasReset && !tls)
+    return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\`, and ${BYPASS_PROXY}`;
+  return wasReset || reason === CONNECTION_CLOSED || reason === CONNECTION_LOST ? `${reason}: ${BYPASS_PROXY}` : reason;
 }
 
 /** Returns sentences for the log if no Redis runs on this machine, as on the first start of a new project. */

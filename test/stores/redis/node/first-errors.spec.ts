@@ -1,8 +1,12 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
+import { createClient } from 'redis';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
 import { freePort } from '../../../support/free-port.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 import { PHRASES } from '../../../support/phrases.js';
 import { RedisFixture } from '../../../support/redis-fixture.js';
 import { RedisServer } from '../../../support/redis-server.js';
@@ -29,6 +33,17 @@ describe('The first report of a connection to Redis that fails', () => {
     ]);
     for (const { error } of [usual, patient]) expect(error).toContain(advice);
     await eventually(() => expect(usual.log[0]).toContain(advice));
+  });
+
+  it.each(['end', 'resetAndDestroy'] as const)('names a proxy that reacts to a command with %s', async (close) => {
+    const proxy = createServer((socket) => socket.on('error', () => undefined).once('data', () => socket[close]()));
+    await once(proxy.listen(0, host), 'listening');
+    onTestFinished(() => void proxy.close());
+    const url = `redis://${host}:${(proxy.address() as AddressInfo).port}`;
+    for (const { log, error } of await Promise.all([open(url), open(createClient({ url }))])) {
+      expect(error).toContain('twemproxy');
+      expect(log).toEqual([expect.stringContaining('twemproxy')]);
+    }
   });
 
   it('points to the page for development if no local Redis runs', async () => {
