@@ -40,6 +40,8 @@ export interface Mutation {
   readonly transfers?: true;
   /** Many jobs wait for one key, and hold it briefly, so that instances take turns. */
   readonly hotKey?: true;
+  /** Each instance holds locks on several keys beside other locks, for longer than their ttl, so renewals form batches. */
+  readonly severalKeys?: true;
   /** Some locks have 20 times the default ttl, and `minHold` can exceed that. */
   readonly longTtl?: true;
   /** Instances don't run jobs, but elect a leader. */
@@ -68,6 +70,8 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
   { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
   { name: 'manager with a long ttl and a longer minHold', runs: 100, longTtl: true },
+  { name: 'manager with several keys beside other locks on one Redis', nodes: 1, runs: 100, severalKeys: true },
+  { name: 'manager with several keys beside other locks on three nodes', nodes: 3, runs: 50, severalKeys: true },
   { name: 'manager with once on one Redis', nodes: 1, runs: 200, once: true },
   { name: 'manager with once on three nodes', nodes: 3, runs: 100, once: true },
   { name: 'manager with slots on one Redis', nodes: 1, runs: 200, slots: true },
