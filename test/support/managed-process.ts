@@ -15,7 +15,23 @@ export interface ManagedProcessOptions extends SpawnOptions {
   ownFolder?: string;
 }
 
-/** A child process that always ends with its parent. */
+/** The processes that have not ended, with their own folders. */
+const runningProcesses = new Map<ManagedProcess, string | undefined>();
+let hasFileFailed = false;
+
+// If one of several starts fails, the test file never gets the others, and some of them are still under way.
+// Only the environment of Jest defines this function.
+(globalThis as { afterFailedFile?: (cleanup: () => Promise<unknown>) => void }).afterFailedFile?.(() => {
+  hasFileFailed = true;
+  return Promise.allSettled(
+    [...runningProcesses].map(async ([managed, folder]) => {
+      await managed.killWithChildren();
+      if (folder) await removeFolder(folder);
+    }),
+  );
+});
+
+/** A child process that always ends with its parent, and with a test file that has failed. */
 export class ManagedProcess {
   readonly pid: number;
   readonly exited: Promise<Exit>;
@@ -42,6 +58,7 @@ export class ManagedProcess {
 
   static async start(command: string, args: string[], options: ManagedProcessOptions = {}): Promise<ManagedProcess> {
     const { ownFolder, ...spawnOptions } = options;
+    if (hasFileFailed) throw new Error(`${command} was not started, because its test file has failed and ended`);
     const reaper = reapWithParent(ownFolder);
     // detached: Ctrl-C in the terminal only ends the parent, whose end then ends this process
     const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'], ...spawnOptions, detached: true });
@@ -52,7 +69,10 @@ export class ManagedProcess {
     }
     reaper.watch(child.pid);
     child.on('error', () => undefined); // a failed kill or send; the exit is what counts
-    return new ManagedProcess(child, reaper.done);
+    const managed = new ManagedProcess(child, reaper.done);
+    runningProcesses.set(managed, ownFolder);
+    void managed.exited.then(() => runningProcesses.delete(managed));
+    return managed;
   }
 
   get running(): boolean {
@@ -113,6 +133,13 @@ export class ManagedProcess {
 
   async kill(): Promise<Exit> {
     this.signal('SIGKILL');
+    return this.exited;
+  }
+
+  /** Kills its process group. Does not wait for a child outside of that group, which may keep the output open. */
+  async killWithChildren(): Promise<Exit> {
+    for (const stream of [this.child.stdout, this.child.stderr]) stream?.destroy();
+    if (this.running) process.kill(-this.pid, 'SIGKILL');
     return this.exited;
   }
 

@@ -40,12 +40,16 @@ export default class Environment extends TestEnvironment {
   #variables = { ...process.env };
   #exitListeners = process.listeners('exit');
   #timeoutMs;
+  #hasFailed = false;
+  /** @type {(() => Promise<unknown>)[]} They end what the hooks of a failed file may have left running. */
+  #cleanupsAfterFailure = [];
 
   constructor(config, context) {
     super(config, context);
     const { env, group, timeoutMs } = config.projectConfig.testEnvironmentOptions;
     this.#timeoutMs = timeoutMs;
     this.global['requireInWorker'] = (name) => requireInWorker(name);
+    this.global['afterFailedFile'] = (cleanup) => void this.#cleanupsAfterFailure.push(cleanup);
     // Jest's copy of `process` gets no warnings or unhandled rejections, and its variables don't reach Node.
     for (const name of EVENT_METHODS) this.global.process[name] = process[name].bind(process);
     this.global.process.env = Object.assign(process.env, env, { TEST_GROUP: group });
@@ -55,9 +59,13 @@ export default class Environment extends TestEnvironment {
   }
 
   /** @type {import('@jest/types').Circus.EventHandler} */
-  handleTestEvent = (event, state) => {
+  handleTestEvent = async (event, state) => {
     if (event.name === 'run_start') state.testTimeout = this.#timeoutMs ?? state.testTimeout;
     if (event.name === 'run_describe_start') cleanUpInReverse(event.describeBlock);
+    if (event.name === 'hook_failure' || event.name === 'test_fn_failure') this.#hasFailed = true;
+    // Until this event has been handled, Jest still catches the errors of clients that lose their server.
+    if (event.name === 'run_finish' && this.#hasFailed)
+      await Promise.all(this.#cleanupsAfterFailure.map((cleanup) => cleanup()));
   };
 
   /** @override */

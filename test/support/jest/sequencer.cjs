@@ -9,6 +9,9 @@ const LONG = [
 /** The last long file starts when this share of the others has started. */
 const SHARE_BESIDE_LONG = 0.7;
 
+/** How long a failed run may take to end by itself. */
+const EXIT_AFTER_FAILURE_MS = 3000;
+
 const groupOf = ({ path }) => LONG.findIndex((pattern) => pattern.test(path));
 
 /**
@@ -16,6 +19,26 @@ const groupOf = ({ path }) => LONG.findIndex((pattern) => pattern.test(path));
  * mostly wait for servers. So both kinds take turns, which keeps the cores busy.
  */
 module.exports = class extends TestSequencer {
+  #isWatching;
+
+  constructor(options) {
+    super(options);
+    this.#isWatching = options.globalConfig.watch || options.globalConfig.watchAll;
+  }
+
+  /**
+   * Jest calls this when it has reported all results. A failed hook can leave an application, a client or a browser
+   * open, which would keep Jest running forever. Unlike `forceExit`, this hides no leak of a run that has passed.
+   */
+  cacheResults(tests, results) {
+    super.cacheResults(tests, results);
+    if (results.success || this.#isWatching) return;
+    setTimeout(() => {
+      console.error('Jest is ended by force, because a failed test file has left something open.');
+      process.exit(1);
+    }, EXIT_AFTER_FAILURE_MS).unref();
+  }
+
   async sort(tests) {
     const all = await super.sort(tests);
     const long = all.filter((test) => groupOf(test) >= 0).sort((a, b) => groupOf(a) - groupOf(b));
