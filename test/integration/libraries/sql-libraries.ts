@@ -12,11 +12,11 @@ export interface Library {
 
 const isRead = (sql: string): boolean => sql.startsWith('SELECT');
 
-function openDriver(load: Load, family: Family, url: string): any {
+function openDriver(load: Load, family: Family, url: string, more?: object): any {
   if (family === 'sqlite') return new (load('better-sqlite3'))(url);
   if (family === 'mysql') return load('mysql2/promise').createPool(url);
   // `end()` resolves before the connections are closed, so they may see the server stop.
-  return new (load('pg').Pool)({ connectionString: url }).on('error', () => undefined);
+  return new (load('pg').Pool)({ connectionString: url, ...more }).on('error', () => undefined);
 }
 
 /** Prisma 8 needs the type of each column. These are the names that the tests select. */
@@ -53,154 +53,157 @@ export async function openPrisma8(
   };
 }
 
-export const LIBRARIES: Record<string, (load: Load, family: Family, url: string, schema?: string) => Promise<Library>> =
-  {
-    async driver(load, family, url) {
-      const root = openDriver(load, family, url);
-      const query = (tx: any, sql: string) =>
-        family !== 'sqlite' ? tx.query(sql) : isRead(sql) ? tx.prepare(sql).all() : tx.exec(sql);
-      const transaction: Library['transaction'] = async (work) => {
-        const tx = await (root.getConnection?.() ?? root.connect?.() ?? root);
-        await query(tx, 'BEGIN');
-        try {
-          const result = await work(tx);
-          await query(tx, 'COMMIT');
-          return result;
-        } catch (error) {
-          await query(tx, 'ROLLBACK');
-          throw error;
-        } finally {
-          tx.release?.();
-        }
-      };
-      return { root, transaction, query, close: () => (root.end ? root.end() : root.close()) };
-    },
+/** @param more further options for PostgreSQL, in the form that the library takes them */
+type Open = (load: Load, family: Family, url: string, schema?: string, more?: object) => Promise<Library>;
 
-    async TypeORM(load, family, url, schema) {
-      const options = family === 'sqlite' ? { type: 'better-sqlite3', database: url } : { type: family, url, schema };
-      const root = await new (load('typeorm').DataSource)(options).initialize();
-      return {
-        root,
-        transaction: (work) => root.transaction(work),
-        query: (tx, sql) => tx.query(sql),
-        close: () => root.destroy(),
-      };
-    },
+export const LIBRARIES: Record<string, Open> = {
+  async driver(load, family, url, _schema, more) {
+    const root = openDriver(load, family, url, more);
+    const query = (tx: any, sql: string) =>
+      family !== 'sqlite' ? tx.query(sql) : isRead(sql) ? tx.prepare(sql).all() : tx.exec(sql);
+    const transaction: Library['transaction'] = async (work) => {
+      const tx = await (root.getConnection?.() ?? root.connect?.() ?? root);
+      await query(tx, 'BEGIN');
+      try {
+        const result = await work(tx);
+        await query(tx, 'COMMIT');
+        return result;
+      } catch (error) {
+        await query(tx, 'ROLLBACK');
+        throw error;
+      } finally {
+        tx.release?.();
+      }
+    };
+    return { root, transaction, query, close: () => (root.end ? root.end() : root.close()) };
+  },
 
-    async Prisma(load, family, url, schema) {
-      const provider = family === 'postgres' ? 'postgresql' : family;
-      const compiler = `@prisma/client/runtime/query_compiler_fast_bg.${provider}`;
-      // This is what `prisma generate` writes for a schema without models.
-      const Client = load('@prisma/client/runtime/client').getPrismaClient({
-        previewFeatures: [],
-        clientVersion: '7.10.0',
-        engineVersion: '',
-        activeProvider: provider,
-        inlineSchema: `datasource db {\n  provider = "${provider}"\n}\n`,
-        runtimeDataModel: { models: {}, enums: {}, types: {} },
-        parameterizationSchema: { strings: [], graph: 'AAAA' },
-        compilerWasm: {
-          getRuntime: async () => load(`${compiler}.js`),
-          getQueryCompilerWasmModule: async () =>
-            new (globalThis as any).WebAssembly.Module(Buffer.from(load(`${compiler}.wasm-base64.js`).wasm, 'base64')),
-          importName: './query_compiler_fast_bg.js',
-        },
-      });
-      const adapter = {
-        postgres: () => new (load('@prisma/adapter-pg').PrismaPg)({ connectionString: url }, { schema }),
-        mysql: () => new (load('@prisma/adapter-mariadb').PrismaMariaDb)(`${url}?connectTimeout=30000`),
-        sqlite: () => new (load('@prisma/adapter-libsql').PrismaLibSql)({ url: `file:${url}` }),
-      }[family]();
-      const root = new Client({ adapter, transactionOptions: { maxWait: 60_000, timeout: 60_000 } }).$extends({});
-      return {
-        root,
-        transaction: (work) => root.$transaction(work),
-        query: (tx, sql) => tx.$queryRawUnsafe(sql),
-        close: () => root.$disconnect(),
-      };
-    },
+  async TypeORM(load, family, url, schema, more) {
+    const options = family === 'sqlite' ? { type: 'better-sqlite3', database: url } : { type: family, url, schema };
+    const root = await new (load('typeorm').DataSource)({ ...options, ...more }).initialize();
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (tx, sql) => tx.query(sql),
+      close: () => root.destroy(),
+    };
+  },
 
-    'Prisma 8': (load, _family, url) => openPrisma8(load, { url }),
+  async Prisma(load, family, url, schema) {
+    const provider = family === 'postgres' ? 'postgresql' : family;
+    const compiler = `@prisma/client/runtime/query_compiler_fast_bg.${provider}`;
+    // This is what `prisma generate` writes for a schema without models.
+    const Client = load('@prisma/client/runtime/client').getPrismaClient({
+      previewFeatures: [],
+      clientVersion: '7.10.0',
+      engineVersion: '',
+      activeProvider: provider,
+      inlineSchema: `datasource db {\n  provider = "${provider}"\n}\n`,
+      runtimeDataModel: { models: {}, enums: {}, types: {} },
+      parameterizationSchema: { strings: [], graph: 'AAAA' },
+      compilerWasm: {
+        getRuntime: async () => load(`${compiler}.js`),
+        getQueryCompilerWasmModule: async () =>
+          new (globalThis as any).WebAssembly.Module(Buffer.from(load(`${compiler}.wasm-base64.js`).wasm, 'base64')),
+        importName: './query_compiler_fast_bg.js',
+      },
+    });
+    const adapter = {
+      postgres: () => new (load('@prisma/adapter-pg').PrismaPg)({ connectionString: url }, { schema }),
+      mysql: () => new (load('@prisma/adapter-mariadb').PrismaMariaDb)(`${url}?connectTimeout=30000`),
+      sqlite: () => new (load('@prisma/adapter-libsql').PrismaLibSql)({ url: `file:${url}` }),
+    }[family]();
+    const root = new Client({ adapter, transactionOptions: { maxWait: 60_000, timeout: 60_000 } }).$extends({});
+    return {
+      root,
+      transaction: (work) => root.$transaction(work),
+      query: (tx, sql) => tx.$queryRawUnsafe(sql),
+      close: () => root.$disconnect(),
+    };
+  },
 
-    async Knex(load, family, url) {
-      const client = { postgres: 'pg', mysql: 'mysql2', sqlite: 'better-sqlite3' }[family];
-      const root = load('knex')({
-        client,
-        connection: family === 'sqlite' ? { filename: url } : url,
-        useNullAsDefault: true,
-      });
-      return {
-        root,
-        transaction: (work) => root.transaction(work),
-        query: (tx, sql) => tx.raw(sql),
-        close: () => root.destroy(),
-      };
-    },
+  'Prisma 8': (load, _family, url) => openPrisma8(load, { url }),
 
-    async Drizzle(load, family, url) {
-      const { drizzle } = load(
-        `drizzle-orm/${{ postgres: 'node-postgres', mysql: 'mysql2', sqlite: 'libsql' }[family]}`,
-      );
-      const root = drizzle(family === 'sqlite' ? `file:${url}` : openDriver(load, family, url));
-      return {
-        root,
-        transaction: (work) => root.transaction(work),
-        query: (tx, sql) => (family === 'sqlite' ? tx.run(sql) : tx.execute(sql)),
-        close: () => (family === 'sqlite' ? root.$client.close() : root.$client.end()),
-      };
-    },
+  async Knex(load, family, url, _schema, more) {
+    const client = { postgres: 'pg', mysql: 'mysql2', sqlite: 'better-sqlite3' }[family];
+    const root = load('knex')({
+      client,
+      connection: family === 'sqlite' ? { filename: url } : more ? { connectionString: url, ...more } : url,
+      useNullAsDefault: true,
+    });
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (tx, sql) => tx.raw(sql),
+      close: () => root.destroy(),
+    };
+  },
 
-    async Kysely(load, family, url, schema) {
-      const { Kysely, CompiledQuery, PostgresDialect, MysqlDialect, SqliteDialect } = load('kysely');
-      const Dialect = { postgres: PostgresDialect, mysql: MysqlDialect, sqlite: SqliteDialect }[family];
-      const driver = openDriver(load, family, url);
-      const db = new Kysely({ dialect: new Dialect({ pool: driver.pool ?? driver, database: driver }) });
-      const root = schema ? db.withSchema(schema) : db;
-      return {
-        root,
-        transaction: (work) => root.transaction().execute(work),
-        query: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
-        close: () => root.destroy(),
-      };
-    },
+  async Drizzle(load, family, url, _schema, more) {
+    const { drizzle } = load(`drizzle-orm/${{ postgres: 'node-postgres', mysql: 'mysql2', sqlite: 'libsql' }[family]}`);
+    const root = drizzle(family === 'sqlite' ? `file:${url}` : openDriver(load, family, url, more));
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (tx, sql) => (family === 'sqlite' ? tx.run(sql) : tx.execute(sql)),
+      close: () => (family === 'sqlite' ? root.$client.close() : root.$client.end()),
+    };
+  },
 
-    async Sequelize(load, _family, url, schema) {
-      const { Sequelize } = load('sequelize');
-      const root = new Sequelize(url, { logging: false, schema });
-      return {
-        root,
-        transaction: (work) => root.transaction(work),
-        query: (transaction, sql) => root.query(sql, { transaction }),
-        close: () => root.close(),
-      };
-    },
+  async Kysely(load, family, url, schema, more) {
+    const { Kysely, CompiledQuery, PostgresDialect, MysqlDialect, SqliteDialect } = load('kysely');
+    const Dialect = { postgres: PostgresDialect, mysql: MysqlDialect, sqlite: SqliteDialect }[family];
+    const driver = openDriver(load, family, url, more);
+    // The recipe asks for this listener.
+    if (family === 'postgres' && more) driver.on('connect', (client: any) => client.on('error', () => undefined));
+    const db = new Kysely({ dialect: new Dialect({ pool: driver.pool ?? driver, database: driver }) });
+    const root = schema ? db.withSchema(schema) : db;
+    return {
+      root,
+      transaction: (work) => root.transaction().execute(work),
+      query: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
+      close: () => root.destroy(),
+    };
+  },
 
-    async 'postgres.js'(load, _family, url) {
-      const { default: postgres } = await import(load.resolve('postgres'));
-      const root = postgres(url, { onnotice: () => undefined });
-      return {
-        root,
-        transaction: (work) => root.begin(work),
-        query: (tx, sql) => tx.unsafe(sql),
-        close: () => root.end(),
-      };
-    },
+  async Sequelize(load, _family, url, schema, more) {
+    const { Sequelize } = load('sequelize');
+    const root = new Sequelize(url, { logging: false, schema, ...more });
+    return {
+      root,
+      transaction: (work) => root.transaction(work),
+      query: (transaction, sql) => root.query(sql, { transaction }),
+      close: () => root.close(),
+    };
+  },
 
-    async MikroORM(load, family, url, schema) {
-      const { MikroORM } = load(`@mikro-orm/${{ postgres: 'postgresql', mysql: 'mysql', sqlite: 'libsql' }[family]}`);
-      const orm = await MikroORM.init({
-        [family === 'sqlite' ? 'dbName' : 'clientUrl']: url,
-        schema,
-        discovery: { warnWhenNoEntities: false },
-      });
-      return {
-        root: orm.em,
-        transaction: (work) => orm.em.fork().transactional(work),
-        query: (em, sql) => em.execute(sql, [], isRead(sql) ? 'all' : 'run'),
-        close: () => orm.close(),
-      };
-    },
-  };
+  async 'postgres.js'(load, _family, url, _schema, more) {
+    const { default: postgres } = await import(load.resolve('postgres'));
+    const root = postgres(url, { onnotice: () => undefined, ...more });
+    return {
+      root,
+      transaction: (work) => root.begin(work),
+      query: (tx, sql) => tx.unsafe(sql),
+      close: () => root.end(),
+    };
+  },
+
+  async MikroORM(load, family, url, schema, more) {
+    const { MikroORM } = load(`@mikro-orm/${{ postgres: 'postgresql', mysql: 'mysql', sqlite: 'libsql' }[family]}`);
+    const orm = await MikroORM.init({
+      [family === 'sqlite' ? 'dbName' : 'clientUrl']: url,
+      schema,
+      discovery: { warnWhenNoEntities: false },
+      ...more,
+    });
+    return {
+      root: orm.em,
+      transaction: (work) => orm.em.fork().transactional(work),
+      query: (em, sql) => em.execute(sql, [], isRead(sql) ? 'all' : 'run'),
+      close: () => orm.close(),
+    };
+  },
+};
 
 /** The methods with which work can end the transaction of a library. */
 export const LIBRARY_ENDINGS: Record<string, Record<string, (tx: any) => unknown>> = {
