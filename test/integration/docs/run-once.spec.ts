@@ -40,6 +40,15 @@ describe('The page on work that runs once', () => {
     });
     afterAll(() => database.stop());
 
+    it('that runs again after a thrown error, but not after a returned failure', async () => {
+      const locks = new LockManager(new MemoryStore());
+      const deliver = (process: () => unknown) => locks.withLock('payment-event:a', { once: 'process' }, process);
+
+      await expect(deliver(() => Promise.reject(new Error('No such order')))).rejects.toThrow('No such order');
+      expect(await deliver(() => ({ ok: false }))).toEqual({ ok: false });
+      expect(await deliver(() => ({ ok: true }))).toBeUndefined();
+    });
+
     it('that skips repeats for three days, and saves a payment once even without its marker', async () => {
       const { PaymentsService } = await snippets.claim('class PaymentsService').load<any>();
       const clock = new ManualRuntime();

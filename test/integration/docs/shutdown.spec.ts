@@ -2,6 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, type Type } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
+import { runInNewContext } from 'node:vm';
 import {
   DistributedLockModule,
   LockManager,
@@ -16,6 +17,7 @@ import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { jobClass, pass, setUpApplications, sleep } from '../../unit/jobs/job-application.js';
 import { codeBlocks } from './markdown.js';
+import { diffWith, linesAfter } from './page-diffs.js';
 import { Snippets } from './snippets.js';
 
 it('The page on shutdowns shows the log line, and a method that stops after six seconds and frees its key', async () => {
@@ -43,14 +45,16 @@ it('The page on shutdowns shows the log line, and a method that stops after six 
 });
 
 it('The page on shutdowns shows a module whose locks expire within five seconds during development', async () => {
-  const snippets = new Snippets('docs/shutdown.md');
-  const [redis] = await Promise.all([RedisServer.start(), snippets.write()]);
-  Object.assign(process.env, { REDIS_URL: redis.url, NODE_ENV: 'development' });
-  const { AppModule } = await snippets.claim('class AppModule').load<{ AppModule: Type }>();
-  const app = await (await Test.createTestingModule({ imports: [AppModule] }).compile()).init();
+  const redis = await RedisServer.start();
+  const example = linesAfter(diffWith(new Snippets('docs/shutdown.md').text, 'NODE_ENV'));
+  const imports = runInNewContext(`[${example.replace('redis://localhost:6379', redis.url)}]`, {
+    DistributedLockModule,
+    process: { env: { NODE_ENV: 'development' } },
+  });
+  const app = await (await Test.createTestingModule({ imports }).compile()).init();
   onTestFinished(async () => {
     await app.close();
-    await Promise.all([redis.stop(), snippets.remove()]);
+    await redis.stop();
   });
   const locks = app.get(LockManager);
   const { remainingMs } = await locks.withLock('sync', { wait: '30s' }, () => locks.inspect('sync'));

@@ -5,6 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { ChildProcess } from '../../support/child-process.js';
+import { eventually } from '../../support/eventually.js';
 import { on } from '../../support/on-redis.js';
 import { lockName } from '../../support/redis-fixture.js';
 import { RedisServer } from '../../support/redis-server.js';
@@ -151,6 +152,16 @@ describe('The application in the guide to wallets, on two instances', () => {
 
     expect(answers).toEqual(Array(12).fill('200 OK'));
     expect(await balanceOf(wallet)).toBe('100.30');
+  });
+
+  it('answers a deposit to an unknown wallet with 200, logs it, and saves no marker', async () => {
+    for (const wallet of [999_999, 2 ** 40]) {
+      expect(await deliver(0, { id: 'stray', wallet, amount: 1 })).toBe('200 OK');
+      await eventually(() =>
+        expect(instances[0]!.child.output).toContain(`payment stray: there is no wallet ${wallet}`),
+      );
+      expect(await hasMarker(wallet, 'stray')).toBe(false);
+    }
   });
 
   // This test is the last one, because it leaves only one instance.

@@ -78,7 +78,7 @@ describe('The page on deployment', () => {
     expect(await post()).toBe(409);
 
     worker.terminate();
-    await worker.process.waitForOutput(block('text', 'Waiting').trim());
+    await worker.process.waitForOutput('Waiting up to 6 s for the work under lock "job:billing"');
     expect(await post()).toBe(409);
     worker.process.child.stdin!.end();
 
@@ -105,5 +105,8 @@ describe('The page on deployment', () => {
     const pod = (await server.admin('POST', path, manifest)).spec.template.spec;
     const delay = Number(pod.containers[0].lifecycle.preStop.exec.command[1]);
     expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(delay + LONGEST_SHUTDOWN_SECONDS);
+    const { periodSeconds, failureThreshold } = pod.containers[0].startupProbe;
+    const [, waitMinutes] = /wait: '(\d+)m'/.exec(await readFile(join(root, 'docs/run-once.md'), 'utf8'))!;
+    expect(periodSeconds * failureThreshold).toBeGreaterThan(Number(waitMinutes) * 60);
   });
 });
