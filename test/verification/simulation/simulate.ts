@@ -4,7 +4,7 @@
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  * `--compare <commit>` plays stories on that commit and on the working tree, or on `--commit <commit>`. The exit code is 1 if they differ.
- * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree.
+ * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
  */
 import { parseArgs } from 'node:util';
 import { campaign, explainFailure } from './campaign.js';
@@ -29,6 +29,7 @@ const { values } = parseArgs({
     mutations: { type: 'boolean', default: false },
     compare: { type: 'string' },
     commit: { type: 'string' },
+    shrink: { type: 'boolean', default: false },
   },
 });
 const seed = Number(values.seed);
@@ -94,7 +95,7 @@ async function simulateEntries(): Promise<boolean> {
 
 function run(): Promise<boolean> {
   if (values.compare === undefined && values.commit === undefined) return simulateEntries();
-  const length = Number(values.seeds ?? (values.trace ? 1 : 200));
+  const length = Number(values.seeds ?? (values.trace || values.shrink ? 1 : 200));
   const selection = { ...values, seeds: Array.from({ length }, (_, index) => seed + index) };
   return values.compare === undefined
     ? judgeBuild(selection, console.log)

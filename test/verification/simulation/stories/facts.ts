@@ -10,7 +10,10 @@ export class Facts {
   readonly times: readonly number[];
   readonly owed: readonly number[];
 
-  constructor(private readonly seen: Observations) {
+  private readonly seen: Observations;
+
+  constructor(all: Observations) {
+    const seen = (this.seen = { ...all, lives: all.lives.filter((life) => isKnown(life, all)) });
     const times = seen.lives.flatMap(({ schedule }) => timesOf(schedule, START, seen.end - PATIENCE_MS));
     this.times = [...new Set(times)].sort((one, other) => one - other);
     this.owed = this.times.filter((time) => this.#isOwed(time));
@@ -37,6 +40,17 @@ export class Facts {
 
   isDone(time: number, at: number): boolean {
     return this.runsFor(time).some(({ result, until }) => result === 'done' && until <= at);
+  }
+
+  isStored(time: number, at: number): boolean {
+    return this.runsFor(time).some(({ storedAt = Infinity }) => storedAt <= at);
+  }
+
+  /** Whether a fault has reached the instance, or any instance, in this period. */
+  hasFault(from: number, until: number, life?: Life): boolean {
+    return this.seen.outages.some(
+      (each) => each.from <= until && from <= each.until && (!life || (each.life ?? life) === life),
+    );
   }
 
   /** Returns 0 if the operator has not asked for this time. */
@@ -79,11 +93,29 @@ export class Facts {
     return timesOf(next.schedule, lastRun.time, next.from).length > 0;
   }
 
+  /** Whether a later instance has taken over, while this one can't reach the store for the rest of its life. */
+  #isReplacedUnheard(life: Life, time: number): boolean {
+    const isCutOff = this.seen.outages.some(
+      (each) => each.life === life && each.from <= time && life.until <= each.until,
+    );
+    return isCutOff && this.startedBetween(life.from, time).length > 0;
+  }
+
   /** If the last instances before a downtime had different schedules, only their common times are certain. */
   #isOwed(time: number): boolean {
     // One disabled instance turns the job off for all.
     if (this.deployedAt(time).some(({ isDisabled }) => isDisabled)) return false;
-    const isDue = this.deployedAt(time).map(({ schedule }) => hasTime(schedule, time));
+    const isDue = this.deployedAt(time)
+      .filter((life) => !this.#isReplacedUnheard(life, time))
+      .map(({ schedule }) => hasTime(schedule, time));
     return !this.isPaused(time) && (this.hasInstances(time) ? isDue.includes(true) : !isDue.includes(false));
   }
+}
+
+/** Nobody can know of a schedule whose instances have never reached the store. */
+function isKnown(life: Life, { lives, outages }: Observations): boolean {
+  if (outages.length === 0 || life.registeredAt !== undefined) return true;
+  return (
+    lives.findLast(({ id, registeredAt }) => id < life.id && registeredAt !== undefined)?.schedule === life.schedule
+  );
 }

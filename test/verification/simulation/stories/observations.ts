@@ -1,4 +1,4 @@
-import type { Version } from './story.js';
+import type { Fault, Version } from './story.js';
 
 /* What an outsider can see of a story. */
 
@@ -17,6 +17,8 @@ export interface Times {
 /** An instance of the application, until its shutdown begins or it crashes. */
 export interface Life extends Version, Period {
   readonly id: number;
+  /** When it has first written the record of the job. Before that, no other process can know of it. */
+  registeredAt?: number;
 }
 
 export interface Run extends Period {
@@ -24,6 +26,19 @@ export interface Run extends Period {
   readonly time: number;
   readonly life: Life;
   result: 'running' | 'done' | 'failed' | 'interrupted' | 'crashed';
+  /** When the store has got its completion: the marker, or the next record from its instance. */
+  storedAt?: number;
+}
+
+export interface Outage extends Period, Pick<Fault, 'reach' | 'style'> {
+  /** Set if it reaches only this instance. */
+  readonly life: Life | undefined;
+}
+
+/** The `notDone` of the job in `jobs()`. */
+export interface List {
+  readonly at: number;
+  readonly ranges: readonly (Times & { readonly result: string })[];
 }
 
 export interface Warning {
@@ -54,10 +69,12 @@ export class Observations {
   readonly runs: Run[] = [];
   readonly pauses: Period[] = [];
   readonly resolved: (Times & { readonly at: number })[] = [];
-  readonly requests: { readonly at: number; readonly time: number }[] = [];
+  readonly requests: { readonly at: number; readonly time: number; readonly isAdvised: boolean }[] = [];
   readonly warnings: Warning[] = [];
   readonly checks: Check[] = [];
   readonly health: Health[] = [];
+  readonly outages: Outage[] = [];
+  readonly lists: List[] = [];
   end = Infinity;
 }
 

@@ -1,8 +1,16 @@
 import type { IncompleteRun, JobStatus, LockManager, LockStore } from '../../../../lib/index.js';
 import type { Build } from './build.js';
 import type { GlobalClock } from './global-clock.js';
-import { includesTime, type Observations, type Times } from './observations.js';
-import { MINUTE, timesOf } from './story.js';
+import { includesTime, isDuring, type Observations, type Times, type Warning } from './observations.js';
+import { readWarning } from './reports.js';
+import { hasTime, MINUTE, timesOf } from './story.js';
+
+const ADVISED_TIME = /--retry --at (\d[\w:.-]+)/;
+/** The operator repeats an advised command for so many times of a range. */
+const TIMES_OF_A_RANGE = 4;
+
+/** Earlier releases have no `notDone`. */
+type Status = JobStatus & { readonly notDone?: readonly { first: Date; last: Date; result: string }[] };
 
 /** Acts through the public API. Like the command line, each action remembers nothing of the one before. */
 export class Operator {
@@ -15,7 +23,12 @@ export class Operator {
     private readonly seen: Observations,
   ) {}
 
+  get isCutOff(): boolean {
+    return this.seen.outages.some((outage) => outage.reach === 'store' && isDuring(outage, this.clock.now));
+  }
+
   async check(): Promise<void> {
+    if (this.isCutOff) return;
     const locks = this.#connect();
     const { overdueJobs = [], incompleteJobs, hangingJobs } = await locks.health();
     const [isOverdue, isHanging] = [overdueJobs.length > 0, hangingJobs !== undefined];
@@ -60,8 +73,47 @@ export class Operator {
   async followAdvice(): Promise<void> {
     const unread = this.seen.warnings.slice(this.#readWarnings);
     this.#readWarnings += unread.length;
-    const advised = unread.flatMap(({ text }) => /--retry --at (\d[\w:.-]+)/.exec(text)?.[1] ?? []);
+    const advised = unread.flatMap(({ text }) => ADVISED_TIME.exec(text)?.[1] ?? []);
     for (const time of new Set(advised)) await this.retryAt(Date.parse(time));
+  }
+
+  /** Returns the times that a warning advises to retry. */
+  readAdvice(warning: Warning): number[] {
+    const time = ADVISED_TIME.exec(warning.text)?.[1];
+    if (time === undefined) return [];
+    const first = Date.parse(time);
+    const ranges = readWarning(warning).filter((range) => range.first === first);
+    return [first, ...ranges.flatMap((range) => this.#timesOf(range))];
+  }
+
+  /** Like `jobs <name>`. Returns the times that its output advises to retry. */
+  async readStatus(): Promise<number[]> {
+    if (this.isCutOff) return [];
+    const [job]: readonly Status[] = await this.#connect().jobs();
+    if (!job) return [];
+    const ranges = (job.notDone ?? []).map(({ first, last, result }) => ({
+      first: Number(first),
+      last: Number(last),
+      result,
+    }));
+    this.seen.lists.push({ at: this.clock.now, ranges });
+    const open = [job.incomplete ?? [], job.givenUp ?? []].flat().filter(({ retry, harmless }) => !retry && !harmless);
+    return [...open.map(toTimes), ...ranges.filter(({ result }) => result !== 'unknown')].flatMap((range) =>
+      this.#timesOf(range),
+    );
+  }
+
+  /** Runs an advised command without looking at the data. An earlier release ignores `ifIncomplete`. */
+  obey(time: number, ifIncomplete: boolean): Promise<void> {
+    return this.#act(async (locks, { name }) => {
+      const options = { at: new Date(time), ifIncomplete };
+      if (await locks.retryJob(name, options)) this.seen.requests.push({ at: this.clock.now, time, isAdvised: true });
+    });
+  }
+
+  #timesOf({ first, last }: Times): number[] {
+    const life = this.seen.lives.findLast(({ schedule }) => hasTime(schedule, first) && hasTime(schedule, last));
+    return life ? timesOf(life.schedule, first - 1, last).slice(0, TIMES_OF_A_RANGE) : [];
   }
 
   /** Returns those of the last four scheduled times that have no completed run. */
@@ -78,10 +130,11 @@ export class Operator {
     const { runs, resolved, requests } = this.seen;
     if (runs.some((run) => run.time === time && (run.result === 'running' || run.result === 'done'))) return;
     if (resolved.some((times) => includesTime(times, time))) return;
-    if (await retry()) requests.push({ at: this.clock.now, time });
+    if (await retry()) requests.push({ at: this.clock.now, time, isAdvised: false });
   }
 
   async #act(action: (locks: LockManager, job: JobStatus) => Promise<void>): Promise<void> {
+    if (this.isCutOff) return;
     const locks = this.#connect();
     const [job] = await locks.jobs();
     try {

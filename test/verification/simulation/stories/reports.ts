@@ -13,7 +13,7 @@ export interface Report extends Times {
 const TIME = String.raw`(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?: UTC|(?:\.\d+)?Z)`;
 const BEFORE_NAMED_TIMES = [
   'is completed for',
-  'The run for',
+  '[Tt]he run for',
   String.raw`^The run of \S+ at`,
   String.raw`^The retry of \S+ for`,
   String.raw`interrupted the run of \S+ for`,
@@ -23,16 +23,16 @@ const BEFORE_NAMED_TIMES = [
   String.raw`\) from`,
 ];
 const NAMED_TIMES = new RegExp(`(?:${BEFORE_NAMED_TIMES.join('|')}) ?${TIME}(?: to ${TIME}|( until the change))?`, 'g');
-const RANGES = new RegExp(`from ${TIME} to ${TIME}`, 'g');
+const RANGES = new RegExp(`(?:from|the runs after) ${TIME} (?:to|up to|and before) ${TIME}`, 'g');
 const PROMISE =
   /An instance that has the job (starts|repeats) it|`catchUp` starts them again|another instance starts it again/;
 
 export function readWarning({ at, text, life }: Warning): Report[] {
   if (text.startsWith('Skipped')) return [{ at, first: at - MINUTE, last: at, source: 'overlap', isPromised: false }];
-  return [...text.matchAll(NAMED_TIMES), ...text.matchAll(RANGES)].map(([, first, last = first, untilChange]) => ({
+  return [...text.matchAll(NAMED_TIMES), ...text.matchAll(RANGES)].map(([words, first, last = first, untilChange]) => ({
     at,
-    first: Date.parse(`${first}Z`),
-    last: untilChange ? life.from : Date.parse(`${last}Z`),
+    first: Date.parse(`${first}Z`) + (words.startsWith('the runs after') ? 1 : 0),
+    last: untilChange ? life.from : Date.parse(`${last}Z`) - (words.includes('and before') ? 1 : 0),
     source: 'log',
     isPromised: PROMISE.test(text),
   }));

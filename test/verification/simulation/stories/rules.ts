@@ -1,30 +1,47 @@
 import { formatTime } from '../../../../lib/common/errors.js';
 import { Facts, PATIENCE_MS } from './facts.js';
-import { includesTime, isDuring, type Check, type Observations, type Run } from './observations.js';
+import { includesTime, isDuring, type Check, type List, type Observations, type Run } from './observations.js';
 import { readCheck, readWarning, type Report } from './reports.js';
 import { DAY, hasTime, MINUTE, nextTime, START, timesOf } from './story.js';
 
 /* The rules of docs/scheduled-jobs.md, catch-up.md, job-rules.md and runbook.md. */
 
 export interface Verdict {
-  /** Work is done twice, against the will of the operator, or is lost in silence. */
-  readonly violations: readonly string[];
-  /** A report is late or false. */
+  /** An advised command has started a time whose completion was stored. */
+  readonly repeats: readonly string[];
+  /** A time is lost in silence. */
+  readonly losses: readonly string[];
+  /** Work is done twice for another reason, or against the will of the operator. */
+  readonly wrongStarts: readonly string[];
+  /** A report is late or false. It is the only kind that is no violation. */
   readonly wrongReports: readonly string[];
 }
 
 /** The latest run of a job needs no person if the next one is due within this time. */
 const FREQUENT_MS = 15 * MINUTE;
+/** An instance can start a run on the strength of an answer that is this old. */
+const IN_FLIGHT_MS = 1500;
 
 export function judge(seen: Observations): Verdict {
   const facts = new Facts(seen);
   const reports = [...seen.warnings.flatMap(readWarning), ...seen.checks.flatMap(readCheck)];
-  const violations = [...seen.runs.flatMap((run) => judgeStart(run, seen, facts)), ...findLosses(reports, seen, facts)];
   const wrongReports = [
     ...seen.checks.flatMap((check) => judgeCheck(check, seen, facts)),
     ...reports.flatMap((report) => judgeReport(report, seen, facts)),
+    ...seen.lists.flatMap((list) => judgeList(list, seen, facts)),
   ];
-  return { violations: [...new Set(violations)], wrongReports: [...new Set(wrongReports)] };
+  return {
+    repeats: seen.runs
+      .filter((run) => isRepeatedByAdvice(run, seen, facts))
+      .flatMap(({ time }) => listBroken(time, { 'advice repeats a completed time': true })),
+    losses: findLosses(reports, seen, facts),
+    wrongStarts: [...new Set(seen.runs.flatMap((run) => judgeStart(run, seen, facts)))],
+    wrongReports: [...new Set(wrongReports)],
+  };
+}
+
+export function listViolations({ repeats, losses, wrongStarts }: Verdict): string[] {
+  return [...repeats, ...losses, ...wrongStarts];
 }
 
 /** Returns the rules that are broken, each with the scheduled time. */
@@ -34,12 +51,21 @@ function listBroken(time: number, rules: Record<string, boolean>): string[] {
   );
 }
 
+function isRepeatedByAdvice({ time, from }: Run, { requests }: Observations, facts: Facts): boolean {
+  const request = requests.findLast((each) => each.time === time && each.at <= from);
+  return request?.isAdvised === true && facts.isStored(time, from - IN_FLIGHT_MS);
+}
+
 /** No time completes twice, and none starts that must not. */
-function judgeStart(run: Run, { runs }: Observations, facts: Facts): string[] {
+function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
+  const { runs } = seen;
   const { time, from: at, life } = run;
   const previousAttempt = facts.runsFor(time).findLast(({ from }) => from < at);
   const isAutomatic = facts.lastRequest(time, at) <= (previousAttempt?.from ?? 0);
-  const isCaughtUp = isAutomatic && !previousAttempt && at > time + MINUTE;
+  const isDelayed = life.from < time && facts.hasFault(time, time + 1000, life);
+  const isCaughtUp = isAutomatic && !previousAttempt && at > time + MINUTE && !isDelayed;
+  // `catchUp` and a request may repeat a run whose end could not be stored.
+  const isKnownDone = facts.hasFault(time, at) ? facts.isStored(time, at - IN_FLIGHT_MS) : facts.isDone(time, at);
   const periodStart = timesOf(life.schedule, START - 2 * DAY, time - 1).at(-1)!;
   const coversPeriod = (other: Run): boolean =>
     other.from < at &&
@@ -47,7 +73,7 @@ function judgeStart(run: Run, { runs }: Observations, facts: Facts): string[] {
     !hasTime(life.schedule, other.time) &&
     !facts.lastRequest(other.time, at);
   return listBroken(time, {
-    'a completed time starts again': facts.isDone(time, at),
+    'a completed time starts again': isKnownDone && !isRepeatedByAdvice(run, seen, facts),
     'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
     'a disabled job runs': life.isDisabled,
     'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000),
@@ -58,12 +84,17 @@ function judgeStart(run: Run, { runs }: Observations, facts: Facts): string[] {
   });
 }
 
-/** No time is lost without a report. One that only promises a run, or precedes a request, does not count. */
-function findLosses(reports: readonly Report[], { runs, checks, end }: Observations, facts: Facts): string[] {
+/** Returns the times that are open at the end of the story, and that no run holds up. */
+function findOpenTimes({ runs, end }: Observations, facts: Facts): number[] {
   const calmUntil = Math.min(end, ...runs.filter(({ until }) => until > end - PATIENCE_MS).map(({ from }) => from));
+  return facts.openAt(end).filter((time) => time < calmUntil && !facts.isRolledBack(time));
+}
+
+/** No time is lost without a report. One that only promises a run, or precedes a request, does not count. */
+function findLosses(reports: readonly Report[], seen: Observations, facts: Facts): string[] {
+  const { checks, end } = seen;
   const lastAlarms = checks.filter(({ at }) => at === end).flatMap(({ named }) => named);
-  const lost = facts.openAt(end).filter((time) => time < calmUntil && !facts.isRolledBack(time));
-  return lost.flatMap((time) => {
+  return findOpenTimes(seen, facts).flatMap((time) => {
     const requestedAt = facts.lastRequest(time, end);
     // The check shows one failed request after the other.
     if (requestedAt && lastAlarms.some(({ isRequested }) => isRequested)) return [];
@@ -85,6 +116,7 @@ function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
   const isRecent = (moment: number): boolean => at - PATIENCE_MS <= moment && moment <= at;
   const isCalm =
     !facts.isPaused(at) &&
+    !facts.hasFault(at - PATIENCE_MS, at) &&
     !facts.deployedAt(at).some(({ isDisabled }) => isDisabled) &&
     !seen.lives.some(({ from, until }) => isRecent(from) || isRecent(until)) &&
     !seen.runs.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
@@ -96,14 +128,19 @@ function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
     'the check passes after an incomplete run': isMissed && hasInstances,
     'the check passes in a downtime': isMissed && !hasInstances,
     'a job without a problem is overdue':
-      isOverdue && !isHanging && facts.times.every((time) => time > at || isFine(time)),
+      isOverdue &&
+      !isHanging &&
+      !facts.hasFault(at - PATIENCE_MS, at) &&
+      facts.times.every((time) => time > at || isFine(time)),
   });
 }
 
 function needsPerson({ at, hasInstances }: Check, { lives, runs }: Observations, facts: Facts): boolean {
   const open = facts.openAt(at);
-  if (!hasInstances && open.some((time) => facts.needsEachRun(time, at))) return true;
   const latest = facts.owed.findLast((time) => time <= at) ?? 0;
+  // A latest run that has started is neither missed nor given up.
+  const backlog = open.filter((time) => time !== latest || !facts.runsFor(time).some(({ from }) => from <= at));
+  if (!hasInstances && backlog.some((time) => facts.needsEachRun(time, at))) return true;
   if (!open.includes(latest)) return false;
   // A skipped time can be harmless.
   if (runs.some(({ from, until }) => from < latest && latest < until)) return false;
@@ -126,12 +163,30 @@ function judgeReport(report: Report, { lives }: Observations, facts: Facts): str
   const isUntouched = facts.times.includes(first) && facts.runsFor(first).length === 0 && !facts.lastRequest(first, at);
   // A schedule that returns can owe the times of its absence.
   const deployed = [...facts.deployedAt(first), ...facts.deployedAt(first - 3000), ...facts.startedBetween(first, at)];
-  const wasDue = deployed.some(({ schedule }) => hasTime(schedule, first));
+  const isChangeUnknown =
+    facts.hasFault(START, at) &&
+    facts.deployedAt(first).some(({ registeredAt = Infinity }) => registeredAt > at - PATIENCE_MS);
+  const wasDue = isChangeUnknown || deployed.some(({ schedule }) => hasTime(schedule, first));
   return listBroken(first, {
-    [`${source} names a completed time`]: named.some((time) => facts.isDone(time, at - 5000)),
+    [`${source} names a completed time`]: named.some((time) => facts.isStored(time, at - 5000)),
     [`${source} names a resolved time`]: facts.isResolved(first, at - PATIENCE_MS),
     [`${source} names a time in a pause`]: isUntouched && facts.isPaused(first),
     [`${source} names a time of a disabled job`]: isUntouched && facts.isOff(first),
     [`${source} names a time that was not due`]: isUntouched && !wasDue,
   });
+}
+
+/** `notDone` has no completed time, and at the end it has each open one. */
+function judgeList({ at, ranges }: List, seen: Observations, facts: Facts): string[] {
+  const isListed = (time: number): boolean => ranges.some((range) => includesTime(range, time));
+  const isCalledUndone = (time: number): boolean =>
+    ranges.some((range) => range.result !== 'unknown' && includesTime(range, time));
+  const open = at === seen.end ? findOpenTimes(seen, facts) : [];
+  return facts.times.flatMap((time) =>
+    listBroken(time, {
+      'the list has a completed time':
+        isCalledUndone(time) && facts.isStored(time, at - PATIENCE_MS) && !facts.hasFault(at - PATIENCE_MS, at),
+      'the list lacks an open time': open.includes(time) && !isListed(time),
+    }),
+  );
 }

@@ -2,8 +2,14 @@ export interface Scenario {
   readonly name: string;
   /** The job is deployed disabled, and enabled later. */
   readonly disablesJob?: true;
+  /** The store fails, and the operator runs each advised command without looking at the data. */
+  readonly hasFaults?: true;
+  /** The indexes of steps that are left out, to find the shortest story with a problem. */
+  readonly omittedSteps?: readonly number[];
   /** The operator reads no message, so that builds with different texts get the same commands. */
   readonly ignoresAdvice?: true;
+  /** The operator leaves `--if-incomplete` out of the advised commands. */
+  readonly omitsCondition?: true;
   /** The warnings of the instances go nowhere. */
   readonly hasNoLog?: true;
   /** Each instance has its own store. */
@@ -16,6 +22,7 @@ export const SCENARIOS: readonly Scenario[] = [{ name: 'stories of a team with o
 export const ALL_SCENARIOS: readonly Scenario[] = [
   ...SCENARIOS,
   { name: 'stories with a disabled job', disablesJob: true },
+  { name: 'stories with faults of the store', hasFaults: true },
 ];
 
 export const MUTATIONS: readonly Scenario[] = [

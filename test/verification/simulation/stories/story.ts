@@ -65,6 +65,12 @@ const HOURLY: Family = {
   ],
 };
 
+const FREQUENT: Family = {
+  periodMs: GRID_MS,
+  catchUps: catchUpsFor('8m', '3h'),
+  schedules: [{ cron: '*/10 * * * *', everyMs: GRID_MS, offsetMs: 0 }],
+};
+
 export function nextTime({ everyMs, offsetMs }: Schedule, after: number): number {
   return (Math.floor((after - offsetMs) / everyMs) + 1) * everyMs + offsetMs;
 }
@@ -79,7 +85,31 @@ export function hasTime(schedule: Schedule, time: number): boolean {
   return nextTime(schedule, time - 1) === time;
 }
 
+/** An instance starts, tries to get the lock, or ends a run. */
+export type Trigger = 'start' | 'attempt' | 'end';
+
+export interface Fault {
+  readonly type: 'fault';
+  /** The fault begins with the next such `call` after this trigger. Without one, it begins at once. */
+  readonly after?: Trigger;
+  readonly call?: string;
+  /** The operator still reaches the store, unless the whole `store` fails. */
+  readonly reach: 'store' | 'all instances' | 'one instance';
+  /** `cut` loses one answer, and then refuses. A `frozen` store applies the first requests when the fault ends. */
+  readonly style: 'refused' | 'silent' | 'cut' | 'frozen' | 'answers lost' | 'flaky';
+  /** With 0, one call fails. */
+  readonly durationMs: number;
+}
+
+/** A count of calls would let a fault begin elsewhere in a build that sends one more. `add` writes the history. */
+const CALLS_AFTER: Record<Trigger, readonly string[]> = {
+  start: ['readLogs', 'write record'],
+  attempt: ['acquire', 'acquire', 'readLogs', 'write record', 'write record', 'add', 'renew'],
+  end: ['markDone', 'markDone', 'write record', 'write record', 'add', 'release'],
+};
+
 export type Event =
+  | Fault
   /** A negative overlap is the gap between the old and the new instances. */
   | { readonly type: 'deploy'; readonly change: Partial<Version>; readonly overlapMs: number }
   | { readonly type: 'rollback'; readonly overlapMs: number }
@@ -100,6 +130,8 @@ export interface Story {
   readonly instances: number;
   readonly runMs: number;
   readonly latencyMs: number;
+  /** With faults: how long the operator takes to run an advised command. */
+  readonly adviceDelayMs: number;
   readonly steps: readonly { readonly at: number; readonly event: Event }[];
   /** When the job is resumed and gets instances again. It then runs two more times. */
   readonly recoverAt: number;
@@ -118,8 +150,9 @@ const WEIGHTS: Record<Event['type'], number> = {
   retry: 1,
   'follow advice': 1,
   'fill gaps': 0,
+  fault: 0,
 };
-const TROUBLES: readonly Event['type'][] = ['stop all', 'crash', 'fail', 'slow run', 'pause'];
+const TROUBLES: readonly Event['type'][] = ['stop all', 'crash', 'fail', 'slow run', 'pause', 'fault'];
 const MODES: readonly Mode[] = ['none', 'none', 'latest', 'retries', 'all', 'all', 'all'];
 const OVERLAPS_MS = [30_000, 30_000, 30_000, 5 * MINUTE, 40 * MINUTE, -20_000, -20_000];
 
@@ -137,7 +170,7 @@ const PLOTS_WITH_DISABLED_JOB: readonly (readonly Action[])[] = [
 
 export function generateStory(seed: number, scenario: Scenario): Story {
   const prng = new Prng(seed);
-  const family = prng.pick([NIGHTLY, HOURLY]);
+  const family = prng.pick(scenario.hasFaults ? [NIGHTLY, HOURLY, HOURLY, HOURLY, FREQUENT] : [NIGHTLY, HOURLY]);
   const version = {
     schedule: prng.pick(family.schedules),
     mode: prng.pick(MODES),
@@ -145,18 +178,28 @@ export function generateStory(seed: number, scenario: Scenario): Story {
     isDisabled: false,
   };
   const plot = scenario.disablesJob ? [...prng.pick(PLOTS_WITH_DISABLED_JOB)] : [];
+  if (scenario.hasFaults) plot.push('fault');
   const staysUp = prng.chance(0.4);
   const steps: Story['steps'][number][] = [];
   let { schedule } = version;
   let [isDown, isPaused, hasTrouble] = [false, false, false];
   // Most jobs have had a run before anything happens.
   let at = START + (prng.chance(0.85) ? family.periodMs : MINUTE);
-  for (let count = 4 + prng.below(plot.length > 0 ? 2 : 5); count > 0 || plot.length > 0; count--) {
+  let faultUntil = 0;
+  const addFault = (fault: Fault, from: number): void => {
+    const isAtRun = fault.after === 'attempt' || fault.after === 'end';
+    faultUntil = Math.max(faultUntil, (isAtRun ? nextTime(schedule, from) : from) + fault.durationMs);
+    steps.push({ at: from, event: fault });
+  };
+  if (scenario.hasFaults && prng.chance(0.08)) addFault(toFault('start', family, prng), START - 500);
+  const [fewest, most] = scenario.hasFaults ? [2, 4] : scenario.disablesJob ? [4, 5] : [4, 8];
+  for (let count = fewest + prng.below(most - fewest + 1); count > 0 || plot.length > 0; count--) {
     const pickAction: () => Action = prng.weightedPicker({
       ...WEIGHTS,
       ...(isDown && { 'stop all': 0, crash: 0, fail: 1, 'slow run': 0, rollback: 2, deploy: 10 }),
       ...(isPaused && { pause: 0, resume: 6 }),
       ...(hasTrouble && { resolve: 2, retry: 2, 'follow advice': 2, 'fill gaps': 2 }),
+      ...(scenario.hasFaults && (faultUntil > at + MINUTE ? { fault: 2, deploy: 14 } : { fault: 10 })),
       ...(staysUp && { 'stop all': 0, fail: 3, 'slow run': 2 }),
     });
     const action = plot.length > 0 && prng.chance(0.75) ? plot.shift()! : pickAction();
@@ -169,8 +212,14 @@ export function generateStory(seed: number, scenario: Scenario): Story {
         : action === 'turn on' && prng.chance(0.4)
           ? 'soon'
           : pickTiming(type, prng);
-    at = pickMoment(timing, at, nextTime(schedule, at + 2 * MINUTE), family, prng);
-    steps.push({ at, event });
+    const isInFault = faultUntil > at + 20_000 && type !== 'fault' && type !== 'crash' && prng.chance(0.6);
+    at = isInFault
+      ? betweenSeconds(at + 10_000 + prng.below(faultUntil - at - 10_000))
+      : pickMoment(timing, at, nextTime(schedule, at + 2 * MINUTE), family, prng);
+    if (scenario.hasFaults && type === 'deploy' && faultUntil < at && prng.chance(0.3))
+      addFault(toFault('start', family, prng), at - 100);
+    if (event.type === 'fault') addFault(event, at);
+    else steps.push({ at, event });
     if (event.type === 'deploy') schedule = event.change.schedule ?? schedule;
     if (type === 'deploy' || type === 'rollback') isDown = false;
     if (type === 'stop all' || (event.type === 'crash' && event.isOfAll)) isDown = true;
@@ -183,13 +232,30 @@ export function generateStory(seed: number, scenario: Scenario): Story {
     instances: prng.pick([1, 1, 2]),
     runMs: prng.pick([5000, 5000, 5000, 40_000]),
     latencyMs: prng.pick([0, 0, 0, 0, 10]),
-    steps,
-    recoverAt: at + 10 * MINUTE + prng.below((2 * family.periodMs) / 1000) * 1000,
+    steps: steps.filter((_, index) => !scenario.omittedSteps?.includes(index)),
+    recoverAt: betweenSeconds(Math.max(at, faultUntil) + 10 * MINUTE + prng.below((2 * family.periodMs) / 1000) * 1000),
+    adviceDelayMs: prng.pick([700, 700, 20_700, 5 * MINUTE + 700, 1.3 * family.periodMs + 700, 30 * DAY]),
   };
 }
 
-function toEvent(type: Action, { schedules }: Family, staysUp: boolean, prng: Prng): Event {
+function toFault(after: Trigger | undefined, { periodMs }: Family, prng: Prng): Fault {
+  const short = [0, 0, 2000, 15_000, 45_000, 45_000, 5 * MINUTE, 5 * MINUTE, 40 * MINUTE];
+  const durationMs = prng.pick([...short, 1.5 * periodMs, 3.5 * periodMs, Math.min(8.5 * periodMs, 2.5 * DAY)]);
+  const styles = ['refused', 'silent', 'cut', 'frozen'] as const;
+  return {
+    type: 'fault',
+    ...(after && { after, call: prng.pick(CALLS_AFTER[after]) }),
+    reach: prng.pick(['store', 'store', 'all instances', 'one instance', 'one instance']),
+    style: prng.pick(durationMs > 40 * MINUTE ? styles : [...styles, 'answers lost', 'flaky']),
+    durationMs: after ? durationMs : Math.max(durationMs, 2000),
+  };
+}
+
+function toEvent(type: Action, family: Family, staysUp: boolean, prng: Prng): Event {
+  const { schedules, periodMs } = family;
   switch (type) {
+    case 'fault':
+      return toFault(prng.pick([undefined, undefined, 'attempt', 'attempt', 'attempt', 'end', 'end']), family, prng);
     case 'deploy': {
       const schedule = { schedule: prng.pick(schedules) };
       const [mode, name] = [{ mode: prng.pick(MODES) }, { className: `Job${prng.below(9)}` }];
@@ -209,7 +275,7 @@ function toEvent(type: Action, { schedules }: Family, staysUp: boolean, prng: Pr
     case 'fail':
       return { type, runs: prng.pick([1, 1, 3]) };
     case 'slow run':
-      return { type, durationMs: prng.pick([10 * MINUTE, 70 * MINUTE]) };
+      return { type, durationMs: prng.pick(periodMs < HOUR ? [2 * MINUTE, 12 * MINUTE] : [10 * MINUTE, 70 * MINUTE]) };
     case 'fill gaps':
       return { type, intervalMs: prng.pick([5000, 3 * MINUTE]) };
     case 'stop all':
@@ -237,6 +303,10 @@ function pickMoment(timing: Timing, previous: number, dueAt: number, { periodMs 
     nearRun: dueAt - 90_000 + prng.below(180_000),
     inRun: dueAt - 1000 + prng.below(5000),
   };
-  // No step falls on a whole second, where its order with a tick would be undefined.
-  return Math.floor(moments[timing] / 1000) * 1000 + 500;
+  return betweenSeconds(moments[timing]);
+}
+
+/** No step falls on a whole second, where its order with a tick would be undefined. */
+function betweenSeconds(time: number): number {
+  return Math.floor(time / 1000) * 1000 + 500;
 }

@@ -9,7 +9,7 @@ export function format(time: number): string {
 /** Returns the steps of a story and all that was seen, in the order of time. */
 export function tell(
   { steps }: Story,
-  { lives, runs, warnings, checks, health, requests, resolved }: Observations,
+  { lives, runs, warnings, checks, health, requests, resolved, outages, lists }: Observations,
 ): string[] {
   const events = [
     ...steps.map(({ at, event }) => ({
@@ -20,9 +20,24 @@ export function tell(
       at: from,
       text: `#${id} starts with ${schedule.cron} in ${schedule.zone ?? 'UTC'}, catchUp: ${mode}${isDisabled ? ', disabled' : ''}`,
     })),
-    ...runs.map(({ from, life, time, result }) => ({ at: from, text: `#${life.id} runs ${format(time)}: ${result}` })),
+    ...runs.map(({ from, until, life, time, result, storedAt }) => ({
+      at: from,
+      text: `#${life.id} runs ${format(time)}: ${result}${result === 'done' ? describeStorage(until, storedAt) : ''}`,
+    })),
     ...warnings.map(({ at, life, text }) => ({ at, text: `#${life.id}: ${text}` })),
-    ...requests.map(({ at, time }) => ({ at, text: `the operator asks for ${format(time)}` })),
+    ...requests.map(({ at, time, isAdvised }) => ({
+      at,
+      text: `the operator asks for ${format(time)}${isAdvised ? ', as advised' : ''}`,
+    })),
+    ...lives.filter(({ until }) => until < Infinity).map(({ id, until }) => ({ at: until, text: `#${id} stops` })),
+    ...outages.flatMap(({ from, until, life, reach, style }) => [
+      { at: from, text: `a fault begins for ${life ? `#${life.id}` : reach}: ${style}` },
+      { at: until, text: 'the fault ends' },
+    ]),
+    ...lists.map(({ at, ranges }) => ({
+      at,
+      text: `not done: ${ranges.map(({ first, last, result }) => `${format(first)} to ${format(last)} (${result})`).join(', ') || 'nothing'}`,
+    })),
     ...resolved.map(({ at, first, last }) => ({
       at,
       text: `the operator resolves ${format(first)} to ${format(last)}`,
@@ -34,4 +49,9 @@ export function tell(
     ...health.filter(({ status }) => status !== 'up').map(({ at, status }) => ({ at, text: `health is ${status}` })),
   ];
   return events.sort((one, other) => one.at - other.at).map(({ at, text }) => `${format(at)} ${text}`);
+}
+
+function describeStorage(endedAt: number, storedAt: number | undefined): string {
+  if (storedAt === undefined) return ', never stored';
+  return storedAt > endedAt + 500 ? `, stored at ${format(storedAt)}` : '';
 }

@@ -2,19 +2,24 @@ import { setImmediate } from 'node:timers/promises';
 import { Module, type INestApplicationContext, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import type { MemoryStore } from '../../../../lib/index.js';
+import type { LockStore } from '../../../../lib/index.js';
+import { MemoryLogs } from '../../../support/memory-logs.js';
 import type { Build } from './build.js';
+import { Connection } from './connection.js';
+import { Faults } from './faults.js';
 import type { GlobalClock, TimerOwner } from './global-clock.js';
-import { Observations, type Life, type Run } from './observations.js';
+import { Observations, type Life, type Outage, type Run } from './observations.js';
 import { Operator } from './operator.js';
 import type { Scenario } from './scenarios.js';
-import { nextTime, START, type Event, type Story, type Version } from './story.js';
+import { MINUTE, nextTime, START, type Event, type Story, type Version } from './story.js';
 
 /** Monitoring runs the check this long after each step and each scheduled time. */
 const CHECK_AFTER_MS = 140_000;
 const RESTART_MS = 10_000;
 /** The clock jumps at most this far during a run, which keeps its lock alive, and while instances react to an event. */
 const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [18_000, 34_000];
+/** A lease ends within this time after a fault has begun. */
+const AROUND_FAULT_MS = 45_000;
 /** Shutdown hooks tell the package that a process is no script. */
 export const SHUTDOWN_SIGNAL = 'SIGUSR2';
 
@@ -23,7 +28,10 @@ type Instance = Life & TimerOwner;
 /** Plays a story on real Nest applications that share one store. */
 export class World {
   readonly #seen = new Observations();
-  readonly #store: MemoryStore;
+  readonly #store: LockStore;
+  readonly #faults: Faults;
+  /** The times for which the operator has read advice, and not yet run the command. */
+  readonly #advised = new Set<number>();
   readonly #operator: Operator;
   readonly #versions: Version[];
   readonly #apps = new Map<Life, INestApplicationContext>();
@@ -31,6 +39,8 @@ export class World {
   readonly #check = async (): Promise<void> => {
     await this.#operator.check();
     this.#probeHealth();
+    const { checks, end } = this.#seen;
+    if (this.scenario.hasFaults && (checks.at(-1)?.fails || this.clock.now === end)) await this.#readStatus();
   };
   /** Counts the events after which no earlier deployment or crash starts further instances. */
   #generation = 0;
@@ -45,13 +55,19 @@ export class World {
     private readonly scenario: Scenario,
     private readonly clock: GlobalClock,
   ) {
-    this.#store = new build.MemoryStore();
+    this.#store = this.#createStore();
+    this.#faults = new Faults(clock, this.#seen, {
+      onBegin: (outage) => this.#planEndOf(outage),
+      idleMs: () => clock.now - this.#lastActivityAt,
+    });
     this.#operator = new Operator(build, this.#store, clock, this.#seen);
     this.#versions = [story.version];
   }
 
   async play(): Promise<Observations> {
     const { story, clock } = this;
+    // A fault can precede the first deployment.
+    clock.now = Math.min(START, story.steps[0]?.at ?? START);
     this.#plan(START, () => this.#deploy(story.version, 0));
     for (const { at, event } of story.steps) this.#planStep(at, () => this.#apply(event));
     this.#planStep(story.recoverAt, () => this.#recover());
@@ -96,12 +112,21 @@ export class World {
     const isPunctualSuccess = last?.result === 'done' && last.from < last.time + 500;
     const isCalm = isPunctualSuccess && last.until === this.#lastActivityAt && this.#lastStepAt < now - CHECK_AFTER_MS;
     const idleMs = now - this.#lastActivityAt;
-    if ((!isCalm && idleMs <= 4500) || nextTimerAt <= now + 500) return;
+    if ((!isCalm && idleMs <= 4500) || nextTimerAt <= now + 500 || this.#needsExactClock()) return;
     const idleJumpMs = isCalm || idleMs >= CHECK_AFTER_MS ? Infinity : JUMP_AFTER_EVENT_MS;
     const jumpMs = this.#running.length > 0 ? JUMP_IN_RUN_MS : idleJumpMs;
     // Jumps end on a grid, so that a build with one more timer gets the same ones.
     const target = now + jumpMs - (idleMs % jumpMs);
     this.clock.now = Math.max(now, Math.min(target, nextEventAt - 500));
+  }
+
+  /** A run must learn in time that a fault has cost its lock. */
+  #needsExactClock(): boolean {
+    const [{ now }, [run]] = [this.clock, this.#running];
+    if (now < this.#faults.exactUntil) return true;
+    return (
+      run !== undefined && this.#faults.active.some(({ from }) => now < Math.max(from, run.from) + AROUND_FAULT_MS)
+    );
   }
 
   #plan(at: number, action: () => unknown): void {
@@ -116,9 +141,16 @@ export class World {
     this.#plan(at + CHECK_AFTER_MS, this.#check);
   }
 
+  #planEndOf(outage: Outage): void {
+    this.#lastActivityAt = this.#lastStepAt = outage.from;
+    this.#planStep(outage.until, () => this.#faults.end(outage));
+  }
+
   async #apply(event: Event): Promise<void> {
     const operator = this.#operator;
     switch (event.type) {
+      case 'fault':
+        return this.#faults.add(event, this.#running[0]?.life ?? this.#living[0]);
       case 'deploy':
         return this.#deploy({ ...this.#version, ...event.change }, event.overlapMs);
       case 'rollback': {
@@ -139,7 +171,8 @@ export class World {
       case 'fill gaps':
         return this.#fillGaps(event.intervalMs);
       case 'follow advice':
-        return this.scenario.ignoresAdvice ? this.#fillGaps(0) : operator.followAdvice();
+        if (this.scenario.ignoresAdvice) return this.#fillGaps(0);
+        return this.scenario.hasFaults ? this.#readStatus() : operator.followAdvice();
       case 'pause':
       case 'resume':
       case 'resolve':
@@ -153,6 +186,27 @@ export class World {
       this.#plan(this.clock.now + index * intervalMs, () => this.#operator.retryAt(time));
   }
 
+  async #readStatus(): Promise<void> {
+    this.#planAdvice(await this.#operator.readStatus());
+  }
+
+  /** The operator runs the last commands soon after the recovery, so that their runs end within the story. */
+  #planAdvice(times: readonly number[]): void {
+    const lastAt = this.story.recoverAt + 3 * MINUTE;
+    if (this.scenario.ignoresAdvice || this.clock.now >= lastAt) return;
+    const obey = async (time: number): Promise<void> => {
+      if (this.#operator.isCutOff) return this.#plan(this.#faults.active[0]!.until + 700, () => obey(time));
+      this.#advised.delete(time);
+      this.#lastStepAt = this.clock.now;
+      await this.#operator.obey(time, !this.scenario.omitsCondition);
+    };
+    for (const time of times) {
+      if (!this.#advised.has(time))
+        this.#plan(Math.min(this.clock.now + this.story.adviceDelayMs, lastAt), () => obey(time));
+      this.#advised.add(time);
+    }
+  }
+
   /** The answer can need timers, so the story goes on meanwhile. */
   #probeHealth(): void {
     const [instance, at] = [this.#living[0], this.clock.now];
@@ -164,6 +218,7 @@ export class World {
 
   async #recover(): Promise<void> {
     this.#slowRunMs = undefined;
+    await this.#faults.endAll();
     await this.#operator.resume();
     if (this.#living.length === 0 || this.#version.isDisabled)
       await this.#deploy({ ...this.#version, isDisabled: false }, 0);
@@ -219,12 +274,24 @@ export class World {
     const { lives, warnings } = this.#seen;
     const instance: Instance = { ...version, id: lives.length + 1, from: this.clock.now, until: Infinity };
     lives.push(instance);
+    this.#faults.notice('start', instance);
     this.clock.owner = instance;
-    const imports = [this.build.DistributedLockModule.forRoot({ store: this.#connect() }), ScheduleModule.forRoot()];
+    const imports = [
+      this.build.DistributedLockModule.forRoot({ store: this.#connect(instance) }),
+      ScheduleModule.forRoot(),
+    ];
     @Module({ imports, providers: [this.#defineJob(instance)] })
     class AppModule {}
     const warn = (text: unknown): void => {
-      if (!this.scenario.hasNoLog) warnings.push({ at: this.clock.now, life: instance, text: String(text) });
+      if (this.scenario.hasNoLog) return;
+      // Nest has one logger for all applications of a process.
+      const warning = {
+        at: this.clock.now,
+        life: lives.find((each) => each === this.clock.owner) ?? instance,
+        text: String(text),
+      };
+      warnings.push(warning);
+      if (this.scenario.hasFaults) this.#planAdvice(this.#operator.readAdvice(warning));
     };
     const logger = { log: () => undefined, warn, error: warn };
     const app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
@@ -258,6 +325,7 @@ export class World {
     this.#lastActivityAt = this.clock.now;
     const ownResult = fails ? 'failed' : 'done';
     this.#end(run, signal.aborted ? 'interrupted' : ownResult);
+    this.#faults.notice('end', life);
     if (run.result !== 'done') throw new Error('The work has not succeeded.');
   }
 
@@ -266,24 +334,22 @@ export class World {
     run.result = result;
   }
 
-  /** Delays each request and each reply by a random part of the latency. */
-  #connect(): MemoryStore {
-    const store = this.scenario.hasSeparateStores ? new this.build.MemoryStore() : this.#store;
-    const { latencyMs } = this.story;
-    const travel = (name: string | symbol): Promise<void> =>
-      this.clock.sleep(this.clock.random(String(name)) * latencyMs);
-    return new Proxy(store, {
-      get(_, name) {
-        const member: unknown = Reflect.get(store, name);
-        if (typeof member !== 'function' || name === 'constructor') return member;
-        if (latencyMs === 0 || name === 'onRelease') return member.bind(store);
-        return async (...args: unknown[]) => {
-          await travel(name);
-          const result: unknown = await member.apply(store, args);
-          await travel(name);
-          return result;
-        };
-      },
+  /** With faults, the store has an archive like Redis, whose requests can fail one by one. */
+  #createStore(): LockStore {
+    const store = new this.build.MemoryStore();
+    if (!this.scenario.hasFaults) return store;
+    const logs = new MemoryLogs();
+    const { logArchive } = logs;
+    return Object.assign(store, {
+      logArchive,
+      appendToLog: logs.appendToLog.bind(logs),
+      readLogs: logs.readLogs.bind(logs),
     });
+  }
+
+  #connect(instance: Instance): LockStore {
+    const server = this.scenario.hasSeparateStores ? this.#createStore() : this.#store;
+    const network = { clock: this.clock, faults: this.#faults, seen: this.#seen, latencyMs: this.story.latencyMs };
+    return new Connection(server, instance, network).store;
   }
 }

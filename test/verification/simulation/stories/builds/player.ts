@@ -16,8 +16,8 @@ const NODE_FLAGS = [
   '--min-semi-space-size=32',
   '--max-semi-space-size=32',
 ];
-/** These files only read what was seen, so their changes keep the cache valid. */
-const READERS = /^(builds\b|(facts|reports|rules|tell|simulation)\.ts$)|\.spec\.ts$/;
+/** These files have no effect on what a story of a given scenario shows, so their changes keep the cache valid. */
+const NOT_PLAYED = /^(builds\b|(facts|rules|scenarios|tell|simulation)\.ts$)|\.spec\.ts$/;
 
 /** Plays stories on one build. It keeps what it has seen, for as long as `lib` and the stories stay the same. */
 export class Player {
@@ -35,8 +35,9 @@ export class Player {
     this.#modules = files.map((file) => pathToFileURL(join(folder, file)).href);
     const inputs = [
       ...readSources(join(folder, 'lib')),
-      ...readSources(stories, READERS),
+      ...readSources(stories, NOT_PLAYED),
       readFileSync(join(stories, '../prng.ts'), 'utf8'),
+      readFileSync(join(root, 'test/support/memory-logs.ts'), 'utf8'),
       readFileSync(join(root, 'package-lock.json'), 'utf8'),
     ];
     this.#cache = join(root, 'node_modules/.cache/stories', hash('sha1', inputs.join()));

@@ -9,6 +9,8 @@ export interface Selection {
   readonly seeds: readonly number[];
   /** Also prints each story, with all that has happened. */
   readonly trace: boolean;
+  /** Without a comparison: prints the fewest steps of each story that break the same rule. */
+  readonly shrink?: boolean;
 }
 
 const LISTED_SEEDS = 8;
