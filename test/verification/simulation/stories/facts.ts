@@ -1,4 +1,4 @@
-import { includesTime, isDuring, type Life, type Observations, type Run } from './observations.js';
+import { includesTime, isDuring, type Life, type Observations, type Run, type Times } from './observations.js';
 import { hasTime, MINUTE, START, timesOf } from './story.js';
 
 /** An instance reads all jobs once a minute, and a crash shows after 30 s. */
@@ -103,6 +103,7 @@ export class Facts {
 
   /** If the last instances before a downtime had different schedules, only their common times are certain. */
   #isOwed(time: number): boolean {
+    if (this.deployedAt(time).length === 0) return false;
     // One disabled instance turns the job off for all.
     if (this.deployedAt(time).some(({ isDisabled }) => isDisabled)) return false;
     const isDue = this.deployedAt(time)
@@ -118,4 +119,11 @@ function isKnown(life: Life, { lives, outages }: Observations): boolean {
   return (
     lives.findLast(({ id, registeredAt }) => id < life.id && registeredAt !== undefined)?.schedule === life.schedule
   );
+}
+
+/** A range names only the times of a schedule that has its first time. One that begins between two times names all. */
+export function namesTime(range: Times, time: number, lives: readonly Life[]): boolean {
+  if (!includesTime(range, time)) return false;
+  const owners = lives.filter(({ schedule }) => hasTime(schedule, range.first));
+  return owners.length === 0 || owners.some(({ schedule }) => hasTime(schedule, time));
 }

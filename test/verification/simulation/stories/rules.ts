@@ -1,5 +1,5 @@
 import { formatTime } from '../../../../lib/common/errors.js';
-import { Facts, PATIENCE_MS } from './facts.js';
+import { Facts, namesTime, PATIENCE_MS } from './facts.js';
 import { includesTime, isDuring, type Check, type List, type Observations, type Run } from './observations.js';
 import { readCheck, readWarning, type Report } from './reports.js';
 import { DAY, hasTime, MINUTE, nextTime, START, timesOf } from './story.js';
@@ -98,7 +98,9 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
     const requestedAt = facts.lastRequest(time, end);
     // The check shows one failed request after the other.
     if (requestedAt && lastAlarms.some(({ isRequested }) => isRequested)) return [];
-    const told = reports.filter((report) => report.source !== 'check without instances' && includesTime(report, time));
+    const told = reports.filter(
+      (report) => report.source !== 'check without instances' && namesTime(report, time, seen.lives),
+    );
     const isNamed = told.some(({ isPromised, at }) => !isPromised && at > requestedAt);
     const isListed = lastAlarms.some((times) => includesTime(times, time));
     return listBroken(time, {
@@ -178,9 +180,9 @@ function judgeReport(report: Report, { lives }: Observations, facts: Facts): str
 
 /** `notDone` has no completed time, and at the end it has each open one. */
 function judgeList({ at, ranges }: List, seen: Observations, facts: Facts): string[] {
-  const isListed = (time: number): boolean => ranges.some((range) => includesTime(range, time));
+  const isListed = (time: number): boolean => ranges.some((range) => namesTime(range, time, seen.lives));
   const isCalledUndone = (time: number): boolean =>
-    ranges.some((range) => range.result !== 'unknown' && includesTime(range, time));
+    ranges.some((range) => range.result !== 'unknown' && namesTime(range, time, seen.lives));
   const open = at === seen.end ? findOpenTimes(seen, facts) : [];
   return facts.times.flatMap((time) =>
     listBroken(time, {

@@ -1,4 +1,5 @@
-import { includesTime, type Check, type Observations } from '../observations.js';
+import { namesTime } from '../facts.js';
+import type { Check, Observations } from '../observations.js';
 import { readWarning } from '../reports.js';
 import { START, timesOf } from '../story.js';
 import { format } from '../tell.js';
@@ -80,7 +81,7 @@ function viewNamedTimes({ lives, warnings, end }: Observations): Map<number, str
   const reports = warnings.flatMap(readWarning).filter(({ source }) => source === 'log');
   const times = lives.flatMap(({ schedule }) => timesOf(schedule, START, end));
   return new Map(
-    times.filter((time) => reports.some((each) => includesTime(each, time))).map((time) => [time, 'named']),
+    times.filter((time) => reports.some((each) => namesTime(each, time, lives))).map((time) => [time, 'named']),
   );
 }
 
