@@ -1,3 +1,4 @@
+import { BlockRetries } from '../../../common/block-retries.js';
 import { withBlock } from '../../../common/event-loop.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
@@ -22,7 +23,7 @@ import {
 } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
-/** An error and a closed connection for two attempts. After that, a busy process reports a silent server, too. */
+/** An error and a closed connection for two attempts. */
 const MOST_IGNORED_TIMEOUTS = 4;
 const NOT_ANSWERING = 'not answering';
 
@@ -48,8 +49,8 @@ export class ConnectionState {
   #wasReady = false;
   /** 1 during the first attempt to replace a connection that worked. */
   #closesSinceReady = Number.POSITIVE_INFINITY;
-  /** How many timeouts of the client have followed a blocked event loop since it was ready. */
-  #ignoredTimeouts = 0;
+  /** For the timeouts of the client since it was ready. */
+  readonly #blockRetries: BlockRetries;
   readonly #reconnectListeners: (() => void)[] = [];
   readonly #hangDetector: HangDetector | undefined;
   readonly #clusterProbe: ClusterProbe | undefined;
@@ -67,6 +68,7 @@ export class ConnectionState {
     private readonly onReady: (resume: () => void) => void,
   ) {
     this.reachability = new Reachability(name);
+    this.#blockRetries = new BlockRetries(timers, MOST_IGNORED_TIMEOUTS);
     if (own) {
       // This comes before the listeners below, so that they find the client connecting, not closed.
       this.#stopReconnecting = reconnectAfterFailover(client);
@@ -220,7 +222,7 @@ export class ConnectionState {
     this.#isStarting = false;
     this.#wasReady = true;
     this.#closesSinceReady = 0;
-    this.#ignoredTimeouts = 0;
+    this.#blockRetries.reset();
     this.onReady(() => this.#notifyReconnectListeners());
   };
 
@@ -284,10 +286,11 @@ export class ConnectionState {
 
   readonly #setDown = (reason: string | undefined): void => {
     if (reason === undefined || this.isConnected) return;
-    const blockedMs = isClientTimeout(reason) ? (this.timers.eventLoop?.recentBlockMs ?? 0) : 0;
-    // The client connects again, and that attempt shows whether the server is to blame.
-    if (blockedMs > 0 && this.#ignoredTimeouts++ < MOST_IGNORED_TIMEOUTS) return;
-    reason = withBlock(reason, blockedMs);
+    if (isClientTimeout(reason)) {
+      // The client connects again by itself.
+      if (this.#blockRetries.claim()) return;
+      reason = withBlock(reason, this.timers.eventLoop?.recentBlockMs);
+    }
     const { node } = this.reachability;
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
     const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);

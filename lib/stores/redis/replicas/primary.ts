@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { BlockRetries } from '../../../common/block-retries.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { ReplicaHealth } from '../../lock-store.js';
 import { awaitReply } from '../node/connection-problems.js';
@@ -62,7 +63,9 @@ export class Primary {
       replicas: settings.replicas,
       timeoutMs: settings.timeoutMs,
       duplicate: (options: object) => this.#duplicate(options),
-      onConnected: (newClient: WaitingClient) => this.#compareServers(newClient),
+      // The time limit of the new connection ends the retries.
+      onConnected: (newClient: WaitingClient) =>
+        this.#compareServers(newClient, new BlockRetries(timers, Number.POSITIVE_INFINITY)),
       onSlow: () => void this.#failIfDisconnected(),
       onMissing: (error: Error) => this.#setMissing(error),
     };
@@ -174,17 +177,16 @@ export class Primary {
   }
 
   /** Reconnects the client if it doesn't see what a new connection writes: then its server was replaced. */
-  async #compareServers(newClient: WaitingClient): Promise<void> {
+  async #compareServers(newClient: WaitingClient, retries: BlockRetries): Promise<void> {
     const { client, settings } = this;
     if (client.isCluster || client.status !== 'ready') return;
     const name = `${probeName(settings.root)}:${randomUUID()}`;
     await newClient.eval(WRITE_PROBE, 1, name, String(PROBE_MS));
     const found = await client.eval(READ_PROBE, 1, name);
     if (String(found) !== '0') return;
-    // The probe has expired, because the event loop was blocked.
-    const hasExpired =
-      this.timers.eventLoop?.recentBlockMs && String(await newClient.eval(READ_PROBE, 1, name)) === '0';
-    if (hasExpired) return this.#compareServers(newClient);
+    // If its writer doesn't find the probe either, it has expired.
+    const hasExpired = retries.claim() && String(await newClient.eval(READ_PROBE, 1, name)) === '0';
+    if (hasExpired) return this.#compareServers(newClient, retries);
     if (!settings.own) settings.warn(STILL_ON_OLD_PRIMARY);
     else if (client.status === 'ready' && !this.#checks.isClosed) client.disconnect(true);
     // Acknowledgments on this connection would say nothing about the writes of the client.

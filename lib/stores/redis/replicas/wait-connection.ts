@@ -1,3 +1,4 @@
+import { BlockRetries } from '../../../common/block-retries.js';
 import { withTimeout } from '../../../common/promises.js';
 import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
@@ -88,7 +89,7 @@ export class WaitConnection {
 
   /** Connects in advance, so that the next write need not wait for that. */
   async open(): Promise<void> {
-    await this.#connect().ready.catch((error: unknown) => this.#connectAfterBlock(error).ready);
+    await this.#whenConnected();
   }
 
   /** Resolves with the reply to the write when enough replicas have it. Rejects with the reason otherwise. */
@@ -141,8 +142,7 @@ export class WaitConnection {
       const round = this.#takePending();
       let connection: Connection | undefined;
       try {
-        connection = this.#connect();
-        await connection.ready.catch((error: unknown) => (connection = this.#connectAfterBlock(error)).ready);
+        connection = await this.#whenConnected();
         await this.#runRound(round, connection);
       } catch (error) {
         // The server may be a primary that was replaced.
@@ -195,10 +195,18 @@ export class WaitConnection {
     return (this.#connection = { client, ready, onEnd });
   }
 
-  /** Connects again if the client has given up only because the event loop was blocked. Throws any other error. */
-  #connectAfterBlock(error: unknown): Connection {
-    if (!isClientTimeout(reasonOf(error)) || !this.timers.eventLoop?.recentBlockMs) throw error;
-    return this.#connect();
+  /** Resolves with a connection that is ready. One that fails to get ready ends itself. */
+  async #whenConnected(): Promise<Connection> {
+    const retries = new BlockRetries(this.timers, 1);
+    for (;;) {
+      const connection = this.#connect();
+      try {
+        await connection.ready;
+        return connection;
+      } catch (error) {
+        if (!isClientTimeout(reasonOf(error)) || !retries.claim()) throw error;
+      }
+    }
   }
 
   /** Settles like `step`, but rejects after `limitMs`, or when the connection ends. */
