@@ -96,13 +96,13 @@ export class GuardedNode {
   compare(others: readonly RedisIdentity[]): boolean {
     const registered = this.#registered;
     if (!registered || this.isOutdated) return false;
-    const rivals = others.filter((other) => isOtherServer(other, registered));
-    if (rivals.length === 0) {
+    const conflictingServers = others.filter((other) => isOtherServer(other, registered));
+    if (conflictingServers.length === 0) {
       this.#wasTrusted = true;
       return true;
     }
-    // The instance that links a rival to this node may stop before the locks of that rival have ended.
-    for (const rival of rivals) this.#remember(rival);
+    // The instance that links a conflicting server to this node may stop before the locks on that server have ended.
+    for (const server of conflictingServers) this.#remember(server);
     this.#state = 'contested';
     // A proxy can keep the connection through a restart. Then this instance is the one with the old server.
     void this.node.identity!.read();

@@ -2,15 +2,16 @@ import type { Runtime } from '../../../common/runtime.js';
 
 /** Healthy nodes on one network reply within this time of each other. */
 const SHORTEST_WAIT_MS = 10;
-/** A rival that is forgotten only costs further attempts. */
-const MAX_RIVALS = 1024;
+/** A contender that is forgotten only costs further attempts. */
+const MAX_CONTENDERS = 1024;
 
 /**
  * Decides how long an attempt waits for the remaining nodes after a majority has replied and disagrees.
  *
- * If the rival is another attempt, both give up soon, and the fast nodes decide between their next attempts. A rival that
- * stays holds the key, or has crashed. Then only the remaining nodes can decide, so the wait doubles with each attempt.
- * It grows gradually, because an attempt that waits for long looks like such a rival to the others.
+ * The owner that has the key on the other nodes is the contender. If it is another attempt, both give up soon, and the
+ * fast nodes decide between their next attempts. A contender that stays holds the key, or has crashed. Then only the
+ * remaining nodes can decide, so the wait doubles with each attempt. It grows gradually, because an attempt that waits
+ * for long looks like such a contender to the others.
  */
 export class SplitVotes {
   /** For each owner, when the first attempt was sent that gave up because of it. */
@@ -22,12 +23,12 @@ export class SplitVotes {
     return this.runtime.clock.monotonic();
   }
 
-  /** Calls `giveUp` after as much time again as this rival has cost until now. Returns the cancel function. */
-  limitWait(rival: string | undefined, sentAt: number, giveUp: () => void): () => void {
-    const metAt = this.#metAt.get(rival) ?? sentAt;
+  /** Calls `giveUp` after as much time again as this contender has cost until now. Returns the cancel function. */
+  limitWait(contender: string | undefined, sentAt: number, giveUp: () => void): () => void {
+    const metAt = this.#metAt.get(contender) ?? sentAt;
     const onTimeout = (): void => {
-      if (this.#metAt.size >= MAX_RIVALS) this.#metAt.delete(this.#metAt.keys().next().value);
-      this.#metAt.set(rival, metAt);
+      if (this.#metAt.size >= MAX_CONTENDERS) this.#metAt.delete(this.#metAt.keys().next().value);
+      this.#metAt.set(contender, metAt);
       giveUp();
     };
     return this.runtime.timers.start(onTimeout, Math.max(SHORTEST_WAIT_MS, this.now() - metAt));
