@@ -1,6 +1,6 @@
-import { AVOID_BLOCKS, BLOCKED } from './event-loop.js';
+import { AVOID_BLOCKS, failureOf } from './failure.js';
 import { formatDuration } from './format-duration.js';
-import { describeValue, messageOf, quote } from './redact.js';
+import { describeValue, quote } from './redact.js';
 import { isFromFuture, timeOfToken } from './token-time.js';
 
 /** Why one node, or a whole store, failed. */
@@ -15,6 +15,8 @@ export interface NodeFailure {
   readonly permanent?: true;
   /** @internal The node responds, but this process has not sent the request. Its earlier ones need about this long. */
   readonly backlogMs?: number;
+  /** @internal The event loop of this process was blocked for at least this long, so the node may be healthy. */
+  readonly blockedMs?: number;
   /** @internal A release has failed, and the connection that held the lock may have ended long before. */
   readonly wasDisconnected?: true;
 }
@@ -434,7 +436,7 @@ export class LockFieldError extends LockError {
 
 export function toNodeFailures(error: unknown): readonly NodeFailure[] {
   if (error instanceof LockUnavailableError) return error.causes;
-  return [{ node: 'store', reason: messageOf(error) }];
+  return [{ node: 'store', ...failureOf(error) }];
 }
 
 /** Reasons that have their own advice, or for which the nodes are not to blame. */
@@ -444,7 +446,7 @@ export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
   const hasEnd = causes.length > 0 && causes.every(({ untilMs }) => untilMs !== undefined);
   if (hasEnd) return `${reasons}. Try again after that.`;
-  const followsBlock = causes.length > 0 && causes.every(({ reason }) => reason.includes(BLOCKED));
+  const followsBlock = causes.length > 0 && causes.every(({ blockedMs }) => blockedMs !== undefined);
   if (followsBlock) return `${reasons}. ${AVOID_BLOCKS}.`;
   const needsNoAdvice = causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason));
   return needsNoAdvice ? `${reasons}.` : `${reasons}. Check these nodes.`;

@@ -26,12 +26,3 @@ export class EventLoop {
     return lateMs;
   }
 }
-
-export const BLOCKED = 'the event loop of this process was blocked';
-export const AVOID_BLOCKS = 'Move long synchronous work to a worker thread';
-
-/** Adds a block to the reason of a failure, unless it was shorter than `leastMs`. */
-export function withBlock(reason: string, blockedMs = 0, leastMs = 0): string {
-  if (blockedMs < Math.max(SHORTEST_BLOCK_MS, leastMs) || reason.includes(BLOCKED)) return reason;
-  return `${reason}, and ${BLOCKED} for at least ${Math.floor(blockedMs)} ms`;
-}

@@ -1,3 +1,4 @@
+import { FailureError } from './failure.js';
 import { startPause, type Runtime, type Timers } from './runtime.js';
 import { ServerTimeout, type ServerTimeoutOptions } from './server-timeout.js';
 
@@ -28,7 +29,7 @@ export function withTimeout<T>(
 ): Promise<T> {
   let timeout: ServerTimeout;
   const late = new Promise<never>((_, reject) => {
-    timeout = new ServerTimeout(timers, limitMs, () => reject(new Error(timeout.explain())), options);
+    timeout = new ServerTimeout(timers, limitMs, () => reject(new FailureError(timeout.explain())), options);
   });
   return Promise.race([promise, late]).finally(() => timeout.cancel());
 }

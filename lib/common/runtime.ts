@@ -16,7 +16,11 @@ export interface Clock {
 export interface Timers {
   /** Returns the cancel function. `keepAlive` keeps the process alive, which is right only while a caller awaits it. */
   start(callback: () => void, delayMs: number, keepAlive?: boolean): () => void;
-  /** @internal Without it, timeouts still outlast a blocked event loop, but no message names the block. */
+  /**
+   * Measures blocks of the event loop. Without it, a `ServerTimeout` still outlasts blocks, but `ignoredBlocks` has no
+   * effect, `BlockRetries` allows no retry, and most messages don't name a block.
+   * @internal
+   */
   readonly eventLoop?: EventLoop;
 }
 

@@ -1,7 +1,11 @@
-import { withBlock } from './event-loop.js';
+import { withBlock, type Failure } from './failure.js';
 import { setImmediate, type Timers } from './runtime.js';
 
-/** An exchange of several steps, such as a login, outlasts so many blocks. */
+/**
+ * A time limit is divided into this many timers, which run one after the other. A blocked event loop delays only the
+ * timer that is running, so each block costs at most one of these parts, however long it lasts. With more steps, a login
+ * with several round trips outlasts more blocks, but a process that is blocked again and again notices a silent server later.
+ */
 export const TIMEOUT_STEPS = 8;
 /** Each timer is slightly late. That counts as waiting, or else the steps would add up to more than the limit. */
 const USUAL_DELAY_MS = 10;
@@ -46,7 +50,7 @@ export class ServerTimeout {
   }
 
   /** Returns the reason of the timeout, with the time for which the event loop was blocked, if that matters. */
-  explain(reason = `no answer within ${this.limitMs} ms`): string {
+  explain(reason = `no answer within ${this.limitMs} ms`): Failure {
     return withBlock(reason, this.#blockedMs, this.limitMs / 2);
   }
 

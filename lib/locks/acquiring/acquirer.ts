@@ -1,7 +1,7 @@
 import { Backoff } from '../../common/backoff.js';
 import { monotonicEnd, now, validityMs, type Timestamp } from '../../common/deadline.js';
 import { backlogMsOf, isPermanent, LockBusyError, toUnavailableError, type LockError } from '../../common/errors.js';
-import { withBlock } from '../../common/event-loop.js';
+import { FailureError, withBlock } from '../../common/failure.js';
 import { allTrue, pause } from '../../common/promises.js';
 import { type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../stores/lock-store.js';
@@ -140,7 +140,9 @@ export class Acquirer {
       const onTimeout = (): void => {
         isPending = false;
         this.owners.recordUnanswered(owner);
-        resolve(unavailable(key, withBlock('no answer within the ttl', this.context.watchdog.blockedMs)));
+        resolve(
+          unavailable(key, new FailureError(withBlock('no answer within the ttl', this.context.watchdog.blockedMs))),
+        );
       };
       const endsAt = sentAt.monotonic + validityMs(settings.ttlMs);
       const timeout = new Timeout(this.context.watchdog, endsAt, onTimeout, sentAt);
@@ -192,7 +194,7 @@ export class Acquirer {
       this.owners.recordUnanswered(owner);
       this.#undo(keys, owners ?? owner, settings);
       const reason = 'it granted the lock, but its answer arrived after the lease had expired';
-      return unavailable(keys[0], withBlock(reason, this.context.watchdog.blockedMs));
+      return unavailable(keys[0], new FailureError(withBlock(reason, this.context.watchdog.blockedMs)));
     }
     return new HeldLock({ keys, owner, owners, fencingToken, sentAt }, settings, this.context, at);
   }

@@ -1,6 +1,7 @@
 import { now, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
 import { toNodeFailures, type LockLostError, type LossReason } from '../../common/errors.js';
-import { AVOID_BLOCKS, SHORTEST_BLOCK_MS, withBlock } from '../../common/event-loop.js';
+import { SHORTEST_BLOCK_MS } from '../../common/event-loop.js';
+import { AVOID_BLOCKS, FailureError, withBlock } from '../../common/failure.js';
 import { runInBackground } from '../../common/runtime.js';
 import type { HoldingContext } from './holding-context.js';
 import { KeyRetention } from './key-retention.js';
@@ -218,7 +219,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     const { client, watchdog } = this.context;
     const { blockedMs } = watchdog;
     const explain = (event: string, option: string): string =>
-      `${withBlock(event, blockedMs)}. Stop the work and guard its writes with the fencing token. ${AVOID_BLOCKS}, or raise \`${option}\`.`;
+      `${withBlock(event, blockedMs).reason}. Stop the work and guard its writes with the fencing token. ${AVOID_BLOCKS}, or raise \`${option}\`.`;
     if (reason === 'expired' && blockedMs >= Math.max(SHORTEST_BLOCK_MS, lock.ttlMs / RENEWALS_PER_TTL))
       return lock.toLostError(reason, explain('its lease ran out before it was renewed', 'ttl'));
     if (reason === 'disconnected' && blockedMs >= SHORTEST_BLOCK_MS && Number.isFinite(client.sessionRemainingMs))
@@ -236,7 +237,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
         resolve(this.finishRelease(isOwner, error));
       };
       const { watchdog } = this.context;
-      const onTimeout = (): void => finish(false, new Error(withBlock('no answer in time', watchdog.blockedMs)));
+      const onTimeout = (): void => finish(false, new FailureError(withBlock('no answer in time', watchdog.blockedMs)));
       const timeout = new Timeout(watchdog, expiresAt, onTimeout, at);
       request.then(finish, (error: unknown) => finish(false, error ?? 'unknown'));
     });

@@ -1,6 +1,6 @@
 import { now, type Timestamp } from '../../common/deadline.js';
 import type { LossReason } from '../../common/errors.js';
-import { withBlock } from '../../common/event-loop.js';
+import { FailureError, withBlock } from '../../common/failure.js';
 import type { HoldingContext } from './holding-context.js';
 import type { Lease } from './lease.js';
 import type { LockRenewal, StoredLock } from './store-client.js';
@@ -42,7 +42,7 @@ export class Renewal<Held extends RenewableLock> implements Watchable, LockRenew
     const at = now(this.context.clock);
     return new Promise((resolve) => {
       const { watchdog } = this.context;
-      const onTimeout = (): void => resolve(new Error(withBlock('no answer in time', watchdog.blockedMs)));
+      const onTimeout = (): void => resolve(new FailureError(withBlock('no answer in time', watchdog.blockedMs)));
       const timeout = new Timeout(watchdog, this.lease.expiresAt(at), onTimeout, at);
       (this.#callers ??= []).push((error) => {
         timeout.cancel();

@@ -1,4 +1,5 @@
 import { LockUnavailableError, type NodeFailure } from '../../common/errors.js';
+import { failureOf } from '../../common/failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { toStoreHealth, type NodeHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
 import type { EtcdSettings } from './etcd.options.js';
@@ -149,9 +150,9 @@ export class EtcdClient {
         return { reply, isRepeated };
       } catch (error) {
         const { message, isTemporary, mayHaveRun } = error as MemberError;
-        const reason = withRemedy(message, this.root);
         const { node } = member.reachability;
-        failures.set(node, PERMANENT.test(message) ? { node, reason, permanent: true } : { node, reason });
+        const failure = { node, ...failureOf(error, withRemedy(message, this.root)) };
+        failures.set(node, PERMANENT.test(message) ? { ...failure, permanent: true } : failure);
         isRepeated ||= mayHaveRun;
         if (!isTemporary) break;
         if (this.#current === index) this.#current = (index + 1) % this.#members.length;

@@ -1,3 +1,4 @@
+import { FailureError, type Failure } from '../../common/failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { ServerTimeout, type ServerTimeoutOptions } from '../../common/server-timeout.js';
 import { Reachability } from '../support/reachability.js';
@@ -32,7 +33,7 @@ function toWatchReply(bytes: Buffer): WatchReply {
 }
 
 /** Why a request to one server failed. */
-export class MemberError extends Error {
+export class MemberError extends FailureError {
   /** Whether another server may answer, or the same one later. */
   readonly isTemporary: boolean;
   /** Whether the request may have been executed. */
@@ -43,10 +44,10 @@ export class MemberError extends Error {
   readonly isTimeout: boolean;
 
   /** @param noAnswer the reason if the store has cancelled the request after its timeout */
-  constructor({ code, details, message }: GrpcError, noAnswer?: string) {
+  constructor({ code, details, message }: GrpcError, noAnswer?: Failure) {
     // `@grpc/grpc-js` adds the time and advice that does not help here.
     const cause = /Last error: (.*?)(?: \(\d{4}-[^)]*\))?(?:\. Resolution note|$)/s.exec(details)?.[1];
-    super(noAnswer ?? cause ?? (details || message));
+    super(noAnswer ?? { reason: cause ?? (details || message) });
     const isLearner = details.includes(LEARNER);
     this.isTemporary = isLearner || CONNECTION_CODES.includes(code);
     this.mayHaveRun = this.isTemporary && !isLearner && !details.startsWith(NOT_SENT);
@@ -98,7 +99,7 @@ export class EtcdMember {
     const path = `/etcdserverpb.${method}`;
     const onReply = this.reachability.requestSent();
     return new Promise((resolve, reject) => {
-      let noAnswer: string | undefined;
+      let noAnswer: Failure | undefined;
       const call = client.makeUnaryRequest(path, toBytes, decode, request, metadata, (grpcError, reply) => {
         timeout.cancel();
         const error = grpcError && new MemberError(grpcError, grpcError.code === CANCELLED ? noAnswer : undefined);

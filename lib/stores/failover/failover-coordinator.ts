@@ -1,5 +1,6 @@
 import { now, withClockDrift } from '../../common/deadline.js';
 import type { LockUnavailableError } from '../../common/errors.js';
+import { failureOf } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
 import { messageOf, quote } from '../../common/redact.js';
@@ -186,7 +187,8 @@ export class FailoverCoordinator {
       return this.lease.hasRecentReport || this.#stopped ? state : (await this.refresh()).state;
     } catch (error) {
       if (this.lease.ignoresLease) return 'REDIS';
-      throw failoverError(key, `the failover state in PostgreSQL can't be read: ${(error as Error).message}`);
+      const reason = `the failover state in PostgreSQL can't be read: ${(error as Error).message}`;
+      throw failoverError(key, failureOf(error, reason));
     }
   }
 
@@ -197,7 +199,8 @@ export class FailoverCoordinator {
     if (known && (known === 'REDIS' ? lease.mayGrantOnRedis(ttlMs) : lease.covers(ttlMs))) return known;
     const state = await this.readState(key);
     if (lease.covers(ttlMs) || this.context.settings.available) return state;
-    throw failoverError(key, `the ttl can't be registered in PostgreSQL: ${messageOf(this.#gracePeriod.failure)}`);
+    const { failure } = this.#gracePeriod;
+    throw failoverError(key, failureOf(failure, `the ttl can't be registered in PostgreSQL: ${messageOf(failure)}`));
   }
 
   async #readAndSchedule(): Promise<void> {

@@ -22,6 +22,7 @@
  * only the second one.
  */
 import { LockUnavailableError } from '../../common/errors.js';
+import type { Failure } from '../../common/failure.js';
 import type { FailoverRecord } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
 
@@ -57,6 +58,9 @@ function isMajority(some: number, all: number): boolean {
 }
 
 /** The error for a key that neither store can decide about, until `untilMs` on the wall clock at the latest. */
-export function failoverError(key: string, reason: string, untilMs?: number): LockUnavailableError {
-  return new LockUnavailableError(key, [{ node: 'failover', reason, ...(untilMs === undefined ? {} : { untilMs }) }]);
+export function failoverError(key: string, cause: string | Failure, untilMs?: number): LockUnavailableError {
+  const failure = typeof cause === 'string' ? { reason: cause } : cause;
+  return new LockUnavailableError(key, [
+    { node: 'failover', ...failure, ...(untilMs === undefined ? {} : { untilMs }) },
+  ]);
 }

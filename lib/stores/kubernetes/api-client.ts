@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { Backoff, RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { LockOptionsError, type NodeFailure } from '../../common/errors.js';
+import { FailureError, failureOf } from '../../common/failure.js';
 import { pause } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
@@ -206,7 +207,7 @@ export class ApiClient {
   /** Aborts a request after `limitMs`, unless the returned function is called before. */
   startTimeout(abort: AbortController, limitMs = this.settings.timeoutMs): () => void {
     const timeout = new ServerTimeout(this.#runtime.timers, limitMs, () => {
-      const reason = new Error(timeout.explain('no answer in time'));
+      const reason = new FailureError(timeout.explain('no answer in time'));
       this.#closeIdleConnections();
       this.reachability.down(reason.message);
       abort.abort(reason);
@@ -215,9 +216,8 @@ export class ApiClient {
   }
 
   toFailure(error: unknown): NodeFailure {
-    const { node } = this.reachability;
-    const reason = messageOf(error);
-    return error instanceof ApiError && error.isPermanent ? { node, reason, permanent: true } : { node, reason };
+    const failure = { node: this.reachability.node, ...failureOf(error) };
+    return error instanceof ApiError && error.isPermanent ? { ...failure, permanent: true } : failure;
   }
 
   /** Ends all requests. Further ones fail. */

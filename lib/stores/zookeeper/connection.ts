@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { withBlock } from '../../common/event-loop.js';
+import { FailureError, failureOf, withBlock } from '../../common/failure.js';
 import { withTimeout } from '../../common/promises.js';
 import { setImmediate, type Runtime } from '../../common/runtime.js';
 import type { TlsOptions } from '../support/option-checks.js';
@@ -9,7 +9,11 @@ import { encode, JuteReader } from './jute.js';
 import { LOGIN_TYPE, ServerError, type Request } from './requests.js';
 
 /** The connection broke before the answer arrived, so the server may have executed the request or not. */
-export class ConnectionError extends Error {}
+export class ConnectionError extends FailureError {
+  constructor(cause: Error | string) {
+    super(typeof cause === 'string' ? { reason: cause } : failureOf(cause, cause.message));
+  }
+}
 
 /** What a client has to know to continue its session. */
 export interface SessionState {
@@ -121,14 +125,14 @@ export class Connection {
     const { clock, timers } = this.runtime;
     if (!oldest || clock.monotonic() - oldest.sentAt <= limitMs) return;
     const { bytesRead } = this.socket;
-    const reason = withBlock(`no answer within ${Math.floor(limitMs)} ms`, timers.eventLoop?.recentBlockMs);
-    setImmediate(() => this.socket.bytesRead === bytesRead && this.close(new Error(reason)));
+    const failure = withBlock(`no answer within ${Math.floor(limitMs)} ms`, timers.eventLoop?.recentBlockMs);
+    setImmediate(() => this.socket.bytesRead === bytesRead && this.close(new FailureError(failure)));
   }
 
   /** Rejects with a `ServerError` if the request is impossible, or with a `ConnectionError`. */
   send<T>(request: Request<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (this.#closedReason) return reject(new ConnectionError(this.#closedReason.message));
+      if (this.#closedReason) return reject(new ConnectionError(this.#closedReason));
       const id = request.type === LOGIN_TYPE ? LOGIN_ID : (this.#lastId = nextRequestId(this.#lastId));
       const message = Buffer.concat([encode(id, request.type), request.body]);
       if (message.length > MAX_REQUEST_BYTES) return reject(new Error('the request is larger than 1 MiB'));
@@ -142,7 +146,7 @@ export class Connection {
     this.#closedReason = reason;
     this.socket.destroy();
     this.onClosed?.(reason);
-    for (const { reject } of this.#pending.values()) reject(new ConnectionError(reason.message));
+    for (const { reject } of this.#pending.values()) reject(new ConnectionError(reason));
     this.#pending.clear();
   }
 

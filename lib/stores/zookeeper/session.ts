@@ -1,6 +1,7 @@
 import { RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { Deadline, now, type Timestamp } from '../../common/deadline.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { FailureError, failureOf, toFailure, type Failure } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
@@ -251,12 +252,12 @@ export class Session {
   async #tryServers(delayMs: number): Promise<void> {
     if (delayMs > 0) await pause(this.runtime, delayMs, this.#closing.signal);
     const { endpoints } = this.settings;
-    const failures: string[] = [];
+    const failures: Failure[] = [];
     for (let left = endpoints.length; left > 0; left--) {
       const endpoint = endpoints[this.#nextServer++ % endpoints.length]!;
       const resolving = resolveEndpoint(endpoint, this.#connectLimitMs, this.runtime, this.#server?.address);
       const servers = await resolving.catch((error: Error) => {
-        failures.push(`${nameOf(endpoint)}: ${error.message}`);
+        failures.push(failureOf(error, `${nameOf(endpoint)}: ${error.message}`));
         return [];
       });
       for (const server of servers) {
@@ -267,11 +268,13 @@ export class Session {
           if (error instanceof LockOptionsError || this.#isClosed) throw error;
           if (hasCode(error, 'LOGIN_REQUIRED'))
             throw new LockOptionsError('endpoint', nameOf(endpoint), `${messageOf(error)}.`);
-          failures.push(`${nameOf(endpoint)}${servers.length > 1 ? ` (${server.address})` : ''}: ${messageOf(error)}`);
+          const name = `${nameOf(endpoint)}${servers.length > 1 ? ` (${server.address})` : ''}`;
+          failures.push(failureOf(error, `${name}: ${messageOf(error)}`));
         }
       }
     }
-    throw new Error(failures.join('; '));
+    const reasons = failures.map(({ reason }) => reason).join('; ');
+    throw new FailureError(toFailure(reasons, failures.find(({ blockedMs }) => blockedMs !== undefined)?.blockedMs));
   }
 
   async #tryServer(endpoint: ServerAddress): Promise<void> {

@@ -1,6 +1,7 @@
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
+import { failureOf } from '../../common/failure.js';
 import { checkNamespace } from '../../common/lock-key.js';
-import { messageOf, quote } from '../../common/redact.js';
+import { quote } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
@@ -464,7 +465,7 @@ export class ZooKeeperStore implements LockStore {
       if (error instanceof LockUnavailableError) throw error;
       const isPermanent =
         error instanceof LockOptionsError || hasCode(error, 'NO_AUTH', 'LOGIN_REQUIRED', 'QUOTA_EXCEEDED');
-      const cause = { node: this.#session.name, reason: messageOf(error) };
+      const cause = { node: this.#session.name, ...failureOf(error) };
       throw new LockUnavailableError(key, [isPermanent ? { ...cause, permanent: true } : cause]);
     }
   }

@@ -9,7 +9,7 @@ const LIMIT_MS = 1000;
 function setUp(toTimers = (timers: Timers): Timers => timers, options = {}) {
   const runtime = new ManualRuntime();
   const reasons: string[] = [];
-  const onTimeout = (): void => void reasons.push(timeout.explain());
+  const onTimeout = (): void => void reasons.push(timeout.explain().reason);
   const timeout = new ServerTimeout(toTimers(runtime.timers), LIMIT_MS, onTimeout, options);
   const block = async (ms: number): Promise<void> => {
     runtime.pause(ms);
@@ -52,9 +52,10 @@ describe('ServerTimeout', () => {
   });
 
   it('expires in a process that is blocked all the time, and its message blames no node', async () => {
-    const { reasons, block } = setUp();
+    const { timeout, reasons, block } = setUp();
     for (let blocks = 0; blocks < TIMEOUT_STEPS; blocks++) await block(3000);
-    expect(new LockUnavailableError('a', [{ node: 'n', reason: reasons[0]! }]).message).toBe(
+    expect(reasons).toHaveLength(1);
+    expect(new LockUnavailableError('a', [{ node: 'n', ...timeout.explain() }]).message).toBe(
       'Lock "a" is unavailable: n: no answer within 1000 ms, and the event loop of this process was blocked for at ' +
         'least 23000 ms. Move long synchronous work to a worker thread.',
     );

@@ -1,3 +1,4 @@
+import { FailureError } from '../../../common/failure.js';
 import type { Runtime } from '../../../common/runtime.js';
 import { ServerTimeout, TIMEOUT_STEPS } from '../../../common/server-timeout.js';
 import type { ServerClock } from '../../support/server-clock.js';
@@ -160,7 +161,7 @@ export class Heartbeat {
   }
 
   #watchAnswer(limitMs: number, waitedMs: number): void {
-    const abort = (): void => this.session.abort(new Error(timeout.explain()));
+    const abort = (): void => this.session.abort(new FailureError(timeout.explain()));
     const timeout = (this.#timeout ??= new ServerTimeout(this.runtime.timers, limitMs, abort, {
       keepAlive: false,
       waitedMs,

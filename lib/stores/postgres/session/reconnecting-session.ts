@@ -1,5 +1,6 @@
 import { RECONNECT_BACKOFF } from '../../../common/backoff.js';
 import { LockOptionsError, LockUnavailableError } from '../../../common/errors.js';
+import { failureOf } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import { messageOf, quote } from '../../../common/redact.js';
 import { realTime, type Runtime } from '../../../common/runtime.js';
@@ -174,7 +175,9 @@ export class ReconnectingSession {
     if (tableRemedy !== undefined) {
       return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
     }
-    const causes = [{ node: this.name, reason, ...(error instanceof OverloadError && { backlogMs: error.ms }) }];
+    const causes = [
+      { node: this.name, ...failureOf(error), ...(error instanceof OverloadError && { backlogMs: error.ms }) },
+    ];
     if (isLockTimeout(error)) {
       const message =
         `Lock ${quote(key)} is unavailable: ${this.name}: ${reason}. Another session has locked a table of this ` +

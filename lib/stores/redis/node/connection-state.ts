@@ -1,5 +1,5 @@
 import { BlockRetries } from '../../../common/block-retries.js';
-import { withBlock } from '../../../common/event-loop.js';
+import { failureOf, toFailure, withBlock, type Failure } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
@@ -36,11 +36,11 @@ export class ConnectionState {
   isHanging = false;
   /** Finds out why a Cluster does not answer. Missing for a single server, which needs no other question. */
   readonly diagnose: (() => Promise<string | undefined>) | undefined;
-  #downReason: string | undefined;
+  #outage: Failure | undefined;
   /** The reasons that were logged since the connection broke. */
   readonly #loggedReasons = new Set<string>();
   /** An error of an open connection, such as READONLY. If the connection closes, this is the reason. */
-  #lastError: string | undefined;
+  #lastError: Failure | undefined;
   /** Why the node grants no locks although it answers. */
   #obstacle: string | undefined;
   /** Why the server has refused the database of the connection that is starting. */
@@ -76,7 +76,7 @@ export class ConnectionState {
     }
     if (client.isCluster) {
       this.diagnose = () => inTime(findStartupProblem(client), timers);
-      this.#clusterProbe = new ClusterProbe(client, this.#setDown);
+      this.#clusterProbe = new ClusterProbe(client, this.#onProblem);
     }
     // The client of a Cluster emits `connect` so late that it may have given up again.
     this.#connectEvent = client.isCluster ? 'refresh' : 'connect';
@@ -99,10 +99,13 @@ export class ConnectionState {
     return this.#databaseRefusal === undefined ? Number(db) : 0;
   }
 
-  get disconnectReason(): string {
-    if (this.client.status === 'end') return CLIENT_CLOSED;
-    if (this.client.status === 'monitoring') return IN_MONITOR_MODE;
-    return this.explainLoss(this.#downReason ? `not connected (${this.#downReason})` : this.#withHint('not connected'));
+  /** Why the client is not connected. */
+  get disconnection(): Failure {
+    if (this.client.status === 'end') return { reason: CLIENT_CLOSED };
+    if (this.client.status === 'monitoring') return { reason: IN_MONITOR_MODE };
+    const outage = this.#outage;
+    const reason = outage?.reason ? `not connected (${outage.reason})` : this.#withHint('not connected');
+    return this.explainLoss(toFailure(reason, outage?.blockedMs));
   }
 
   /** The options of a client that has been ready are right. */
@@ -177,13 +180,17 @@ export class ConnectionState {
   }
 
   /** With `socketTimeout`, ioredis drops a connection if the event loop is blocked while it waits for a reply. */
-  explainLoss(reason: string): string {
-    const leastMs = (socketTimeoutOf(this.client) ?? Number.POSITIVE_INFINITY) / 2;
-    return withBlock(reason, this.timers.eventLoop?.recentBlockMs, leastMs);
+  explainLoss(failure: Failure): Failure {
+    return this.#withRecentBlock(failure, (socketTimeoutOf(this.client) ?? Number.POSITIVE_INFINITY) / 2);
+  }
+
+  #withRecentBlock(failure: Failure, leastMs?: number): Failure {
+    if (failure.blockedMs !== undefined) return failure;
+    return withBlock(failure.reason, this.timers.eventLoop?.recentBlockMs, leastMs);
   }
 
   recordError(reason: string): void {
-    this.#lastError = reason;
+    this.#lastError = { reason };
   }
 
   /** Closes the client if the lock module opened it, and removes all listeners. */
@@ -209,14 +216,14 @@ export class ConnectionState {
   readonly #onConnect = (): void => {
     if (this.isConnected) return;
     this.#isStarting = true;
-    void findStartupProblem(this.client).then(this.#setDown);
+    void findStartupProblem(this.client).then(this.#onProblem);
   };
 
   readonly #onReady = (): void => {
     this.#clusterProbe?.stop();
     if (this.#loggedReasons.size > 0) this.log(`Redis node ${this.reachability.node} is connected again`);
     if (this.#databaseRefusal !== undefined) this.#logRefusedDatabase(this.#databaseRefusal);
-    this.#downReason = undefined;
+    this.#outage = undefined;
     this.#loggedReasons.clear();
     this.#lastError = undefined;
     this.#isStarting = false;
@@ -245,9 +252,9 @@ export class ConnectionState {
     if (this.#clusterProbe && reason === CONNECTION_LOST && !this.isConnected) {
       this.#clusterProbe.start();
       // An earlier probe may have found the cause.
-      return this.#setDown(this.#downReason ?? reason);
+      return this.#setDown(this.#outage ?? { reason });
     }
-    this.#lastError = this.#withHint(reason);
+    this.#lastError = failureOf(error, this.#withHint(reason));
     // The connection closes next, and then the server is asked for the cause.
     if (this.#isFirstStart && isConnectionError(reason)) return;
     this.#setDown(this.#lastError);
@@ -261,7 +268,7 @@ export class ConnectionState {
   /** An error of one server of a Cluster. Only a permanent one counts, because the client goes on to the next server. */
   readonly #onServerError = (error: unknown): void => {
     const reason = reasonOf(error);
-    if (toNodeFailure(this.reachability.node, reason).permanent) this.#setDown(reason);
+    if (toNodeFailure(this.reachability.node, reason).permanent) this.#setDown({ reason });
   };
 
   readonly #onBreak = (): void => void this.disconnects++;
@@ -273,24 +280,32 @@ export class ConnectionState {
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     if (this.#isFirstStart) {
       // A server with too many clients resets the connection like a port for TLS, so its own reason comes first.
-      const reason = this.#lastError ?? this.#downReason ?? this.#withHint(CONNECTION_CLOSED);
-      void findRefusal(this.client, this.timers).then((refusal) => this.#setDown(refusal ?? reason));
+      const failure = this.#lastError ?? this.#outage ?? { reason: this.#withHint(CONNECTION_CLOSED) };
+      void findRefusal(this.client, this.timers).then((refusal) =>
+        this.#setDown(refusal === undefined ? failure : { reason: refusal }),
+      );
     } else {
       // An earlier error says more, such as a refused connection or a wrong password.
-      this.#setDown(this.#downReason ?? this.#lastError ?? (this.isHanging ? NOT_ANSWERING : CONNECTION_CLOSED));
-      if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#setDown);
+      this.#setDown(this.#outage ?? this.#lastError ?? { reason: this.isHanging ? NOT_ANSWERING : CONNECTION_CLOSED });
+      if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#onProblem);
     }
     this.#isStarting = false;
     if (++this.#closesSinceReady > 1) this.#giveUpReconnect();
   };
 
-  readonly #setDown = (reason: string | undefined): void => {
-    if (reason === undefined || this.isConnected) return;
-    if (isClientTimeout(reason)) {
+  /** Takes the result of a search for the cause. */
+  readonly #onProblem = (reason: string | undefined): void => {
+    if (reason !== undefined) this.#setDown({ reason });
+  };
+
+  #setDown(failure: Failure): void {
+    if (this.isConnected) return;
+    if (isClientTimeout(failure.reason)) {
       // The client connects again by itself.
       if (this.#blockRetries.claim()) return;
-      reason = withBlock(reason, this.timers.eventLoop?.recentBlockMs);
+      failure = this.#withRecentBlock(failure);
     }
+    const { reason } = failure;
     const { node } = this.reachability;
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
     const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);
@@ -298,11 +313,11 @@ export class ConnectionState {
       this.log(`Redis node ${node} is unreachable: ${reason}${this.#wasReady ? '' : adviseOnLocalRedis(reason)}`);
       this.#loggedReasons.add(reason);
     }
-    this.#downReason = reason;
+    this.#outage = failure;
     // These states last longer than requests can wait.
     if (/^(?:LOADING|CLUSTERDOWN)/.test(reason)) this.#giveUpReconnect();
     this.reachability.down(reason);
-  };
+  }
 
   /** Hosted servers close or reset idle connections. That is an outage only if the next attempt to connect fails. */
   #mayBeIdleTimeout(reason: string): boolean {

@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../../common/errors.js';
+import { FailureError, type Failure } from '../../../common/failure.js';
 import type { Timers } from '../../../common/runtime.js';
 import { type RedisClient, serversOf } from '../redis-client.js';
 import { followMovedSlots } from '../replicas/cluster-slots.js';
@@ -18,13 +19,13 @@ export function createKeyScan(
   client: RedisClient,
   root: string,
   timers: Timers,
-  disconnectReason: () => string,
+  disconnection: () => Failure,
   onTimeout?: () => void,
 ): NonNullable<LockNode['scan']> {
   return async (prefix, cursor, count) => {
     const [match, index = '0', from = '0'] = CURSOR.exec(cursor) ?? [];
     if (match === undefined) throw new LockOptionsError('cursor', cursor, 'give the cursor of the page before.');
-    if (client.status !== 'ready') throw new Error(disconnectReason());
+    if (client.status !== 'ready') throw new FailureError(disconnection());
     if (cursor === '') await followMovedSlots(client, TIMEOUT_MS, timers);
     const servers = serversOf(client);
     const server = servers[Number(index)];

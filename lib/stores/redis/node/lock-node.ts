@@ -129,8 +129,8 @@ export interface NodeScan {
 /** Receives the outcome of a request. Promises would take longer than all the rest of a request. */
 export interface ReplyHandler {
   onReply(node: LockNode, reply: NodeReply): void;
-  /** The node is unreachable, failed, or did not answer in time. */
-  onFailure(node: LockNode, reason: string): void;
+  /** The node is unreachable, failed, or did not answer in time. The last two arguments are those of a `Failure`. */
+  onFailure(node: LockNode, reason: string, blockedMs?: number): void;
   /** A reply arrived after the timeout, so `onFailure` was called before. */
   onLateReply(node: LockNode, reply: NodeReply): void;
 }

@@ -1,4 +1,5 @@
 import type { NodeFailure } from '../../../common/errors.js';
+import { toFailure } from '../../../common/failure.js';
 import type { NodeReply, NodeRequest, NodeVerb } from './lock-node.js';
 
 /** The connection broke while a command was running, so its outcome is unknown. */
@@ -149,6 +150,7 @@ export const CLIENT_CLOSED = 'closed: this client has ended, and will not connec
 const PERMANENT =
   /^(?:not connected \()?(?:(?:NOAUTH|WRONGPASS|NOPERM|OOM|MISCONF) |ERR unknown command|MOVED: |it runs Redis|it is sharded|its client is in (?:subscriber|monitor) mode|closed: |.*certificate)/i;
 
-export function toNodeFailure(node: string, reason: string): NodeFailure {
-  return PERMANENT.test(reason) ? { node, reason, permanent: true } : { node, reason };
+export function toNodeFailure(node: string, reason: string, blockedMs?: number): NodeFailure {
+  const failure = { node, ...toFailure(reason, blockedMs) };
+  return PERMANENT.test(reason) ? { ...failure, permanent: true } : failure;
 }

@@ -1,3 +1,4 @@
+import type { Failure } from '../../../common/failure.js';
 import { type Timers, nextTick } from '../../../common/runtime.js';
 import { ONE_REQUEST, ServerTimeout } from '../../../common/server-timeout.js';
 import { TIMEOUTS_PER_TTL, type ReplyHandler, type LockNode, type NodeRequest } from './lock-node.js';
@@ -146,11 +147,11 @@ export class InFlightBatch {
       if (pending.timedOut || pending.timeoutMs > this.#elapsedMs) continue;
       pending.timedOut = true;
       const noAnswer = `no answer within ${Math.round(pending.timeoutMs)} ms`;
-      const cause =
+      const failure: Failure =
         reason === undefined
           ? this.#timeout.explain(`${noAnswer} (${timeoutOption(pending)})`)
-          : `${reason} (${noAnswer})`;
-      pending.handler.onFailure(this.node, cause);
+          : { reason: `${reason} (${noAnswer})` };
+      pending.handler.onFailure(this.node, failure.reason, failure.blockedMs);
     }
     if (!this.hasTimedOut) this.onTimeout(this, reason);
     this.hasTimedOut = true;

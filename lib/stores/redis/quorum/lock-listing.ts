@@ -1,4 +1,5 @@
 import { describeFailures, LockOptionsError, LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
+import { failureOf } from '../../../common/failure.js';
 import type { KeyPage, KeyQuery, KeyState } from '../../lock-store.js';
 import { toNodeFailure, reasonOf } from '../node/node-errors.js';
 import { QuorumRead, type KeyView } from './quorum-read.js';
@@ -61,7 +62,7 @@ export class LockListing {
       progress.scan = batch.cursor === '' ? null : batch.cursor;
     } catch (error) {
       if (error instanceof LockOptionsError) throw error;
-      this.#failures.push(toNodeFailure(node.name, reasonOf(error)));
+      this.#failures.push(toNodeFailure(node.name, reasonOf(error), failureOf(error).blockedMs));
       progress.skipped.push(progress.node);
       goToNextNode(progress);
       if (nodes.length - progress.skipped.length < quorum) throw listingFailed(prefix, this.#failures);

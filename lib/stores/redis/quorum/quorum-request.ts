@@ -105,8 +105,8 @@ export abstract class QuorumRequest<R> implements ReplyHandler {
     this.#update();
   }
 
-  onFailure(node: LockNode, reason: string): void {
-    this.failures.push(toNodeFailure(node.name, reason));
+  onFailure(node: LockNode, reason: string, blockedMs?: number): void {
+    this.failures.push(toNodeFailure(node.name, reason, blockedMs));
     this.#update();
   }
 

@@ -80,9 +80,9 @@ export class BatchRenewal implements BatchRenewalHandler {
     }
   }
 
-  onFailure({ name }: LockNode, reason: string): void {
+  onFailure({ name }: LockNode, reason: string, blockedMs?: number): void {
     const { nodes, quorum } = this.group;
-    this.#failures.push(toNodeFailure(name, reason));
+    this.#failures.push(toNodeFailure(name, reason, blockedMs));
     // Report it once: when this failure makes a majority impossible.
     if (this.#failures.length !== nodes.length - quorum + 1) return;
     for (const lock of this.locks) lock.renewalFailed(new LockUnavailableError(lock.key, this.#failures));

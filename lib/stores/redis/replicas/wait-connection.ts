@@ -1,4 +1,5 @@
 import { BlockRetries } from '../../../common/block-retries.js';
+import { FailureError } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
@@ -102,7 +103,7 @@ export class WaitConnection {
       timeout = new ServerTimeout(this.timers, limitMs, () => {
         this.#pending.delete(pending);
         const { message } = tooFewReplicas(this.settings.replicas, `within ${Math.round(limitMs)} ms`);
-        reject(new Error(timeout.explain(message)));
+        reject(new FailureError(timeout.explain(message)));
       });
       this.#pending.add(pending);
       if (this.#state === 'idle') void this.#runRounds();

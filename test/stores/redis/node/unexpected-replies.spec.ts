@@ -136,7 +136,7 @@ describe('An unexpected reply', () => {
     'to SCAN rejects the list: %j',
     async (reply) => {
       const client = { status: 'ready', scan: async () => reply } as unknown as RedisClient;
-      const scan = createKeyScan(client, '', systemRuntime.timers, () => 'not connected');
+      const scan = createKeyScan(client, '', systemRuntime.timers, () => ({ reason: 'not connected' }));
       await expect(scan('', '', 100)).rejects.toThrow('unexpected reply');
     },
   );

@@ -43,6 +43,21 @@ describe('A connection', () => {
     expect(events).toEqual([]);
   });
 
+  it('reports a timeout of its client after a block only if that keeps happening, and names the block once', async () => {
+    const { runtime, client, state } = setUp(false, { options: { socketTimeout: 1000 } });
+    await client.loseConnection();
+    runtime.pause(3000);
+    runtime.timers.eventLoop!.timerFired(0);
+    const timeOut = (): boolean => client.emit('error', new Error('connect ETIMEDOUT'));
+    timeOut();
+    expect(state.disconnection.reason).not.toContain('ETIMEDOUT');
+    for (let timeouts = 0; timeouts < 4; timeouts++) timeOut();
+    expect(state.disconnection).toEqual({
+      reason: expect.stringMatching(/^not connected \(connect ETIMEDOUT, and [^,]* 3000 ms\)$/),
+      blockedMs: 3000,
+    });
+  });
+
   it('of the module ends with QUIT, so that open releases arrive, and ignores later errors', async () => {
     const { client, state } = setUp(true);
     await state.close();
@@ -68,7 +83,7 @@ describe('A connection', () => {
     client.emit('error', new Error('WRONGPASS invalid'));
     await client.become('ready');
     await client.loseConnection();
-    expect(state.disconnectReason).not.toContain('WRONGPASS');
+    expect(state.disconnection.reason).not.toContain('WRONGPASS');
   });
 
   it.each([
@@ -123,7 +138,7 @@ describe('A Cluster whose client only says that its connection is closed', () =>
     probes[0]!.emit('error', new Error('certificate has expired'));
     failToConnect();
     probes[0]!.emit('error', new Error('read ECONNRESET'));
-    expect(state.disconnectReason).toContain('certificate has expired');
+    expect(state.disconnection.reason).toContain('certificate has expired');
     expect(probes.map(({ disconnect }) => disconnect.mock.calls.length)).toEqual([1, 0]);
   });
 
