@@ -39,7 +39,9 @@ const common = {
  * @returns {import('jest').Config}
  */
 function project(displayName, patterns, settings) {
-  const testMatch = patterns.map((pattern) => pattern.replace(/^(!?)(.*)/, '$1**/test/$2.spec.ts'));
+  const testMatch = [...patterns, ...leftOut.map(except)].map((pattern) =>
+    pattern.replace(/^(!?)(.*)/, '$1**/test/$2.spec.ts'),
+  );
   return { ...common, displayName, testMatch, ...settings };
 }
 
@@ -83,17 +85,22 @@ const REAL_TIME = [
   'verification/faults/{lab,leader-election,node-faults,process-exit,replicas/replicas}',
   'verification/history/history',
 ];
-/** These files run only with `THOROUGH=1`. */
-const THOROUGH_FILES = [
-  // They install the latest versions, so their result can change without a commit.
-  'integration/packed-package/{generated-project,latest-versions}',
-  'integration/hosted/current-versions',
-  // They repeat `oldest-cjs.spec.ts` with a further version of Nest 10, and with further ways to install the package.
-  'integration/packed-package/{nest10-cjs,install}',
-  // It repeats the tests of messages with a further broker.
-  'integration/messages/mqtt',
+/**
+ * These files wait for the release run, so that `.ci/run` takes at most six times as long as `npm test`.
+ * `npm run jest -- <part of a path>` runs them at any time.
+ */
+const WAITING = [
+  'stores/{bursts,failover,etcd,zookeeper}/!(*contract|docs)',
+  'stores/postgres/{overload,replaced-primary}',
+  'stores/redis/{replicas/*,pubsub/{many-waiters,queue-model,replaced-primary},valkey}',
+  'integration/{dashboard,hosted,messages,process,site}/*',
+  'integration/{bull,instruments,restart,sample-billing,sample-line-endings,sample-page}',
+  'integration/libraries/{differential,rollout,types}',
+  'integration/packed-package/!(nest12-esm)',
+  'integration/topologies/!(contract)',
+  'verification/!(simulation|invariants|fuzz)/**/*',
 ];
-const leftOut = IS_THOROUGH ? [] : THOROUGH_FILES;
+const leftOut = process.env.WITHOUT_WAITING === '1' && !IS_THOROUGH ? WAITING : [];
 const withPostgres = { globalSetup: './test/support/jest/postgres-template.mjs' };
 const long = { testEnvironmentOptions: { timeoutMs: 900_000 } };
 /** Jest runs projects with different options of the runner one after the other, and adds up their results. */
@@ -122,13 +129,13 @@ export default {
       project('slow-unit', SLOW_UNIT, long),
       project('further-stores', ['stores/**/*', ...[CONSENSUS, ...MAIN_STORES].map(except)], withPostgres),
       project('consensus', [CONSENSUS], long),
-      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED, ...leftOut].map(except)], {
+      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED].map(except)], {
         ...long,
         ...withPostgres,
       }),
       project('verification', ['verification/**/*', ...REAL_TIME.map(except)], { ...long, ...withPostgres }),
       project('real-time', REAL_TIME, { ...long, ...withPostgres, ...ownPass }),
-      project('packed-package', [PACKED, ...leftOut.map(except)], {
+      project('packed-package', [PACKED], {
         ...long,
         globalSetup: './test/integration/packed-package/pack.mjs',
       }),

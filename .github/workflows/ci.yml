@@ -32,7 +32,7 @@ jobs:
   test:
     name: Node ${{ matrix.node }}, ${{ matrix.redis }}, PostgreSQL ${{ matrix.postgres }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix:
@@ -67,19 +67,12 @@ jobs:
           sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
           sudo apt-get install -y --no-install-recommends postgresql-${{ matrix.postgres }}
           "$POSTGRES_BIN/postgres" --version
-      - name: Install the other programs that the tests need
+      - uses: ./.github/actions/test-programs
         if: matrix.long
-        run: sudo --preserve-env=REDIS_SERVER_BIN,POSTGRES_BIN "$(command -v node)" scripts/setup.mjs --all
-      - name: Install micromamba, which installs further servers
-        if: matrix.long
-        run: |
-          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
-          sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
       - run: npm ci --no-audit --no-fund
       - run: npm test
       - run: npm run test:long
         if: matrix.long
-        env: { THOROUGH: '1' }
 
   sample:
     name: Sample on ${{ matrix.os }}

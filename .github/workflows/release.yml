@@ -11,6 +11,9 @@ jobs:
   checks:
     uses: ./.github/workflows/ci.yml
 
+  all-tests:
+    uses: ./.github/workflows/all-tests.yml
+
   pack:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -34,7 +37,7 @@ jobs:
 
   # Only this job can publish. It runs no code of the repository or of its dependencies.
   publish:
-    needs: [checks, pack]
+    needs: [checks, all-tests, pack]
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     permissions:

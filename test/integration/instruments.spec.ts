@@ -21,7 +21,7 @@ afterEach(async () => {
   await app?.close();
 });
 
-// All specs of test/integration/nest run with each of these instruments as well, in `THOROUGH=1 npm run test:all`.
+// All specs of test/integration/nest run with each of these instruments as well, in `npm run test:release`.
 describe.each(Object.entries(instruments))('An application with a %s instrument', (_, instanceDecorator) => {
   it.each([
     ['forRoot', () => DistributedLockModule.forRoot({ store: new MemoryStore() })],

@@ -59,7 +59,7 @@ export interface Scenario extends Mutation {
   readonly name: string;
   /** Default: one or three nodes, depending on the seed. */
   readonly nodes?: number;
-  /** The number of runs in `THOROUGH=1 npm run test:all`. A mutation has to be detected within them. 0: too rare for a test. */
+  /** The number of runs in `npm run test:release`. A mutation has to be detected within them. 0: too rare for a test. */
   readonly runs: number;
 }
 

@@ -90,7 +90,7 @@ export function guaranteesUnder(conditions: Conditions): Guarantees {
 
 export interface Scenario extends Conditions {
   readonly name: string;
-  /** The number of runs in `THOROUGH=1 npm run test:all`. For a mutation, it has to be detected within them. */
+  /** The number of runs in `npm run test:release`. For a mutation, it has to be detected within them. */
   readonly runs: number;
 }
 
