@@ -36,7 +36,8 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock release <key> [--yes] [--json]
   nestjs-fenced-lock jobs [<name>] [--json]
   nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
-  nestjs-fenced-lock jobs <name> [--json] (--retry | --resolve) [--at <time>]
+  nestjs-fenced-lock jobs <name> [--json] --retry [--at <time> [--if-incomplete]]
+  nestjs-fenced-lock jobs <name> [--json] --resolve [--at <time>]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
   nestjs-fenced-lock --version
 
@@ -68,6 +69,7 @@ Options of jobs:
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
                          With --resolve: resolve only this time, or those in <first>/<last>.
+  --if-incomplete        with --retry --at: never start a time that is completed or resolved.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
                          If the report names a range of runs, this resolves all of them.
   --forget               remove this job from the list until it runs again.
@@ -125,6 +127,7 @@ export interface CliArguments {
   readonly check: boolean;
   readonly forget: boolean;
   readonly retry: boolean;
+  readonly ifIncomplete: boolean;
   /** For `--retry`: the scheduled time. */
   readonly at: Date | undefined;
   /** The last time, if `--at` has a range. */
@@ -167,6 +170,7 @@ export const OPTIONS = {
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'release', 'jobs'] },
   check: { ...FLAG, commands: ['jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
+  'if-incomplete': { ...FLAG, commands: ['jobs'] },
   at: { ...STRING, commands: ['jobs'] },
   resolve: { ...FLAG, commands: ['jobs'] },
   forget: { ...FLAG, commands: ['jobs'] },
@@ -211,6 +215,8 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
   if (values.at !== undefined && !values.retry && !values.resolve)
     throw new UsageError('--at requires --retry or --resolve');
+  if (values['if-incomplete'] && !(values.retry && values.at !== undefined))
+    throw new UsageError('--if-incomplete requires --retry --at <time>');
   const [at, until, ...further] = values.at?.split('/').map(parseTime) ?? [];
   if (until && values.retry) throw new UsageError('--retry starts one run, so give --at one time');
   if (further.length > 0 || (until && until < at!)) throw new UsageError('give a range as --at <first>/<last>');
@@ -246,6 +252,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     yes: values.yes ?? false,
     check: values.check ?? false,
     retry: values.retry ?? false,
+    ifIncomplete: values['if-incomplete'] ?? false,
     at,
     until,
     resolve: values.resolve ?? false,

@@ -11,7 +11,7 @@ export const OVERDUE_GRACE_MS = 60_000;
 export const LONGEST_DEPLOYMENT_MS = 900_000;
 
 /** If the next run of a job follows within this time, a run that is not completed needs no person. */
-const LONGEST_FREQUENT_PERIOD_MS = 900_000;
+export const LONGEST_FREQUENT_PERIOD_MS = 900_000;
 
 export function isFrequent(time: number, nextTime: number): boolean {
   return nextTime - time <= LONGEST_FREQUENT_PERIOD_MS;

@@ -17,6 +17,30 @@ export function latestTime(timeAfter: TimeAfter, time: number): number {
   return timeAfter(before);
 }
 
+export interface CountedTimes {
+  readonly first: number;
+  readonly last: number;
+  readonly count: number;
+  /** The search has stopped at `count`. */
+  readonly hasMore?: true;
+}
+
+/** Returns the scheduled times within these limits, including both. Undefined if there are none. */
+export function countTimes(
+  timeAfter: TimeAfter,
+  limits: Pick<CountedTimes, 'first' | 'last'>,
+  most: number,
+): CountedTimes | undefined {
+  const first = timeAfter(limits.first - 1);
+  let [last, count] = [first, 0];
+  for (let time = first; time <= limits.last; time = timeAfter(time)) {
+    if (count === most) return { first, last: latestTime(timeAfter, limits.last), count, hasMore: true };
+    last = time;
+    count++;
+  }
+  return count > 0 ? { first, last, count } : undefined;
+}
+
 const REMEMBERED_SEARCHES = 4;
 
 /** Remembers the last results, because a search takes milliseconds, and all calls of a tick ask for the same times. */

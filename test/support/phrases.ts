@@ -13,7 +13,7 @@ export const PHRASES = {
   missed: 'it was missed',
   severalMissed: 'These jobs have missed',
   noRecordedStart: 'No instance has recorded',
-  interrupted: 'was interrupted',
+  interrupted: 'could not begin or was interrupted',
   hangingAttempt: 'has not returned',
   outOfAttempts: 'not repeated after',
   givenUp: 'has given up',

@@ -3,14 +3,15 @@ import type { LockState } from '../../stores/lock-store.js';
 import { readOwner } from '../../stores/support/owner.js';
 import { holderOf, markName } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { hasMark, type JobContext } from '../job.js';
-import type { OwnJobs } from '../own-jobs.js';
+import { hasMark, type JobContext, type Switch } from '../job.js';
+import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { withGivenUpRuns } from '../planning/given-up-runs.js';
 import { owedEntries } from '../planning/incomplete-run.js';
 import { IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { findHoldings, type Holding } from '../planning/job-planner.js';
 import { isDoneOrResolved, type JobRecord } from '../record/job-record.js';
 import { lost, marked, startAwaited } from '../record/job-transitions.js';
+import { withTidyOutcomes, withTimesBeforeRegistration } from '../record/outcome-transitions.js';
 import { observed, presumed } from '../record/registration.js';
 import { findRequests, requestEnded } from '../record/requested-runs.js';
 import {
@@ -155,8 +156,17 @@ export class JobInspector {
     );
     const own = this.ownJobs.find(job.id);
     if (own?.switch) this.records.change(label, (record) => withGivenUpRuns(record, own.schedule, now));
+    if (own?.switch) this.#completeOutcomes(own, own.switch, now);
     // A reader must not depend on an instance with the job having checked it already.
     return { record: withGivenUpRuns(this.view(job), undefined, now), events, now };
+  }
+
+  #completeOutcomes({ job, schedule }: OwnJob, { isOn, since }: Switch, now: number): void {
+    if (isOn) {
+      const unheard = { first: since, last: (this.ownJobs.activityOf(job).firstReadAt ??= now) };
+      this.records.change(job, (record) => withTimesBeforeRegistration(record, schedule, unheard, now));
+    }
+    this.records.change(job, (record) => withTidyOutcomes(record, schedule, now));
   }
 
   /** A time is not missed while this instance still handles its tick, or its key has a holder since that tick. */

@@ -12,9 +12,11 @@ import { planJob, WATCH_MS, type Holding, type Plan } from '../planning/job-plan
 import { withAbandonedRun } from '../record/abandoned-run.js';
 import { recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
+import { withNamedTimes, withTidyOutcomes } from '../record/outcome-transitions.js';
 import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
 import { findRecentProblem } from '../reporting/job-status.js';
 import { JobWarnings } from '../reporting/job-warnings.js';
+import type { CheckedJob } from '../reporting/unnamed-times.js';
 import type { RunObserver } from '../running/run-observer.js';
 import { toAnnouncement } from '../storage/compatibility.js';
 import type { JobEvents } from '../storage/job-events.js';
@@ -149,7 +151,7 @@ export class JobMonitor implements RunObserver {
   async #checkAllJobs(): Promise<void> {
     const { overview, records } = this.jobs;
     this.#readAllAt = this.#now + IDLE_CHECK_MS;
-    await this.#inspect([...this.#agendas.keys()], () => overview.readAll(CHECK_ROUND_MS));
+    await this.#inspect([...this.#agendas.keys()], () => overview.readAll(CHECK_ROUND_MS), true);
     for (const id of this.#agendas.keys()) if (!records.find(id)) this.#agendas.delete(id);
     this.#alignWithForeignJobs();
   }
@@ -215,7 +217,7 @@ export class JobMonitor implements RunObserver {
     );
   }
 
-  async #inspect(ids: readonly string[], read: () => Promise<readonly ListedJob[]>): Promise<void> {
+  async #inspect(ids: readonly string[], read: () => Promise<readonly ListedJob[]>, isComplete = false): Promise<void> {
     const { records, ownJobs, stopped } = this.jobs;
     for (const id of ids)
       Object.assign(this.#agendaOf(id), { watchAt: Infinity, readAt: Infinity, inspectAt: Infinity });
@@ -234,8 +236,9 @@ export class JobMonitor implements RunObserver {
         recent: status.givenUp ? findRecentProblem({ record, events, now }) : status.incomplete,
         earlier: plan.earlier,
         record,
-        timeAfter: ownJobs.find(id)?.schedule.timeAfter,
+        checked: toCheckedJob(ownJobs.find(id), { record, attention, now }, plan),
       })),
+      isComplete,
     );
     const act = async ({ job, plan, ...listedJob }: (typeof planned)[number]): Promise<void> => {
       const { id } = job;
@@ -259,10 +262,12 @@ export class JobMonitor implements RunObserver {
       records.change(own.job, (current, now) => settled(current, plan.settledBefore, now));
       if (own.job.catchUpRules?.isForAllTimes) this.check(own.job);
     }
+    if (ownJobs.host!.isReady())
+      records.change(own.job, (current, now) =>
+        withTidyOutcomes(withNamedTimes(current, this.#warnings.findNamedTimes(id), now), own.schedule, now),
+      );
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
     if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
-    const job = { ...listed.status, ...listed.attention };
-    if (own.switch?.isOn) this.#warnings.reportLeftTimes(id, job, record, own.schedule, history.now);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
       own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, listed.events),
@@ -327,4 +332,12 @@ export class JobMonitor implements RunObserver {
 /** Changes if the application starts or stops the job, or gives it other times. */
 function describeScheduler(own: OwnJob | undefined): string | undefined {
   return own && `${own.switch?.isOn} ${own.schedule.text} ${own.schedule.zone}`;
+}
+
+function toCheckedJob(
+  own: OwnJob | undefined,
+  { record, attention, now }: Pick<ListedJob, 'record' | 'attention' | 'now'>,
+  { settledBefore }: Plan,
+): CheckedJob | undefined {
+  return own?.switch && { record, own: own.schedule, isFrequent: attention.isFrequent, settledBefore, now };
 }

@@ -19,7 +19,9 @@ import { findWaitingSpans } from '../planning/waiting-runs.js';
 import { findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
-import { contains, spanAt, within, type Span } from '../record/ledger.js';
+import { contains, spanAt, subtract, within, type Span } from '../record/ledger.js';
+import { findNotDoneSpans, outcomeOf } from '../record/outcome-facts.js';
+import { withOutcomes } from '../record/outcome-transitions.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
@@ -29,6 +31,7 @@ import {
   describeRefusedRetry,
   SUMMARY_RETRY,
   UNCOUNTED_RETRY,
+  UNKNOWN_RETRY,
 } from '../reporting/job-messages.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
@@ -131,22 +134,29 @@ export class JobOverview {
     const isRequested = incomplete?.requested === true && Number(incomplete.scheduledAt) === time;
     const givenUp = job.status.givenUp?.find(({ scheduledAt }) => Number(scheduledAt) === time);
     if (kind === 'resolved') return this.#resolve(job, givenUp && !isRequested ? spanOf(givenUp) : spanAt(time));
-    if (isRequested) return this.#change(job, (record, now) => requested(record, time, now));
+    if (isRequested)
+      return this.#change(job, (record, now) => requested(record, time, now, outcomeOf(record, time) !== 'done'));
     const isLatest = time === latestEntry(job.record, job.now)?.time;
     return givenUp && (givenUp.range || !isLatest) ? this.#retryGivenUp(job, givenUp) : this.#retryLatest(job, time);
   }
 
-  /** Records that an operator asks for a run for this time. Returns undefined if there is no job with this name. */
-  async request(name: string, scheduledAt: Date): Promise<JobRecord | undefined> {
+  /**
+   * Records that an operator asks for a run for this time. Returns undefined if there is no job with this name.
+   * @param ifIncomplete also returns undefined if the time is completed or resolved
+   */
+  async request(name: string, scheduledAt: Date, ifIncomplete: boolean): Promise<JobRecord | undefined> {
     const time = isDate(scheduledAt) ? scheduledAt.getTime() : NaN;
     const job = await this.#find(name);
     if (Number.isNaN(time))
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
+    if (job && ifIncomplete && isClosedForRetry(job.record, time)) return undefined;
     const record = job && (await this.#retryLatest(job, time));
     if (record) return record;
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
-    return job && this.#requestEarlier(job, scheduledAt);
+    if (job && ifIncomplete && canRetry(job.record) && outcomeOf(job.record, time) === 'unknown')
+      throw new LockOptionsError('time of the retry', scheduledAt, UNKNOWN_RETRY);
+    return job && this.#requestEarlier(job, scheduledAt, ifIncomplete);
   }
 
   /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */
@@ -165,20 +175,26 @@ export class JobOverview {
     const decidedRecord = time === undefined ? undefined : await this.#decideOnTime(job, 'resolved', time);
     const waiting = within(findWaitingSpans(record, now), span);
     const parts = [...givenUp, ...waiting.filter(({ first }) => first !== time)];
-    if (parts.length + requests.length === 0) return decidedRecord;
+    const resolved = [...parts, ...findResolvableTimes(decidedRecord ?? record, span)];
+    if (resolved.length + requests.length === 0) return decidedRecord;
     return this.#change(job, (current, at) => {
       const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
-      return parts.reduce((each, part) => spanResolved(each, part, at), ended);
+      const closed = parts.reduce((each, part) => spanResolved(each, part, at), ended);
+      return withOutcomes(
+        closed,
+        resolved.map((part) => ({ ...part, outcome: 'resolved' })),
+        at,
+      );
     });
   }
 
   #retryGivenUp(job: ListedJob, { scheduledAt, range }: IncompleteRun): Promise<JobRecord> {
     if (range?.includesCompleted) throw new LockOptionsError('retry of job', job.status.name, SUMMARY_RETRY);
     if (range && !range.count) throw new LockOptionsError('retry of job', job.status.name, UNCOUNTED_RETRY);
-    return this.#requestEarlier(job, scheduledAt);
+    return this.#requestEarlier(job, scheduledAt, true);
   }
 
-  #requestEarlier(job: ListedJob, scheduledAt: Date): Promise<JobRecord> {
+  #requestEarlier(job: ListedJob, scheduledAt: Date, ifIncomplete: boolean): Promise<JobRecord> {
     const { name } = job.status;
     const time = scheduledAt.getTime();
     if (!canRetry(job.record)) throw toRefusedRetry(job);
@@ -187,7 +203,7 @@ export class JobOverview {
       throw new LockOptionsError('time of the retry', scheduledAt, 'its run has not ended yet.');
     const displaced = findDisplacedRequest(job.record, time);
     if (displaced) throw new LockOptionsError('retry of job', name, describeFullRequests(displaced.time));
-    return this.#change(job, (record, now) => requested(record, time, now));
+    return this.#change(job, (record, now) => requested(record, time, now, ifIncomplete));
   }
 
   /** @param by undefined resumes the job. Returns undefined if there is no job with this name. */
@@ -263,6 +279,22 @@ function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
 function findResolvableParts(run: IncompleteRun, span: Span): Span[] {
   const open = spanOf(run);
   return run.range?.includesCompleted && !contains(span, open) ? [] : within([open], span);
+}
+
+/** Returns the parts of the span whose times are not done, and not running. */
+function findResolvableTimes(record: JobRecord, span: Span): Span[] {
+  const running = [...record.times, ...(record.requests ?? [])].filter(({ state }) => state === 'running');
+  const runningSpans = running.map(({ time }) => spanAt(time));
+  return within(findNotDoneSpans(record), span).flatMap((part) => subtract(part, runningSpans));
+}
+
+/** A resolved time is open again once an operator has retried it without a condition. */
+function isClosedForRetry(record: JobRecord, time: number): boolean {
+  const outcome = outcomeOf(record, time);
+  const request = findRequest(record, time);
+  const isReopened =
+    (request && isOpenRequest(request)) || (record.decision?.kind === 'retry' && record.decision.time === time);
+  return outcome === 'done' || (outcome === 'resolved' && !isReopened);
 }
 
 function withoutDecisions(record: JobRecord): JobRecord {

@@ -14,7 +14,10 @@ export function findWaitingSpans(record: JobRecord, now: number): Span[] {
   const entries = [...new Set(owed.map(({ time }) => time))].map((time) => decidingEntry(owed, time));
   const spans = entries.flatMap((entry, index) => {
     const previous = entries[index - 1];
-    const hasInnerTimes = previous !== undefined && enclosesBacklog(record, previous, entry) && isWaiting(entry);
+    // During a downtime, the entry is that of the first missed time, so none lies before it.
+    const isFirstMiss = entry.time === record.schedules[0]!.nextAt;
+    const hasInnerTimes =
+      previous !== undefined && !isFirstMiss && enclosesBacklog(record, previous, entry) && isWaiting(entry);
     return [
       ...(hasInnerTimes ? [{ first: previous.time + 1, last: entry.time - 1 }] : []),
       ...(findRetry(record, entry, now) === 'catchUp' ? [spanAt(entry.time)] : []),

@@ -1,5 +1,6 @@
 import { pausedSpansOf, scheduleIdOf, type JobRecord, type RecordedSchedule } from './job-record.js';
 import { subtract, type OpenSpan } from './ledger.js';
+import type { OutcomeSpan } from './outcomes.js';
 import type { TimeEntry } from './time-entry.js';
 
 /*
@@ -48,4 +49,11 @@ export function toMissedSpans(record: JobRecord, { earlier, until }: Gap): OpenS
   if (!catchesUpAll || first >= until) return [];
   const span = { first, last: until - 1, schedule: scheduleIdOf(earlier), result: 'missed', executions: 0 } as const;
   return subtract(span, pausedSpansOf(record));
+}
+
+/** Returns the outcome of the times of the gap. A stored completion still replaces it. */
+export function toGapOutcomes(record: JobRecord, { earlier, until }: Gap): OutcomeSpan[] {
+  const { nextAt: first = Infinity } = earlier;
+  const span: OutcomeSpan = { first, last: until - 1, outcome: 'missed', schedule: scheduleIdOf(earlier) };
+  return first < until ? subtract(span, pausedSpansOf(record)) : [];
 }

@@ -1,6 +1,7 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { contains, spanAt, type Ledger, type Span } from './ledger.js';
+import type { Outcomes } from './outcomes.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
 /*
@@ -89,6 +90,8 @@ export interface RequestedRun {
   /** The key and the process are stored only while it runs. */
   readonly key?: string | undefined;
   readonly holder?: string | undefined;
+  /** The run must not start if a completion of its time is stored. */
+  readonly ifIncomplete?: boolean | undefined;
 }
 
 export const OBSTACLE_REASONS = ['hanging', 'unknown'] as const;
@@ -134,6 +137,8 @@ export interface JobRecord {
   /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
   readonly requests?: readonly RequestedRun[] | undefined;
   readonly obstacle?: Obstacle | undefined;
+  /** Which scheduled times are done, and which are not. */
+  readonly outcomes?: Outcomes | undefined;
 }
 
 type PausedTime = Pick<Pause, 'since' | 'until'>;

@@ -14,6 +14,8 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import { spanAt } from './ledger.js';
+import { toOutcomes } from './outcome-facts.js';
+import { withTidyOutcomes } from './outcome-transitions.js';
 import { merge } from './record-merge.js';
 import { confirmed, newSchedule, overdueTime, takenOver, withPassedTimes, type ScheduledJob } from './registration.js';
 import { findSchedule, seemsNew } from './schedule-states.js';
@@ -106,7 +108,8 @@ export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, 
   const schedule = isPresent
     ? { ...stored, knownSince, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
     : stored;
-  return withEntry(confirmed(before, own, now, schedule), entry, now);
+  // The entry replaces that of the previous time, whose outcome extends its span in the same write.
+  return withTidyOutcomes(withEntry(confirmed(before, own, now, schedule), entry, now), own.schedule, now);
 }
 
 /** A shutdown has begun during the execution. If it does not end in time, it uses no attempt of `catchUp`. */
@@ -217,7 +220,8 @@ export function resumed(record: JobRecord, now: number): JobRecord {
 /** Records that all incomplete runs before `settledBefore` have been reported. */
 export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
   const ledger = toLedger(record, record.ledger ? [record.ledger] : [], settledBefore);
-  return merge(record, [{ settledBefore, ledger }], now);
+  const outcomes = toOutcomes(record, record.outcomes ? [record.outcomes] : [], settledBefore);
+  return merge(record, [{ settledBefore, ledger, outcomes }], now);
 }
 
 export function forgotten(record: JobRecord, now: number): JobRecord {

@@ -1,5 +1,5 @@
 import type { JobSchedule } from '../job.js';
-import { latestTime, type TimeAfter } from '../scheduled-times.js';
+import { countTimes, type TimeAfter } from '../scheduled-times.js';
 import { withResolvedRun } from './abandoned-run.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
@@ -66,15 +66,8 @@ function withCount(record: JobRecord, span: OpenSpan, own: JobSchedule, now: num
 
 /** Returns nothing if the span has no scheduled time. */
 function toCounted(span: OpenSpan, timeAfter: TimeAfter): OpenSpan[] {
-  const first = timeAfter(span.first - 1);
-  let [last, count] = [first, 0];
-  for (let time = first; time <= span.last; time = timeAfter(time)) {
-    if (count === MOST_COUNTED_TIMES)
-      return [{ ...span, first, last: latestTime(timeAfter, span.last), count, hasMore: true }];
-    last = time;
-    count++;
-  }
-  return count > 0 ? [{ ...span, first, last, count }] : [];
+  const times = countTimes(timeAfter, span, MOST_COUNTED_TIMES);
+  return times ? [{ ...span, ...times }] : [];
 }
 
 /** Groups the spans that follow each other. The latest time stays alone, because its entry can still be retried. */

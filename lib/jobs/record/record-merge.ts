@@ -1,5 +1,11 @@
 import { groupBy } from '../../common/group-by.js';
-import { inRegisteredBacklog, joinRegistrations, toMissedSpans, type Gap } from './earlier-registration.js';
+import {
+  inRegisteredBacklog,
+  joinRegistrations,
+  toGapOutcomes,
+  toMissedSpans,
+  type Gap,
+} from './earlier-registration.js';
 import {
   CLOCK_TOLERANCE_MS,
   findTime,
@@ -13,7 +19,9 @@ import {
   type RequestedRun,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
-import type { Ledger } from './ledger.js';
+import { contains, spanAt, type Ledger } from './ledger.js';
+import { toOutcomes } from './outcome-facts.js';
+import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
 const MOST_SCHEDULES = 4;
@@ -48,6 +56,11 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const times = all.flatMap((part) => part.times ?? []);
   const requests = all.flatMap((part) => part.requests ?? []);
   const ledgers = all.flatMap((part) => part.ledger ?? []);
+  const outcomes = all.flatMap((part) => part.outcomes ?? []);
+  // An instance can store a completion only after another one has settled its time, as after an outage.
+  const lateCompletions = times
+    .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
+    .map(({ time }): OutcomeSpan => ({ ...spanAt(time), outcome: 'done' }));
   const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   const registrations = groupBy(
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
@@ -83,13 +96,20 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     requests: mergeRequests(
       requests.filter(({ requestedAt }) => requestedAt >= forgottenAt),
       times,
+      outcomes,
     ),
     obstacle: latestFact('obstacle'),
+    outcomes: record.outcomes,
     // `compact` merges the ledgers last, but must know before that which entries are resolved.
     ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
   };
   const missed = gaps.flatMap((gap) => toMissedSpans(merged, gap));
-  return compact(merged, missed.length > 0 ? [...ledgers, { open: missed, closed: [] }] : ledgers, now);
+  const closed = lateCompletions
+    .map(({ first }) => spanAt(first))
+    .filter((done) => ledgers.some(({ open }) => open.some((span) => contains(span, done))));
+  if (missed.length + closed.length > 0) ledgers.push({ open: missed, closed });
+  outcomes.push({ keptFrom: 0, spans: [...lateCompletions, ...gaps.flatMap((gap) => toGapOutcomes(merged, gap))] });
+  return compact(merged, ledgers, outcomes, now);
 }
 
 interface Registration {
@@ -125,20 +145,35 @@ function withFewSchedules(all: readonly RecordedSchedule[]): RecordedSchedule[] 
   return schedules.filter((schedule, index) => index < MOST_SCHEDULES - 1 || schedule === working);
 }
 
-function mergeRequests(copies: readonly RequestedRun[], times: readonly TimeEntry[]): RequestedRun[] | undefined {
+function mergeRequests(
+  copies: readonly RequestedRun[],
+  times: readonly TimeEntry[],
+  outcomes: readonly Outcomes[],
+): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
+  // An earlier release drops `ifIncomplete` from its copy.
+  const rankOf = ({ requestedAt, state, ifIncomplete }: RequestedRun): number[] => [
+    requestedAt,
+    REQUEST_STATES.indexOf(state),
+    Number(ifIncomplete ?? 0),
+  ];
   return groupBy(copies, ({ time }) => String(time))
-    .map((same) => highest(same, ({ requestedAt, state }) => [requestedAt, REQUEST_STATES.indexOf(state)])!)
-    .map((request) => (isAnswered(request, times) ? { ...request, state: 'done' as const } : request))
+    .map((same) => highest(same, rankOf)!)
+    .map((request) => (isAnswered(request, times, outcomes) ? { ...request, state: 'done' as const } : request))
     .sort((one, other) => one.requestedAt - other.requestedAt || one.time - other.time)
     .slice(-MOST_REQUESTS);
 }
 
 /** An operator can ask for a time that `catchUp` has yet to start. The run that completes it first is the only one. */
-function isAnswered({ time, state, requestedAt }: RequestedRun, times: readonly TimeEntry[]): boolean {
+function isAnswered(request: RequestedRun, times: readonly TimeEntry[], outcomes: readonly Outcomes[]): boolean {
+  const { time, state, requestedAt, ifIncomplete } = request;
+  if (state !== 'waiting') return false;
   const isLaterSuccess = (entry: TimeEntry): boolean =>
     entry.time === time && entry.state === 'done' && entry.at > requestedAt;
-  return state === 'waiting' && times.some(isLaterSuccess);
+  const isCompletion = (span: OutcomeSpan): boolean => span.outcome === 'done' && contains(span, spanAt(time));
+  return (
+    times.some(isLaterSuccess) || (ifIncomplete === true && outcomes.some(({ spans }) => spans.some(isCompletion)))
+  );
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
@@ -158,7 +193,7 @@ function splitByFirstKey(copies: TimeEntry[]): TimeEntry[][] {
 }
 
 /** Keeps the record small, however long the job runs or fails. */
-function compact(record: JobRecord, ledgers: readonly Ledger[], now: number): JobRecord {
+function compact(record: JobRecord, ledgers: readonly Ledger[], outcomes: readonly Outcomes[], now: number): JobRecord {
   const entries = withFewCalls(withoutRepeatedCalls(record));
   const past = withoutInnerMisses(
     record,
@@ -179,6 +214,7 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], now: number): Jo
     times,
     settledBefore,
     ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore),
+    outcomes: toOutcomes({ ...record, times: entries }, outcomes, settledBefore),
   };
 }
 

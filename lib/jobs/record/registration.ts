@@ -20,6 +20,7 @@ import {
   type RecordPart,
   type ScheduleName,
 } from './job-record.js';
+import { toPassedSpans } from './outcome-transitions.js';
 import { merge } from './record-merge.js';
 import { findOffSchedules, findPredecessor, findSchedule, findTimeAfter, seemsNew } from './schedule-states.js';
 import { hasMissedTime, situationOf } from './takeover.js';
@@ -294,7 +295,8 @@ function withMisses(
   const entries = toMissedEntries(record, stored, [first, firstOpen, before, start, last], now, causeOf);
   const times = entries.map((entry) => (entry.time < start ? leftOut(entry) : entry));
   const passed = { ...stored, nextAt: timeAfter(last), seenAt: nextStamp(record, now) };
-  return merge(record, [{ times, schedules: [passed] }], now);
+  const spans = lastStart < last ? toPassedSpans(record, { first, last }, scheduleIdOf(stored)) : [];
+  return merge(record, [{ times, schedules: [passed], outcomes: { keptFrom: 0, spans } }], now);
 }
 
 /** Leaves out the times that `catchUp` must not start, until the oldest one that remains has an entry. */

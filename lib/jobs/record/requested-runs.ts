@@ -4,9 +4,10 @@ import type { Execution } from './job-transitions.js';
 import { merge } from './record-merge.js';
 
 /** An operator has asked for a run for this time. That replaces an earlier request for it. */
-export function requested(record: JobRecord, time: number, now: number): JobRecord {
+export function requested(record: JobRecord, time: number, now: number, ifIncomplete = false): JobRecord {
   const requestedAt = Math.max(nextStamp(record, now), (record.requests?.at(-1)?.requestedAt ?? 0) + 1);
-  return withRequest(record, { time, requestedAt, state: 'waiting', at: requestedAt, token: 0 }, now);
+  const request: RequestedRun = { time, requestedAt, state: 'waiting', at: requestedAt, token: 0 };
+  return withRequest(record, ifIncomplete ? { ...request, ifIncomplete } : request, now);
 }
 
 export function requestStarted(record: JobRecord, request: RequestedRun, execution: Execution, now: number): JobRecord {

@@ -7,8 +7,6 @@ import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
-import type { Span } from '../record/ledger.js';
-import { isWaiting } from '../record/time-entry.js';
 import { hasNextRun, type Attention } from './job-attention.js';
 import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
@@ -16,11 +14,11 @@ import { findOpenCalls } from './open-calls.js';
 /* The reports about jobs in the log, on the command line and on the dashboard. */
 
 const CLI = 'npx nestjs-fenced-lock';
-const COMMAND = `${CLI} jobs`;
+export const COMMAND = `${CLI} jobs`;
 const NAMED_ATTEMPTS = 3;
 
 /** The command line and the dashboard don't know which instances have a job. */
-type ReportedJob = JobStatus & Partial<Attention>;
+export type ReportedJob = JobStatus & Partial<Attention>;
 
 /** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
 export function describeProblem(job: ReportedJob, flags: string): string | undefined {
@@ -130,11 +128,7 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   const { retry, blockedBy, requested, resolveOnly, harmless, range, scheduledAt } = job.incomplete!;
   // By the time somebody reads this, other runs can be open, and a range can have grown. So each command names its times.
   const first = scheduledAt.toISOString();
-  // `--retry --at` also repeats a completed run, so it must not be advised for one that may still start by itself.
-  const mayStartLate = awaitsLateTimer(job);
-  const retryFlags = mayStartLate
-    ? '--retry'
-    : `--retry --at ${beginsAfterClosedRun(job.incomplete!) ? '<time>' : first}`;
+  const retryFlags = toRetryFlags(beginsAfterClosedRun(job.incomplete!) ? undefined : Number(scheduledAt));
   const resolveFlags = `--resolve --at ${range ? `${first}/${range.last.toISOString()}` : first}`;
   const command = commandFor(job.name, flags);
   const removal = adviseOnRemoval(command);
@@ -159,10 +153,14 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
     resolveOnly || isOff
       ? `do the rest in another way, and run \`${command} ${resolveFlags}\``
       : `run \`${command} ${retryFlags}\` to ${effect}, or \`${resolveFlags}\` if nothing is left to do`;
-  const lateStart = mayStartLate
+  const lateStart = awaitsLateTimer(job)
     ? ' If a machine has slept through that time, its late timer can still start the run.'
     : '';
-  return `${lateStart} Check what was done. Then ${action}.`;
+  const wait =
+    job.runningMs && !resolveOnly && !isOff
+      ? ` A retry can't start before the present run has ended. ${HANGING_ADVICE}`
+      : '';
+  return `${lateStart}${wait} Check what was done. Then ${action}.`;
 }
 
 /** A miss without a cause means that an instance had the job at that time, and its scheduler has not called it yet. */
@@ -195,7 +193,8 @@ function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
   const place = pod === undefined ? '' : ` on ${pod} (pid ${pid})`;
   return {
     failed: `${subject} has failed${place}. ${describeError(job, error)}`,
-    lost: `${subject} was interrupted${place}, by a crash, a shutdown or the loss of its lock.`,
+    // A start is stored before the method is called, so another instance can't know whether it has begun.
+    lost: `${subject} could not begin or was interrupted${place}, by a crash, a shutdown or the loss of its lock.`,
     skipped: 'it was skipped, because the previous run had not ended.',
     missed: cause
       ? `it was missed, because ${MISS_CAUSES[cause]}.`
@@ -205,7 +204,7 @@ function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
 
 const RANGE_RESULTS = {
   failed: 'They have failed.',
-  lost: 'They were interrupted.',
+  lost: 'They could not begin or were interrupted.',
   missed: 'They have not started.',
   skipped: 'They have not started.',
 };
@@ -294,57 +293,20 @@ function describeStartAndEnd(job: ReportedJob, run: JobRun): string {
   }
 }
 
-interface Miss {
-  readonly job: ReportedJob;
-  readonly run: IncompleteRun;
-  /** The last of the missed times that follow it. */
-  readonly last?: number | undefined;
-}
-
-/** Returns one report for times that several jobs have missed, as after a downtime. */
-export function describeMissedJobs(misses: readonly Miss[], flags: string): string {
-  const jobs = [...new Map(misses.map(({ job }) => [job.name, job])).values()];
-  const ranges = jobs.map((job) => {
-    const times = misses
-      .filter((miss) => miss.job.name === job.name)
-      .flatMap(({ run: { scheduledAt }, last = scheduledAt }) => [Number(scheduledAt), Number(last)]);
-    // While no run has followed, the history knows when the gap began.
-    const gap = job.missed.filter(({ until }) => !until).map(({ scheduledAt }) => Number(scheduledAt));
-    return { job, first: Math.min(...times, ...gap), last: Math.max(...times) };
-  });
-  const entries = ranges.map(({ job, first, last }) => `${job.name} (${formatRange(first, last)})`);
-  const startsAll = misses.every(({ run }) => run.retry) && ranges.every(({ job, first }) => catchesUpFrom(job, first));
-  const urgent = jobs.filter(({ needsAction }) => needsAction).map(({ name }) => name);
-  const outlook = startsAll
-    ? '`catchUp` starts them again.'
-    : 'They continue with their next times, but not every missed time gets a run.';
-  const advice =
-    urgent.length > 0
-      ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${urgent.join(', ')}.`
-      : `${outlook} \`${COMMAND}${flags}\` shows their runs.`;
-  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
-}
-
-/** Without `times: 'all'`, only the latest time gets a run. With it, the oldest time that still waits has an entry. */
-function catchesUpFrom({ record, incomplete }: ReportedJob, first: number): boolean {
-  if (!record?.schedules[0]?.catchesUpAll) return first === Number(incomplete?.scheduledAt);
-  return record.times.some((entry) => entry.time === first && isWaiting(entry));
-}
-
-function formatRange(first: number, last: number): string {
-  return [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
-}
-
 export function describeRecovery(name: string): string {
   return `The scheduled job ${name} runs again.`;
 }
 
 /** Returns what to do about a time that only an operator can still start. */
-function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: boolean, flags: string): string {
-  const byHand = 'call the method yourself with that time';
-  if (!canRetry) return byHand;
-  const at = time === undefined ? '<time>' : new Date(time).toISOString();
-  return `run \`${commandFor(name, flags)} --retry --at ${at}\`, or ${byHand}`;
+export function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: boolean, flags: string): string {
+  // Only the command checks whether the time is completed by then.
+  if (!canRetry) return 'call the method yourself with that time';
+  return `run \`${commandFor(name, flags)} ${toRetryFlags(time)}\``;
+}
+
+/** With `--if-incomplete`, the command is safe however late somebody runs it. */
+function toRetryFlags(time: number | undefined): string {
+  return `--retry --at ${time === undefined ? '<time>' : new Date(time).toISOString()} --if-incomplete`;
 }
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
@@ -361,34 +323,10 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
   const run = findRun(job, incomplete);
   const cause =
     result === 'lost' && run
-      ? `${run.pod} (pid ${run.pid}) had its lock since ${formatTime(run.startedAt)}, and has crashed, was frozen or stopped, or has lost the lock.`
+      ? `${run.pod} (pid ${run.pid}) got its lock at ${formatTime(run.startedAt)}, and then has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
   const reason = needsEachRun ? '`catchUp` has given it up' : 'a later scheduled time has come';
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}. ${advice}`;
-}
-
-/** Follows `describeEarlierRun` if later times were missed too. */
-export function describeFurtherMisses(first: number, last: number): string {
-  return `The same applies to each scheduled time from ${formatRange(first, last)}.`;
-}
-
-type NamedJob = Pick<JobStatus & Attention, 'name' | 'canRetry'>;
-
-export function describeGivenUpTimes({ name, canRetry }: NamedJob, { first, last }: Span, flags: string): string {
-  const times = formatRange(first, last);
-  return (
-    `\`catchUp\` has given up scheduled times of ${name} without a run: ${times}. It leaves out times that are older than \`within\`, all but the last 100 times of a downtime, times from before the lock store lost its data or the job was turned off, and times whose work another schedule may have done. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved. ` +
-    `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
-  );
-}
-
-export function describeLeftTimes(job: NamedJob, first: number, schedule: string, flags: string): string {
-  const { name, canRetry } = job;
-  return (
-    `The schedule of ${name} has changed. The times of its previous schedule (${schedule}) from ${formatTime(new Date(first))} until the change have had no run, and this instance does not catch them up. ` +
-    `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for the other times that nobody has retried or resolved.`
-  );
 }
 
 export function describeFullRequests(oldestTime: number): string {
@@ -406,7 +344,7 @@ export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flag
   const first = droppedFrom > paused!.since ? Number(droppedFrom) : undefined;
   return (
     `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
-    `If the work of such a time is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}.`
+    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for each other scheduled time of that period.`
   );
 }
 
@@ -449,6 +387,9 @@ export const SUMMARY_RETRY =
   'completed runs lie between those that were given up. Ask for each open run by its time, with `--at` or `{ at }`, and then mark the range as resolved.';
 export const UNCOUNTED_RETRY =
   'only an instance that has the job can find the first open run of this range. Try again in a few seconds, or give the time with `--at` or `{ at }`.';
+
+export const UNKNOWN_RETRY =
+  'it is unknown whether a run has completed this time. It is too old, the job was off, an earlier release has handled it, or the lock store has lost data. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
 
 export function describeRefusedRetry({ isLoop }: Attention): string {
   const rule = isLoop

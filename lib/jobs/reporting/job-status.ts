@@ -13,8 +13,11 @@ import {
   type JobRecord,
   type RecordedSchedule,
 } from '../record/job-record.js';
+import { overlaps, subtract } from '../record/ledger.js';
+import { findOutcomes } from '../record/outcome-facts.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
+import { findNotDoneRanges, type NotDoneRange } from './not-done.js';
 
 /** A run hangs if it takes this many times as long as the longest recent one. */
 const HANGING_FACTOR = 3;
@@ -86,6 +89,11 @@ export interface JobStatus {
    * until it is retried or resolved. Undefined if there are none.
    */
   readonly givenUp?: readonly IncompleteRun[];
+  /**
+   * The scheduled times that are neither completed nor resolved, oldest first. A range stays here until it is, or until
+   * about ten later ones have replaced it. Most of them cause no alert. Undefined if there are none.
+   */
+  readonly notDone?: readonly NotDoneRange[];
   /** Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. */
   readonly hanging?: HangingRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
@@ -133,6 +141,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   // A range includes its first run until the retry of that run has succeeded.
   const oldest = givenUp.find(({ scheduledAt }) => Number(scheduledAt) !== Number(recent?.scheduledAt));
   const incomplete = recent && !recent.retry ? recent : (oldest ?? findRestartingRun(record, now) ?? recent);
+  const notDone = findNotDoneRanges(record);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
   const isResolved = latest !== undefined && latest.state !== 'done' && isDoneOrResolved(record, latest);
@@ -151,13 +160,14 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     overdue: now > overdueTimeOf(record) && !hasCurrentDecision,
     ...(incomplete ? { incomplete } : {}),
     ...(givenUp.length > 0 ? { givenUp } : {}),
+    ...(notDone.length > 0 ? { notDone } : {}),
     ...(hanging ? { hanging } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(current.isOff ? { off: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: withFirstMiss(runs.reduce(withoutRequestedTime, missed), recent).filter(
+    missed: withFirstMiss(withoutDoneTimes(runs.reduce(withoutRequestedTime, missed), record, notDone), recent).filter(
       ({ scheduledAt, until }) => until || Number(scheduledAt) <= now,
     ),
   };
@@ -236,6 +246,27 @@ function withoutRequestedTime(missed: readonly MissedTimes[], { run }: RunEvent)
     if (nextTime === undefined || time < from || time >= until) return gap;
     const later = nextTime < until ? [{ ...gap, scheduledAt: new Date(nextTime) }] : [];
     return from < time ? [...later, { ...gap, until: new Date(time) }] : later;
+  });
+}
+
+/** The history lacks a run whose events could not be written. */
+function withoutDoneTimes(
+  missed: readonly MissedTimes[],
+  record: JobRecord,
+  notDone: readonly NotDoneRange[],
+): MissedTimes[] {
+  const done = missed.length > 0 ? findOutcomes(record).filter(({ outcome }) => outcome === 'done') : [];
+  const open = notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
+  return missed.flatMap((gap) => {
+    const span = { first: Number(gap.scheduledAt), last: Number(gap.until ?? Infinity) - 1 };
+    if (!done.some((each) => overlaps(each, span))) return gap;
+    return subtract(span, done)
+      .reverse()
+      .flatMap((part) => {
+        const range = open.find((each) => overlaps(each, part));
+        const until = part.last < Infinity && { until: new Date(part.last + 1) };
+        return range ? { result: gap.result, scheduledAt: new Date(Math.max(range.first, part.first)), ...until } : [];
+      });
   });
 }
 

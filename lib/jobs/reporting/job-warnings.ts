@@ -1,37 +1,44 @@
 import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
-import { findLeftEntries, findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import {
   findTime,
   hasCommonTimes,
-  isHandled,
   isPaused,
   isSameSchedule,
   scheduleIdOf,
   type JobRecord,
   type ScheduleName,
 } from '../record/job-record.js';
-import { findRequest, findRequests } from '../record/requested-runs.js';
+import { spanAt, type Span } from '../record/ledger.js';
+import { MOST_OUTCOME_SPANS, type NotDoneSpan } from '../record/outcomes.js';
+import { findRequest } from '../record/requested-runs.js';
 import { describeDifference } from '../record/schedule-states.js';
-import { latestTime, type TimeAfter } from '../scheduled-times.js';
 import type { WatchedJob } from './job-attention.js';
 import {
   describeCloseRuns,
   describeEarlierRun,
-  describeFurtherMisses,
-  describeGivenUpTimes,
   describeHangingRun,
-  describeLeftTimes,
-  describeMissedJobs,
   describeProblem,
   describeRecovery,
   describeTwoSchedules,
   describeZones,
 } from './job-messages.js';
 import { isUnattended } from './job-status.js';
+import {
+  describeGivenUpTimes,
+  describeLeftTimes,
+  describeMissedJobs,
+  describeMissedTimes,
+  describeNotDoneTimes,
+  type MissedSpan,
+} from './range-messages.js';
+import { findUnnamedSpans, isOrdinaryOverlap, mayGrowAtOnce, type CheckedJob } from './unnamed-times.js';
 
 /** A record has fewer times than this. */
 const REMEMBERED_TIMES = 20;
+/** The ranges of frequent jobs that end within this time share a warning. */
+const FREQUENT_QUIET_MS = 600_000;
 
 /** The result of one check of a job. */
 export interface Finding {
@@ -43,17 +50,17 @@ export interface Finding {
   readonly earlier: readonly IncompleteRun[];
   readonly record: JobRecord;
   /** Undefined if this instance does not have the job. */
-  readonly timeAfter: TimeAfter | undefined;
+  readonly checked: CheckedJob | undefined;
 }
 
 /** A problem that this instance has not logged yet. */
 interface News {
   readonly job: WatchedJob;
   readonly text: string;
-  /** Set if the problem is a missed time, which can share a warning with those of other jobs. */
-  readonly missed?: IncompleteRun | undefined;
-  /** The last of the missed times that follow it. */
-  readonly last?: number | undefined;
+  /** Set if the problem is a range of missed times, which can share a warning with those of other jobs. */
+  readonly missed?: MissedSpan | undefined;
+  /** Set if the problem is another range of times that are not done. */
+  readonly isRange?: true;
 }
 
 interface TimeReport {
@@ -70,8 +77,8 @@ interface Logged {
   /** The start of the last run that was reported as hanging. */
   hangingSince: number | undefined;
   hasZones: boolean;
-  /** The last time of another schedule that was named as missed. */
-  leftUntil: number;
+  /** The last ranges that were named as not done. */
+  ranges: readonly Span[];
   /** The schedule of this instance at the last check, and the time of the last run that another one had then. */
   lastCheck: { readonly own: ScheduleName; readonly otherTime: number } | undefined;
   /** For a frequent job: while another schedule keeps getting runs, the time from which on such a run is reported. */
@@ -87,32 +94,86 @@ interface Logged {
 /** Logs each problem of a job once. */
 export class JobWarnings {
   readonly #jobs = new Map<string, Logged>();
-  /** When missed times were last listed in a warning, by the monotonic clock. */
-  #listedAt = -Infinity;
+  /** From when on the times of frequent jobs can be named again, by the monotonic clock. */
+  #frequentTurnAt = -Infinity;
+  /** Whether a check has left these times to the next check of all jobs. */
+  #hasWaited = false;
 
   constructor(private readonly context: JobContext) {}
 
-  report(findings: readonly Finding[]): void {
-    const news = findings.flatMap((finding) => [
-      ...this.#findEarlierNews(finding),
-      ...this.#findLatestNews(finding),
-      ...this.#findRequestNews(finding),
-      ...this.#findHangingNews(finding),
-    ]);
+  /** @param isComplete whether the findings cover all jobs */
+  report(findings: readonly Finding[], isComplete: boolean): void {
+    const { log, warnings } = this.context;
+    const hasTurn = (isComplete || !this.#hasWaited) && this.#isTurnOfFrequentJobs(findings);
+    const news = findings.flatMap((finding) => {
+      const mayList = hasTurn || !finding.job.isFrequent;
+      const earlier = this.#findEarlierNews(finding);
+      const latest = [...this.#findLatestNews(finding, mayList), ...this.#findRequestNews(finding)];
+      const ranges = mayList ? this.#findRangeNews(finding) : [];
+      return [...earlier, ...ranges, ...latest, ...this.#findHangingNews(finding)];
+    });
     const misses = news.filter(({ missed }) => missed);
     const isList = misses.some(({ job }) => job.isFrequent || job.name !== misses[0]!.job.name);
-    for (const { text, missed } of news) if (!(isList && missed)) this.context.log.warn(text);
-    if (!isList) return;
-    const text = describeMissedJobs(
-      misses.map(({ job, missed, last }) => ({ job, run: missed!, last })),
-      this.context.warnings.commandFlags,
-    );
-    const now = this.context.runtime.clock.monotonic();
-    // One downtime shows in several checks.
-    if (now - this.#listedAt < QUIET_MS && misses.every(({ job }) => job.isFrequent))
-      return this.context.log.debug(text);
-    this.#listedAt = now;
-    this.context.log.warn(text);
+    for (const { text, missed } of news) if (!(isList && missed)) log.warn(text);
+    if (isList)
+      log.warn(
+        describeMissedJobs(
+          misses.map(({ job, missed }) => ({ job, ...missed! })),
+          warnings.commandFlags,
+        ),
+      );
+    if (news.some(({ job, missed, isRange }) => job.isFrequent && (missed ?? isRange)))
+      this.#frequentTurnAt = this.#now + FREQUENT_QUIET_MS;
+  }
+
+  /** Returns the times of this job that warnings have named as staying incomplete. */
+  findNamedTimes(id: string): Span[] {
+    const { times, ranges } = this.#loggedOf(id);
+    return [...ranges, ...[...times].flatMap(([time, { told }]) => (told === 'stays incomplete' ? spanAt(time) : []))];
+  }
+
+  get #now(): number {
+    return this.context.runtime.clock.monotonic();
+  }
+
+  /** The times of all frequent jobs share one warning. One downtime can show in two checks, so it waits for the second. */
+  #isTurnOfFrequentJobs(findings: readonly Finding[]): boolean {
+    if (this.#now < this.#frequentTurnAt) return false;
+    const isGrowing = ({ id, checked }: Finding): boolean =>
+      checked?.isFrequent === true &&
+      mayGrowAtOnce(checked) &&
+      findUnnamedSpans(checked, this.findNamedTimes(id)).length > 0;
+    this.#hasWaited = !this.#hasWaited && findings.some(isGrowing);
+    return !this.#hasWaited;
+  }
+
+  /** Names each range that no other warning has named. */
+  #findRangeNews({ id, job, record, checked }: Finding): News[] {
+    if (!checked) return [];
+    const { log, warnings } = this.context;
+    const logged = this.#loggedOf(id);
+    const spans = findUnnamedSpans(checked, this.findNamedTimes(id));
+    logged.ranges = [...logged.ranges, ...spans].slice(-MOST_OUTCOME_SPANS);
+    const news: News[] = [];
+    const others: NotDoneSpan[] = [];
+    for (const span of spans) {
+      const previous = record.schedules.find(
+        (each) => scheduleIdOf(each) === span.schedule && !isSameSchedule(each, checked.own),
+      );
+      if (isOrdinaryOverlap(checked, span)) log.debug(describeNotDoneTimes(job, [span], warnings.commandFlags));
+      else if (span.outcome !== 'missed') others.push(span);
+      else if (previous)
+        news.push({ job, isRange: true, text: describeLeftTimes(job, span, previous.text, warnings.commandFlags) });
+      else
+        news.push({
+          job,
+          missed: { ...span, startsAgain: false },
+          text: describeMissedTimes(job, span, warnings.commandFlags),
+        });
+    }
+    if (others.length > 0)
+      news.push({ job, isRange: true, text: describeNotDoneTimes(job, others, warnings.commandFlags) });
+    return news;
   }
 
   /** Warns if an instance in another time zone has scheduled the job for other times since the last run in this zone. */
@@ -164,20 +225,6 @@ export class JobWarnings {
     else if (previous && other.text !== own.text) log.warn(describeTwoSchedules(name, run));
   }
 
-  /** Warns of the times that the previous schedule has missed, because an instance starts only those of its own schedule. */
-  reportLeftTimes(id: string, job: WatchedJob, record: JobRecord, own: JobSchedule, now: number): void {
-    const { log, warnings } = this.context;
-    const logged = this.#loggedOf(id);
-    // The instance that has completed a request has named the times until then, and they now include a run.
-    const namedUntil = Math.max(logged.leftUntil, ...findRequests(record, 'done').map(({ time }) => time));
-    const left = findLeftEntries(record, own, now).filter(({ time }) => time > namedUntil);
-    logged.leftUntil = left.at(-1)?.time ?? logged.leftUntil;
-    for (const previous of record.schedules) {
-      const first = left.find(({ schedule, time }) => schedule === scheduleIdOf(previous) && !isHandled(record, time));
-      if (first) log.warn(describeLeftTimes(job, first.time, previous.text, warnings.commandFlags));
-    }
-  }
-
   /** With `times: 'all'`, no later run covers a time, so each one that is given up is named, however frequent the job is. */
   #findEarlierNews(finding: Finding): News[] {
     const { earlier, record } = finding;
@@ -188,8 +235,14 @@ export class JobWarnings {
       isBacklog && hasBacklog(scheduledAt) && attempts === 0 && retry !== 'requested';
     const others = earlier
       .filter((run) => !isGivenUp(run) && !startsOnRequest(record, run))
+      // A time without a run is named with its range, unless a warning has promised that it starts.
+      .filter((run) => run.attempts > 0 || run.retry === 'requested' || this.#wasPromised(finding, run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
     return [...others, ...this.#findGivenUpNews(finding)];
+  }
+
+  #wasPromised({ id }: Finding, { scheduledAt }: IncompleteRun): boolean {
+    return this.#loggedOf(id).times.get(Number(scheduledAt))?.told === 'starts again';
   }
 
   /** Names the ranges of times that have had no run. The latest time has its own report. */
@@ -205,7 +258,7 @@ export class JobWarnings {
     return missed.map((span) => ({ job, text: describeGivenUpTimes(job, span, this.context.warnings.commandFlags) }));
   }
 
-  #toEarlierNews({ id, job, record, timeAfter }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
+  #toEarlierNews({ id, job, record }: Finding, run: IncompleteRun, isBacklog: boolean): News[] {
     const logged = this.#loggedOf(id);
     const time = Number(run.scheduledAt);
     const { told, attempts = 0 } = logged.times.get(time) ?? {};
@@ -218,14 +271,11 @@ export class JobWarnings {
     const kind = isDropped ? 'dropped' : run.result;
     if (!isNews(logged, { ...run, retry: undefined }, kind, kind) && !mustBeNamed) return [];
     logged.times.set(time, { state: kind, attempts: run.attempts, told: 'stays incomplete' });
-    const last = run.attempts === 0 && timeAfter ? findLastMiss(record, time, timeAfter) : undefined;
-    const text = describeEarlierRun(job, run, this.context.warnings.commandFlags);
-    const missed = !isDropped && !mustBeNamed && isMissed(run) ? run : undefined;
-    return [{ job, text: last ? `${text} ${describeFurtherMisses(time, last)}` : text, missed, last }];
+    return [{ job, text: describeEarlierRun(job, run, this.context.warnings.commandFlags) }];
   }
 
   /** A job that is both overdue and incomplete has one problem. */
-  #findLatestNews({ id, job: listed, recent }: Finding): News[] {
+  #findLatestNews({ id, job: listed, recent }: Finding, mayList = true): News[] {
     const logged = this.#loggedOf(id);
     // A new instance reminds of the oldest run that was given up, unless `#findGivenUpNews` does that.
     const oldest = logged.times.size === 0 ? listed.givenUp?.find((run) => !isWithoutRun(run)) : undefined;
@@ -245,6 +295,7 @@ export class JobWarnings {
       incomplete.retry !== 'requested' &&
       incomplete.retry !== 'delayed' &&
       !hasOtherReport(job, incomplete) &&
+      (mayList || !isMissed(incomplete) || incomplete.requested === true) &&
       isNews(logged, incomplete, `latest ${incomplete.result}`, stateOf(incomplete));
     // For a rare job, the warning about its incomplete run has already given the advice.
     const needsAdvice = incomplete && !incomplete.retry && !job.isFrequent;
@@ -252,7 +303,10 @@ export class JobWarnings {
     const isNewlyOverdue = overdue && !wasOverdue && !isExplained;
     if (!isNewRun && !isNewlyOverdue) return recovery;
     const describe = (each: WatchedJob): string => describeProblem(each, this.context.warnings.commandFlags)!;
-    const missed = !overdue && isMissed(incomplete!) && !isUnattended(job) ? incomplete : undefined;
+    const isListed = !overdue && isMissed(incomplete!) && !isUnattended(job);
+    const missed = isListed
+      ? { ...spanAt(Number(incomplete!.scheduledAt)), startsAgain: !!incomplete!.retry }
+      : undefined;
     const news = [...recovery, { job, text: describe(job), missed }];
     // During an execution, the text about an overdue job names only that execution.
     const isRunLeftOut = isNewRun && overdue && needsAdvice && !isExplained;
@@ -280,7 +334,7 @@ export class JobWarnings {
       overdue: undefined,
       hangingSince: undefined,
       hasZones: false,
-      leftUntil: 0,
+      ranges: [],
       lastCheck: undefined,
       otherRunsReportedFrom: Infinity,
       times: new Map(),
@@ -299,16 +353,6 @@ function stateOf(run: IncompleteRun): string {
 
 function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
   return attempts === 0 && !range?.includesCompleted;
-}
-
-/** Returns the last of the missed times between this one and the next entry. They have no entries of their own. */
-function findLastMiss(record: JobRecord, time: number, timeAfter: TimeAfter): number | undefined {
-  const [current] = record.schedules;
-  const next = record.times.find((entry) => entry.time > time);
-  if (!next || timeAfter(time) >= next.time) return undefined;
-  // After a pause or a change of the schedule, the times before the next run were not due.
-  const isContinued = next.schedule === scheduleIdOf(current!) && !(time < current!.since && current!.since <= next.at);
-  return next.executions === 0 || isContinued ? latestTime(timeAfter, next.time - 1) : undefined;
 }
 
 /** Such a run is reported if its request fails. The report of a time without a run also names the times after it. */

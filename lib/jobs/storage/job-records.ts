@@ -3,6 +3,7 @@ import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
+import { withUnknownTimes } from '../record/outcome-transitions.js';
 import { merge } from '../record/record-merge.js';
 import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
 import { findNeededScope } from './job-archive.js';
@@ -36,6 +37,8 @@ interface CachedJob {
   recordIds: readonly string[];
   /** The record that the store has, in its encoded form. Undefined if the store has none. */
   stored: string | undefined;
+  /** The time of the label in that record. Each run raises it, so it falls only if the store goes back to a snapshot. */
+  storedAt: number;
   /** The entries of its log that `record` includes. The next write removes them, and keeps those of concurrent writers. */
   merged: readonly string[];
   /** The same for the log of its ledger. */
@@ -168,6 +171,7 @@ export class JobRecords {
     const write = async (): Promise<void> => {
       if (!isNeeded()) return;
       const [superseded, entries] = [cached.merged, encodeRecord(cached.record)];
+      const { at } = cached.record.label;
       // The ledger comes first, because the record may have dropped the entries of its times.
       if (hasUnsavedLedger(cached)) await this.#writeLedger(cached);
       await this.history.write(
@@ -178,6 +182,7 @@ export class JobRecords {
       );
       cached.merged = [...cached.merged.filter((entry) => !superseded.includes(entry)), ...entries];
       cached.stored = entries.join('\n');
+      cached.storedAt = at;
       cached.writes++;
     };
     return (cached.saving = cached.saving.then(write, write));
@@ -295,6 +300,8 @@ export class JobRecords {
 
   #absorb(cached: CachedJob, { logs, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
     const isLost = isCurrent && !stored && cached.stored !== undefined;
+    const hasGoneBack = isCurrent && stored !== undefined && stored.label.at < cached.storedAt;
+    if (isLost || hasGoneBack) cached.record = withUnknownTimes(cached.record, this.history.now);
     cached.record = merge(isLost ? emptied(cached.record) : cached.record, record ? [record] : [], this.history.now);
     const toMerged = (log: string, known: readonly string[]): readonly string[] => {
       const entries = (stored && logs.get(log)) ?? [];
@@ -308,7 +315,9 @@ export class JobRecords {
       void this.history.record(name, type, { ...event, catchUpMs: undefined });
     }
     cached.readAt = Math.max(cached.readAt, readAt);
-    if (isCurrent) cached.stored = stored && encodeRecord(stored).join('\n');
+    if (!isCurrent) return;
+    cached.stored = stored && encodeRecord(stored).join('\n');
+    cached.storedAt = stored?.label.at ?? 0;
   }
 
   /** Empties the records of the variants of this id, because the record without a variant has replaced them. */
@@ -340,6 +349,7 @@ export class JobRecords {
       readAt: 0,
       recordIds: [id],
       stored: undefined,
+      storedAt: 0,
       writes: 0,
       saving: Promise.resolve(),
     };

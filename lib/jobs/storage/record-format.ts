@@ -14,6 +14,7 @@ import {
   type RunDurations,
 } from '../record/job-record.js';
 import { OPEN_RESULTS, type Ledger, type OpenSpan, type Span } from '../record/ledger.js';
+import { OUTCOMES, type OutcomeSpan } from '../record/outcomes.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
@@ -24,7 +25,8 @@ import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry
  * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
  *
  * But a release that rewrites a record drops what it has skipped. So the ledger has a log of its own, `<record id> ledger`,
- * in the same format. Only a job with runs that were given up or resolved has this log.
+ * in the same format. Only a job with runs that were given up or resolved has this log. The outcomes are in the record,
+ * because each run changes them, and because they are out of date once such a release has run the job.
  */
 
 type Check = (value: unknown) => boolean;
@@ -98,6 +100,7 @@ const ITEMS = {
     token: Number.isFinite,
     key: optional(isText),
     holder: optional(isText),
+    ifIncomplete: isFlag,
   } satisfies Fields<RequestedRun>,
   obstacle: {
     at: isTime,
@@ -138,6 +141,16 @@ const ITEMS = {
     isSummary: isFlag,
   } satisfies Fields<OpenSpan>,
   closed: { first: isTime, last: isTime } satisfies Fields<Span>,
+  span: {
+    first: isTime,
+    last: isTime,
+    outcome: (value) => OUTCOMES.some((outcome) => outcome === value),
+    schedule: optional(isText),
+    count: optional(Number.isInteger),
+    isNamed: isFlag,
+    hasMore: isFlag,
+  } satisfies Fields<OutcomeSpan>,
+  kept: { keptFrom: isTime },
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
 type ItemType = keyof typeof ITEMS;
@@ -166,9 +179,10 @@ export function ifShort(text: string | undefined): string | undefined {
   return text !== undefined && JSON.stringify(text).length <= LONGEST_TEXT ? text : undefined;
 }
 
-/** The times come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
+/** The times and outcomes come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, abandoned, requests = [], obstacle, success, durations, schedules } = record;
+  const { keptFrom = 0, spans = [] } = record.outcomes ?? {};
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -176,6 +190,8 @@ export function encodeRecord(record: JobRecord): string[] {
       .map(({ key, mark, firstKey, ...entry }) =>
         encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
       ),
+    ...spans.map((span) => encodeItem('span', span)),
+    ...(keptFrom > 0 ? [encodeItem('kept', { keptFrom })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
@@ -246,6 +262,10 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
       return { ledger: { open: [fields as OpenSpan], closed: [] } };
     case 'closed':
       return { ledger: { open: [], closed: [fields as Span] } };
+    case 'span':
+      return { outcomes: { keptFrom: 0, spans: [fields as OutcomeSpan] } };
+    case 'kept':
+      return { outcomes: { ...(fields as { keptFrom: number }), spans: [] } };
     case 'obstacle':
     case 'decision':
     case 'pause':

@@ -75,7 +75,7 @@ describe.each([
 
   it('starts none with a new schedule, and its alarm ends when an operator resolves them', async () => {
     const first = await start(today, HALF_PAST);
-    expect(world.linesWith('from 2030-01-01 04:00:00 UTC until the change')).toHaveLength(1);
+    expect(world.linesWith('(0 * * * *) from 2030-01-01 04:00:00 UTC to')).toHaveLength(1);
     await start(last, HALF_PAST);
     await first.stop();
     await passUntil('07:32');

@@ -234,7 +234,7 @@ describe('The command in a report', () => {
     await passUntil(0.5);
     const { text: report } = await command();
     await passUntil(1.5);
-    expect(await follow(report)).toEqual({ code: 1, text: expect.stringContaining('Nothing was resolved') });
+    expect(await follow(report)).toEqual({ code: 0, text: expect.stringMatching(/^Resolved: \S+ 03:00:00 UTC\./) });
     expect((await status()).incomplete?.scheduledAt).toEqual(at(1));
   });
 

@@ -94,7 +94,7 @@ describe('The times that a downtime has missed', () => {
     await world.operator.retryJob(NAME, { at: at('06:00') });
     await (await deploy({}, HALF_PAST)).stop();
     await deploy({}, HALF_PAST);
-    expect([billed, linesWith('until the change').length]).toEqual([['03:00', '06:00'], 1]);
+    expect([billed, linesWith('its previous schedule').length]).toEqual([['03:00', '06:00'], 1]);
   });
 
   it('are named by a rollback of a job that has never run', async () => {
@@ -104,7 +104,7 @@ describe('The times that a downtime has missed', () => {
     await instance.stop();
     stayDownUntil('03:55');
     await deploy({}, '50 * * * *');
-    expect(linesWith('from 2030-01-01 03:30:00 UTC until the change')).toHaveLength(1);
+    expect(linesWith('2030-01-01 03:30:00 UTC of its previous schedule')).toHaveLength(1);
   });
 
   it('belong to a schedule that has not had a run yet', async () => {
@@ -117,7 +117,9 @@ describe('The times that a downtime has missed', () => {
     stayDownUntil('04:31');
     expect((await status()).incomplete?.scheduledAt).toEqual(at('04:30'));
     await deploy({}, HALF_PAST);
-    expect(linesWith('--retry')).toEqual([expect.stringContaining('(30 4 * * *) from 2030-01-01 04:30:00 UTC')]);
+    expect(linesWith('--retry')).toEqual([
+      expect.stringContaining('04:30:00 UTC of its previous schedule (30 4 * * *)'),
+    ]);
   });
 
   it('do not include those of a schedule that was replaced, and returns', async () => {

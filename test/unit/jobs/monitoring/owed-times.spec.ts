@@ -72,7 +72,7 @@ describe('A time that was missed before a deployment', () => {
     await pass(200_000);
     expect([started, world.lines]).toEqual([
       [],
-      [expect.stringContaining('from 2030-01-01 03:00:00 UTC until the change')],
+      [expect.stringContaining('2030-01-01 03:00:00 UTC of its previous schedule')],
     ]);
   });
 
@@ -81,7 +81,7 @@ describe('A time that was missed before a deployment', () => {
     await pass(4500);
     await start(job({}, '*/10 * * * * *'));
     await pass(5000);
-    expect([started.length, linesWith('from 2030-01-01 03:00:00 UTC until the change').length]).toEqual([1, 1]);
+    expect([started.length, linesWith('2030-01-01 03:00:00 UTC of its previous schedule').length]).toEqual([1, 1]);
   });
 
   it.each(['0 2 1 * *', '0 3 1,2 * *', '5,15,25,35,45,55 * * * * *'])(
@@ -121,10 +121,7 @@ describe('A time that was missed before a deployment', () => {
     await pass(Number(new Date('2030-01-01T07:00Z')) - 50 - Date.now());
     await start(job({ catchUp: '30m' }, '0 * * * *'));
     await pass(10_000);
-    expect(world.lines).toEqual([
-      expect.stringContaining('from 2030-01-01 04:00:00 UTC to 2030-01-01 05:00:00 UTC'),
-      expect.stringContaining('at 2030-01-01 06:00:00 UTC was not completed'),
-    ]);
+    expect(world.lines).toEqual([expect.stringContaining('from 2030-01-01 04:00:00 UTC to 2030-01-01 06:00:00 UTC')]);
   });
 
   it('is given up, and does not hold up the new schedule, if that is due before its first check', async () => {
@@ -160,7 +157,7 @@ describe('A time that was missed before a deployment', () => {
     await interruptBacklog(4);
     await start(job(ALL_TIMES, '0 2 1 * *'));
     await pass(10_000);
-    const advised = world.lines.slice(-2).map((line) => /--at (\S+)`/.exec(line)?.[1]);
+    const advised = world.lines.slice(-2).map((line) => /--at (\S+) --if-incomplete`/.exec(line)?.[1]);
     expect([started, advised]).toEqual([[DUE], Array(2).fill('2030-01-01T04:00:00.000Z')]);
   });
 });

@@ -58,7 +58,7 @@ describe('After a run has hung past later scheduled times', () => {
   it('--resolve names the run that is open instead, and nothing starts after its advice', async () => {
     const starts = await pauseAndRestart();
     const answer = await answerOf(jobs, RESOLVE_FIRST);
-    expect(answer).toMatch(/03:00:00 UTC does not start again.*03:01:00 UTC is open.*when you resume/);
+    expect(answer).toMatch(/^Resolved: .*03:00:00 UTC\..*03:01:00 UTC is open.*when you resume/);
     await follow(answer, '--resolve');
     expect(await run('jobs', NAME, '--resume')).toContain('The job runs at its next scheduled time.');
     await passUntil(179_000);

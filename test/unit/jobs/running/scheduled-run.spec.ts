@@ -276,7 +276,8 @@ describe('A @Cron method with a lock', () => {
     await start(Jobs);
     await pass(35_000);
     expect(runs).toEqual(['run 0', 'run 10', 'run 20', 'run 30']);
-    const report = /^warn No run of Jobs\.run .* is completed for 2030-01-01 00:00:00 UTC: it was interrupted on /;
+    const report =
+      /^warn No run of Jobs\.run .* is completed for 2030-01-01 00:00:00 UTC: it could not begin or was interrupted on /;
     expect(lines.filter((line) => line.includes('completed'))).toEqual(Array(2).fill(expect.stringMatching(report)));
     await pass(60_000);
   });

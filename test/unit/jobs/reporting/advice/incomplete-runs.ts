@@ -290,22 +290,21 @@ export function incompleteRuns(): void {
     const second = await start(Billing);
     await pass(70_000);
     expect(world.linesWith('has changed')).toHaveLength(1);
-    readLog('(*/20 * * * *) from 2030-01-01 03:20:00 UTC until the change');
+    readLog('2030-01-01 03:20:00 UTC of its previous schedule (*/20 * * * *)');
     await Promise.all([second.app.get(Billing).bill(new Date(Number(DUE) + PERIOD_MS)), pass(1000)]);
     await follow(await readJobs('is completed for 2030-01-01 03:20:00 UTC'), '--resolve');
     await expectEnd(second);
     expect(work.done).toEqual(['0', '20']);
   });
 
-  describe('calling the method for an earlier time', () => {
+  describe('--retry for an earlier time', () => {
     /** The next scheduled time comes before the new instance has looked at the job. */
-    async function callAfterNextRun(subject: string): Promise<void> {
+    async function retryAfterNextRun(subject: string): Promise<void> {
       await passUntil(PERIOD_MS - 500);
-      const Billing = cronJob(RARE);
-      const instance = await start(Billing);
+      const instance = await start(cronJob(RARE));
       await pass(70_000);
-      expect(readLog(subject)).toMatch(/Check what was done.*call the method yourself with that time/);
-      await Promise.all([instance.app.get(Billing).bill(DUE), pass(1000)]);
+      expect(readLog(subject)).toContain('Check what was done');
+      await follow(readLog(subject), '--retry');
       await expectEnd(instance);
       expect(work.done).toEqual(['20', '0']);
     }
@@ -314,18 +313,18 @@ export function incompleteRuns(): void {
       const first = await start(cronJob(RARE));
       await crashDuringRun(first);
       await stopAll(first);
-      await callAfterNextRun('had its lock since');
+      await retryAfterNextRun('got its lock at');
     });
 
     it('whose run has failed', async () => {
       await stopAll(await failFirstRun(RARE));
-      await callAfterNextRun('The reason: it has failed');
+      await retryAfterNextRun('The reason: it has failed');
     });
 
     it('whose retry was dropped', async () => {
       await stopAll(await failFirstRun(RARE));
       await run('jobs', NAME, '--retry');
-      await callAfterNextRun('was dropped');
+      await retryAfterNextRun('was dropped');
     });
   });
 }

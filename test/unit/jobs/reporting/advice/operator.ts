@@ -86,9 +86,9 @@ export async function run(...words: string[]): Promise<string> {
 
 /** Lets a shell split the first command of a report into arguments, and runs it with one of the suggested flags. */
 export async function follow(report: string, flag: string): Promise<void> {
-  const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*?) --\w+( --at \S+)?`/.exec(report)!;
+  const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*?) --\w+( --at \S+)?( --if-incomplete)?`/.exec(report)!;
   expect(report).toContain(flag);
-  const [flags] = new RegExp(`${flag}( --at [\\w:./-]+)?`).exec(report)!;
+  const [flags] = new RegExp(`${flag}( --at [\\w:./-]+)?( --if-incomplete)?`).exec(report)!;
   const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command} ${flags}`], { encoding: 'utf8' });
   await run(...words.split('\0').slice(0, -1));
 }

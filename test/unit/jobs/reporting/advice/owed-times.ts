@@ -43,7 +43,7 @@ export function owedTimes(): void {
       await passUntil(4 * PERIOD_MS - 500);
       const instance = await start(cronJob(RARE));
       await pass(70_000);
-      await followAt(readLog('each scheduled time from 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
+      await followAt(readLog('each scheduled time from 2030-01-01 03:20:00 UTC to 2030-01-01 04:00:00 UTC'));
       await expectEnd(instance);
       expect(work.done).toEqual(['0', '80', '20']);
     });

@@ -55,7 +55,7 @@ const REMOVED_JOBS: Situation[] = [
     },
   ],
   [
-    `and ${PHRASES.interrupted}`,
+    'and was interrupted',
     intervalJob,
     (instance) =>
       crashDuringRun(instance, 10_000)

@@ -1,0 +1,72 @@
+import { formatTime } from '../common/errors.js';
+import { outcomeOf } from '../jobs/record/outcome-facts.js';
+import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
+import { describeKeyCondition } from '../jobs/reporting/job-messages.js';
+import { isUnattended } from '../jobs/reporting/job-status.js';
+import { describeRange } from '../jobs/reporting/not-done.js';
+import { resolveCommand } from '../jobs/reporting/stop-messages.js';
+import type { LockManager } from '../manager/lock-manager.js';
+import { toDecision, type Outcome } from './job-action.js';
+import type { CliArguments } from './usage.js';
+
+export async function retryRun(
+  locks: LockManager,
+  job: WatchedJob,
+  { at, ifIncomplete }: Pick<CliArguments, 'at' | 'ifIncomplete'>,
+  flags: string,
+): Promise<Outcome> {
+  const { name, givenUp, incomplete } = job;
+  if (!at) {
+    // With several open runs, the operator can't know which one the command chooses.
+    const choice = givenUp ? ` This is the run for ${formatTime(incomplete!.scheduledAt)}.` : '';
+    return toDecision(await locks.retryJob(name), describeRequest(job, at) + choice);
+  }
+  const ok = await locks.retryJob(name, { at, ifIncomplete });
+  if (!ifIncomplete) return toDecision(ok, describeRequest(job, at) + warnOfRepeat(job, at, flags));
+  // A script that follows a warning has nothing left to do in either case.
+  return { ok: true, message: ok ? describeRequest(job, at) : describeNeedlessRetry(job, at) };
+}
+
+function describeRequest(job: WatchedJob, at: Date | undefined): string {
+  const { incomplete, givenUp, record } = job;
+  const shownTime = Number(incomplete?.scheduledAt);
+  const isShownEarlier = incomplete?.requested || (givenUp && record.times.some(({ time }) => time > shownTime));
+  const isForEarlierTime = isShownEarlier || (at !== undefined && Number(at) !== shownTime);
+  const limit = isForEarlierTime ? '' : ', unless the next scheduled time comes first';
+  if (job.paused) return `Requested. The retry starts after --resume${limit}.`;
+  if (job.incomplete?.blockedBy === 'hanging')
+    return 'Requested, but an earlier attempt of this job has not returned. The retry starts on another instance, or when the process of that attempt is restarted.';
+  if (isUnattended(job) || !hasNextRun(job))
+    return 'Requested, but no instance runs this job at the moment. The retry starts only when one does. If the job was removed on purpose, use --forget.';
+  if (job.keyResult !== undefined) return `Requested. ${describeKeyCondition(job.keyResult)}`;
+  if (job.isLoop) return `Requested. An instance repeats the unfinished calls${limit}.`;
+  if (isForEarlierTime)
+    return 'Requested. Within a minute, an instance that has the job checks the time, and starts the run when its key is free. `jobs` shows the result.';
+  return 'Requested. An instance that has the job starts it when its key is free, unless its next scheduled time comes first.';
+}
+
+function describeNeedlessRetry({ record, notDone }: WatchedJob, at: Date): string {
+  // The record does not tell a completed time from a moment between two of them, such as a time in a wrong zone.
+  const state =
+    outcomeOf(record, Number(at)) === 'resolved'
+      ? 'marked as resolved'
+      : 'already completed, or is not a scheduled time';
+  const others = notDone ? ` Not done: ${notDone.map(describeRange).join(', ')}.` : '';
+  return `Nothing was requested, because ${formatTime(at)} is ${state}.${others}`;
+}
+
+/** Begins with a space, or is empty. */
+function warnOfRepeat(job: WatchedJob, at: Date, flags: string): string {
+  // The runs of a loop are its calls, and a retry skips the completed ones.
+  if (job.isLoop) return '';
+  const outcome = outcomeOf(job.record, Number(at));
+  // Only the history has the runs of an earlier release.
+  const isCompleted =
+    outcome === 'done' ||
+    job.runs.some(({ scheduledAt, result }) => result === 'done' && Number(scheduledAt) === Number(at));
+  if (!isCompleted && outcome !== 'unknown') return '';
+  const risk = isCompleted
+    ? 'A run has already completed this time, so its work is done again.'
+    : 'This time may have been completed. If it was, its work is done again.';
+  return ` ${risk} To prevent that, run ${resolveCommand(job, Number(at), flags)} before it starts. If it has started, let it finish.`;
+}

@@ -1,0 +1,116 @@
+import { groupBy } from '../../common/group-by.js';
+import { JOB_KINDS } from '../job-kind.js';
+import { hasCommonTimes, isInPause, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { contains, overlaps, spanAt } from './ledger.js';
+import { isNotDone, mergeOutcomes, overlay, type NotDoneSpan } from './outcomes.js';
+import type { Outcome, Outcomes, OutcomeSpan } from './outcomes.js';
+import { hasFailure, type TimeEntry } from './time-entry.js';
+
+/* What the other parts of a record say about the outcomes of its times. */
+
+/** Whether the job has scheduled times that all instances share. An interval has none. */
+export function keepsOutcomes(record: JobRecord): boolean {
+  const [current] = record.schedules;
+  return current ? hasCommonTimes(record, current) : JOB_KINDS[record.label.kind].hasCommonTimes;
+}
+
+/**
+ * Merges the copies of the outcomes, and adds what the record knows, before it drops its entries.
+ * @param keptFrom the record drops the earlier entries
+ */
+export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptFrom: number): Outcomes | undefined {
+  if (!keepsOutcomes(record)) return undefined;
+  const notDone = copies.flatMap(({ spans }) => spans).filter(isNotDone);
+  // A loop can still change its outcome, so an entry counts early only where it has to correct a span.
+  const entries = record.times.filter(
+    ({ time }) => time < keptFrom || notDone.some((span) => contains(span, spanAt(time))),
+  );
+  const spans = [...toEntrySpans(record, entries, keptFrom), ...findOperatorSpans(record)];
+  return mergeOutcomes([...copies, { keptFrom: 0, spans }], record.forgottenAt);
+}
+
+/** Returns all outcomes that are known, including those that only an entry or the ledger has. */
+export function findOutcomes(record: JobRecord): OutcomeSpan[] {
+  if (!keepsOutcomes(record)) return [];
+  const stored = record.outcomes?.spans ?? [];
+  // The ledger reaches further back, and also has the times that an earlier release has given up.
+  const givenUp = findGivenUpSpans(record).filter((span) => !stored.some((other) => overlaps(span, other)));
+  return overlay([...stored, ...toEntrySpans(record, record.times, 0), ...givenUp]);
+}
+
+/** Returns the ranges of scheduled times that are neither completed nor resolved, oldest first. */
+export function findNotDoneSpans(record: JobRecord): NotDoneSpan[] {
+  return overlay(findOutcomes(record).map((span) => ({ ...span, isNamed: undefined }))).filter(isNotDone);
+}
+
+/** Returns the outcome of one time. It is `unknown` whenever a run may have completed the time without a trace. */
+export function outcomeOf(record: JobRecord, time: number): Outcome {
+  const entries = record.times.filter((entry) => entry.time === time);
+  const found = [...findOutcomes(record), ...findGivenUpSpans(record)].find((span) => contains(span, spanAt(time)));
+  // One call of a loop, or the run with one of several keys, can fail after the others are done.
+  const isPartlyDone = entries.length > 1 && entries.some(({ state }) => state !== 'done');
+  if (found?.outcome === 'done' && isPartlyDone && !hasCompletedRequest(record, time)) return 'failed';
+  if (found) return found.outcome;
+  const { nextAt = Infinity } = record.schedules[0] ?? {};
+  // No instance has come to this time yet, as during a downtime, or its run has not ended.
+  const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
+  if (isInPause(record, time)) return 'paused';
+  return isAhead || entries.length > 0 ? 'missed' : 'unknown';
+}
+
+function hasCompletedRequest({ requests = [] }: JobRecord, time: number): boolean {
+  return requests.some((request) => request.time === time && request.state === 'done');
+}
+
+/** @param keptFrom an earlier execution that still runs counts as lost, until its end is stored */
+function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], keptFrom: number): OutcomeSpan[] {
+  return groupBy(entries, ({ time }) => String(time)).flatMap((ofTime): OutcomeSpan[] => {
+    const { time, schedule } = ofTime[0]!;
+    const open = ofTime.filter(({ state }) => state !== 'done');
+    if (open.length === 0) return [{ ...spanAt(time), outcome: 'done' }];
+    if (time >= keptFrom && open.some(({ state }) => state === 'running')) return [];
+    const outcome = resultOf(open);
+    const wasNotDue = isInPause(record, time) && open.every(({ executions }) => executions === 0);
+    return wasNotDue ? [] : [{ ...spanAt(time), outcome, schedule, count: 1 }];
+  });
+}
+
+/** A failure counts also after a further execution was interrupted, because it has left the marks of its time. */
+function resultOf(open: readonly TimeEntry[]): Outcome {
+  if (open.some(hasFailure)) return 'failed';
+  if (open.some(({ executions }) => executions > 0)) return 'lost';
+  return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';
+}
+
+/** Earlier releases record these facts too. */
+function findOperatorSpans(record: JobRecord): OutcomeSpan[] {
+  const { requests = [], decision, schedules, outcomes } = record;
+  const ofRequests = requests.flatMap(({ time, state }): OutcomeSpan[] => {
+    if (state === 'done' || state === 'resolved') return [{ ...spanAt(time), outcome: state }];
+    if (state !== 'failed' && state !== 'lost') return [];
+    const known = outcomes?.spans.find((span) => contains(span, spanAt(time)));
+    const schedule = known?.schedule ?? (schedules[0] && scheduleIdOf(schedules[0]));
+    // A request has its own warning.
+    return [{ ...spanAt(time), outcome: state, schedule, count: 1, isNamed: true }];
+  });
+  const resolved = decision?.kind === 'resolved' ? [spanAt(decision.time)] : [];
+  const pauses = pausedSpansOf(record).filter(({ first, last }) => first <= last && last < Infinity);
+  return [
+    ...ofRequests,
+    ...resolved.map((span): OutcomeSpan => ({ ...span, outcome: 'resolved' })),
+    ...pauses.map((span): OutcomeSpan => ({ ...span, outcome: 'paused' })),
+  ];
+}
+
+function findGivenUpSpans({ ledger }: JobRecord): OutcomeSpan[] {
+  return (ledger?.open ?? [])
+    .filter(({ isSummary }) => !isSummary)
+    .map(({ first, last, result, schedule, count, hasMore }) => ({
+      first,
+      last,
+      outcome: result,
+      schedule,
+      count,
+      hasMore,
+    }));
+}

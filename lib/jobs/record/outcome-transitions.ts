@@ -1,0 +1,123 @@
+import type { JobSchedule } from '../job.js';
+import { countTimes } from '../scheduled-times.js';
+import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
+import { findOutcomes, keepsOutcomes } from './outcome-facts.js';
+import { isNotDone, type OutcomeSpan } from './outcomes.js';
+import { merge } from './record-merge.js';
+import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
+
+/** The search for each scheduled time blocks the process, and after a downtime, all jobs have times to count. */
+const MOST_COUNTED_OUTCOMES = 100;
+
+export function withOutcomes(record: JobRecord, spans: readonly OutcomeSpan[], now: number): JobRecord {
+  const isNeeded = spans.length > 0 && keepsOutcomes(record);
+  return isNeeded ? merge(record, [{ outcomes: { keptFrom: 0, spans } }], now) : record;
+}
+
+/** Returns the outcomes of the times in a span that a schedule passes without a run. */
+export function toPassedSpans({ times }: JobRecord, { first, last }: Span, schedule: string): OutcomeSpan[] {
+  const executions = times.filter((entry) => entry.executions > 0 && entry.time < first);
+  const busyUntil = Math.max(0, ...executions.map(({ state, at }) => (state === 'running' ? last : at - 1)));
+  const spans: OutcomeSpan[] = [
+    { first, last: Math.min(last, busyUntil), outcome: 'skipped', schedule },
+    { first: Math.max(first, busyUntil + 1), last, outcome: 'missed', schedule },
+  ];
+  return spans.filter((span) => span.first <= span.last);
+}
+
+/**
+ * An instance that starts in an outage registers a new schedule late. Its times until then were due all the same.
+ * @param unheard from the start of the job on this instance until it has first read the record
+ */
+export function withTimesBeforeRegistration(
+  record: JobRecord,
+  own: JobSchedule,
+  unheard: Span,
+  now: number,
+): JobRecord {
+  const stored = findSchedule(record, own);
+  if (!stored || stored.isOff) return record;
+  const last = Math.min(unheard.last, standingOf(record, stored, now).tookOverAt);
+  if (last < unheard.first || own.timeAfter!(unheard.first) > last) return record;
+  const span: OutcomeSpan = { first: unheard.first + 1, last, outcome: 'missed', schedule: scheduleIdOf(own) };
+  const known = [...(record.outcomes?.spans ?? []), ...pausedSpansOf(record)];
+  return withOutcomes(record, subtract(span, known), now);
+}
+
+/** The store has lost data, so other instances may have completed the times that have passed since the last read. */
+export function withUnknownTimes(record: JobRecord, now: number): JobRecord {
+  const [current] = record.schedules;
+  if (current?.nextAt === undefined || current.nextAt > now) return record;
+  const span: OutcomeSpan = { first: current.nextAt, last: now, outcome: 'unknown', schedule: scheduleIdOf(current) };
+  return withOutcomes(record, subtract(span, pausedSpansOf(record)), now);
+}
+
+/** Records that warnings have named the times in these spans that are not done. */
+export function withNamedTimes(record: JobRecord, named: readonly Span[], now: number): JobRecord {
+  if (named.length === 0) return record;
+  const unnamed = findOutcomes(record).filter((span) => isNotDone(span) && !span.isNamed);
+  const parts = unnamed.flatMap((span) => subtract(span, subtract(span, named)));
+  return withOutcomes(
+    record,
+    parts.map((span) => ({ ...span, isNamed: true })),
+    now,
+  );
+}
+
+/** Counts the times that are not done, and joins the spans that follow each other. Both need the schedule. */
+export function withTidyOutcomes(record: JobRecord, own: JobSchedule, now: number): JobRecord {
+  const uncounted = record.outcomes?.spans.filter((span) => isNotDone(span) && span.count === undefined) ?? [];
+  const counted = withOutcomes(
+    record,
+    uncounted.flatMap((span) => withEmptyMargins(span, toCountedSpan(record, own, span))),
+    now,
+  );
+  // A range that is not done can continue in an entry. A success waits for the next run, so that it costs no write.
+  const stored = counted.outcomes?.spans ?? [];
+  const ranges = stored.some(isNotDone) ? findEmptyGaps(counted, own, findOutcomes(counted), isNotDone) : [];
+  const closed = findEmptyGaps(counted, own, stored, ({ outcome }) => outcome === 'done' || outcome === 'resolved');
+  return withOutcomes(counted, [...ranges, ...closed], now);
+}
+
+/**
+ * Moves both ends to scheduled times. Returns undefined if the span has none, and the span itself if this instance can't
+ * read its schedule.
+ */
+export function toCountedSpan<S extends OutcomeSpan>(record: JobRecord, own: JobSchedule, span: S): S | undefined {
+  const timeAfter = findTimeAfter(record, own, span.schedule!);
+  if (!timeAfter) return span;
+  const times = countTimes(timeAfter, span, MOST_COUNTED_OUTCOMES);
+  return times && { ...span, ...times };
+}
+
+/** The margins without a scheduled time make old copies of the span get the same ends. */
+function withEmptyMargins(span: OutcomeSpan, counted: OutcomeSpan | undefined): OutcomeSpan[] {
+  return counted ? [counted, ...subtract(span, [counted]).map(toEmptySpan)] : [toEmptySpan(span)];
+}
+
+/** Returns the gaps without a scheduled time between spans with the same outcome. */
+function findEmptyGaps(
+  record: JobRecord,
+  own: JobSchedule,
+  all: readonly OutcomeSpan[],
+  mayJoin: (span: OutcomeSpan) => boolean,
+): OutcomeSpan[] {
+  const spans = all.filter(({ outcome }) => outcome !== 'empty');
+  return spans.flatMap((span, index) => {
+    const next = spans[index + 1];
+    if (!mayJoin(span) || next?.outcome !== span.outcome || next.schedule !== span.schedule) return [];
+    const gap = { first: span.last + 1, last: next.first - 1 };
+    // These times can belong to another schedule.
+    const hasOtherTime =
+      record.times.some(({ time }) => contains(gap, spanAt(time))) ||
+      record.ledger?.open.some((open) => overlaps(open, gap));
+    if (gap.first > gap.last || hasOtherTime) return [];
+    const timeAfter = findTimeAfter(record, own, span.schedule ?? scheduleIdOf(own));
+    return timeAfter && timeAfter(span.last) > gap.last ? [toEmptySpan(gap)] : [];
+  });
+}
+
+function toEmptySpan({ first, last }: Span): OutcomeSpan {
+  return { first, last, outcome: 'empty' };
+}

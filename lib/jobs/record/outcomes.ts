@@ -1,0 +1,126 @@
+import { subtract, type Span } from './ledger.js';
+
+/*
+ * The outcomes say what has become of each scheduled time of a job, also after its entry has left the record. Reports and
+ * `--if-incomplete` read them. They decide neither what `catchUp` starts, nor what the health check says.
+ *
+ * A schedule passes a time only in a copy of the record that has an outcome or an entry for it. So nothing is known about a
+ * scheduled time without either: an earlier release has handled it, the job was off, or it is too old.
+ */
+
+/**
+ * If two copies have different outcomes for a moment, the later one in this list counts. So copies can be merged in any
+ * order, and a completion counts however late it is stored.
+ * - `unknown`: the store has lost data, so a run may have completed the time.
+ * - `paused`: the time was not due.
+ * - `empty`: the span has no scheduled time. It joins its neighbors, or shortens a span that was cut.
+ */
+export const OUTCOMES = [
+  'missed',
+  'skipped',
+  'unknown',
+  'paused',
+  'lost',
+  'failed',
+  'empty',
+  'resolved',
+  'done',
+] as const;
+export type Outcome = (typeof OUTCOMES)[number];
+
+const NOT_DONE_RESULTS = ['missed', 'skipped', 'unknown', 'lost', 'failed'] as const;
+export type NotDoneResult = (typeof NOT_DONE_RESULTS)[number];
+
+/** Each scheduled time in this span has the same outcome. Only times that are not done have the optional fields. */
+export interface OutcomeSpan extends Span {
+  readonly outcome: Outcome;
+  /** The id of the schedule that has these times. */
+  readonly schedule?: string | undefined;
+  /** Undefined until an instance that knows the schedule has moved both ends to scheduled times. */
+  readonly count?: number | undefined;
+  /** There were too many times to count them all. */
+  readonly hasMore?: boolean | undefined;
+  /** A warning has named these times. */
+  readonly isNamed?: boolean | undefined;
+}
+
+export type NotDoneSpan = OutcomeSpan & { readonly outcome: NotDoneResult };
+
+export interface Outcomes {
+  /** The outcomes of earlier times are dropped. */
+  readonly keptFrom: number;
+  /** Sorted by time, and without overlaps. A job that has never had a problem has one span. */
+  readonly spans: readonly OutcomeSpan[];
+}
+
+/** Each run writes them all. Ten ranges that are not done fit, with the spans between them. */
+export const MOST_OUTCOME_SPANS = 41;
+
+export function isNotDone(span: OutcomeSpan): span is NotDoneSpan {
+  return NOT_DONE_RESULTS.some((result) => result === span.outcome);
+}
+
+/** Returns undefined if the copies know nothing. */
+export function mergeOutcomes(copies: readonly Outcomes[], forgottenAt: number): Outcomes | undefined {
+  const limit = Math.max(0, ...copies.map(({ keptFrom }) => keptFrom));
+  const dropped = { first: -Infinity, last: Math.max(limit, forgottenAt) - 1 };
+  const spans = overlay(copies.flatMap((copy) => copy.spans).flatMap((span) => subtract(span, [dropped])));
+  if (spans.length === 0) return undefined;
+  const kept = spans.slice(-MOST_OUTCOME_SPANS);
+  return { keptFrom: kept.length < spans.length ? kept[0]!.first : limit, spans: kept };
+}
+
+/** Gives each moment the outcome that counts, and joins the neighbors that have the same one. */
+export function overlay(spans: readonly OutcomeSpan[]): OutcomeSpan[] {
+  if (spans.length < 2) return [...spans];
+  const sorted = spans.toSorted(compareSpans);
+  const parts: OutcomeSpan[] = [];
+  for (const span of sorted) parts.push(...subtract(span, parts));
+  parts.sort((one, other) => one.first - other.first);
+  const counted = sorted.filter(({ count }) => count !== undefined);
+  const withKnownCount = (span: OutcomeSpan): OutcomeSpan => {
+    const same = counted.find(
+      ({ first, last, schedule }) => first === span.first && last === span.last && schedule === span.schedule,
+    );
+    return same ? { ...span, count: same.count, hasMore: same.hasMore } : span;
+  };
+  return joinNeighbors(parts.map(withKnownCount)).map(withKnownCount);
+}
+
+/** Sorts the span that counts to the front. It compares every field, so that all instances get the same result. */
+function compareSpans(one: OutcomeSpan, other: OutcomeSpan): number {
+  return (
+    OUTCOMES.indexOf(other.outcome) - OUTCOMES.indexOf(one.outcome) ||
+    Number(other.isNamed ?? 0) - Number(one.isNamed ?? 0) ||
+    // One time of a canary can lie within a range of another schedule.
+    Number(other.first === other.last) - Number(one.first === one.last) ||
+    (one.schedule ?? '').localeCompare(other.schedule ?? '', 'en') ||
+    one.first - other.first ||
+    other.last - one.last ||
+    Number(one.hasMore ?? 0) - Number(other.hasMore ?? 0) ||
+    (other.count ?? 0) - (one.count ?? 0)
+  );
+}
+
+function joinNeighbors(spans: readonly OutcomeSpan[]): OutcomeSpan[] {
+  const joined: OutcomeSpan[] = [];
+  for (const span of spans) {
+    const previous = joined.at(-1);
+    const touches = previous?.last === span.first - 1;
+    const beforeEmpty = touches && previous.outcome === 'empty' ? joined.at(-2) : undefined;
+    if (touches && isAlike(previous, span)) joined.splice(-1, 1, join(previous, span));
+    else if (beforeEmpty && beforeEmpty.last === previous!.first - 1 && isAlike(beforeEmpty, span))
+      joined.splice(-2, 2, join(beforeEmpty, span));
+    else joined.push(span);
+  }
+  return joined;
+}
+
+function isAlike(one: OutcomeSpan, other: OutcomeSpan): boolean {
+  return one.outcome === other.outcome && one.schedule === other.schedule && one.isNamed === other.isNamed;
+}
+
+function join(one: OutcomeSpan, other: OutcomeSpan): OutcomeSpan {
+  const count = one.count && other.count && one.count + other.count;
+  return { ...one, last: other.last, count, hasMore: count ? (one.hasMore ?? other.hasMore) : undefined };
+}

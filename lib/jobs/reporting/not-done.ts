@@ -1,0 +1,46 @@
+import { formatTime } from '../../common/errors.js';
+import type { JobRecord } from '../record/job-record.js';
+import { findNotDoneSpans } from '../record/outcome-facts.js';
+import type { NotDoneSpan } from '../record/outcomes.js';
+
+/** Successive scheduled times of a `@Cron` method that are neither completed nor resolved, and have the same result. */
+export interface NotDoneRange {
+  /** The first of these times. */
+  readonly first: Date;
+  /** The last of these times. */
+  readonly last: Date;
+  /**
+   * The number of these times. It is missing until an instance that has the job has checked the range, as just after a
+   * part of it was resolved. Until then, `first` and `last` need not be scheduled times.
+   */
+  readonly count?: number;
+  /** There were too many times to count, so `count` is a lower limit. */
+  readonly hasMore?: true;
+  /** As in `JobRun` and `MissedTimes`. `unknown`: the lock store has lost data, so these times may be completed. */
+  readonly result: 'missed' | 'skipped' | 'lost' | 'failed' | 'unknown';
+}
+
+export function findNotDoneRanges(record: JobRecord): NotDoneRange[] {
+  return findNotDoneSpans(record).map(toNotDoneRange);
+}
+
+export function toNotDoneRange({ first, last, count, hasMore, outcome }: NotDoneSpan): NotDoneRange {
+  return {
+    first: new Date(first),
+    last: new Date(last),
+    ...(count !== undefined && { count }),
+    ...(hasMore && { hasMore }),
+    result: outcome,
+  };
+}
+
+/** Returns the scheduled time of one run, or the number and both ends of several. */
+export function describeRange({ first, last, count, hasMore }: NotDoneRange): string {
+  if (Number(first) === Number(last)) return `the run for ${formatTime(first)}`;
+  if (count !== undefined)
+    return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(first)} to ${formatTime(last)}`;
+  // Scheduled times are whole seconds, so any other end lies beside a time that has left the range.
+  const start = first.getUTCMilliseconds() === 0 ? 'from' : 'after';
+  const end = last.getUTCMilliseconds() === 999 ? `before ${formatTime(new Date(Number(last) + 1))}` : undefined;
+  return `the runs ${start} ${formatTime(first)} ${end ? `and ${end}` : `up to ${formatTime(last)}`}`;
+}

@@ -1,0 +1,139 @@
+import { formatTime } from '../../common/errors.js';
+import { START_GRACE_MS } from '../record/job-record.js';
+import { contains, spanAt, type Span } from '../record/ledger.js';
+import type { NotDoneSpan } from '../record/outcomes.js';
+import { isWaiting } from '../record/time-entry.js';
+import type { WatchedJob } from './job-attention.js';
+import { adviseOnEarlierTime, COMMAND, commandFor, describeEarlierRun } from './job-messages.js';
+import { describeRange, toNotDoneRange, type NotDoneRange } from './not-done.js';
+
+/* The reports about ranges of scheduled times that are not done. */
+
+export interface MissedSpan extends Span {
+  /** Whether `catchUp` or a request starts the last of these times. */
+  readonly startsAgain: boolean;
+}
+
+type Miss = MissedSpan & { readonly job: WatchedJob };
+
+/** Returns one report for times that several jobs have missed, as after a downtime. */
+export function describeMissedJobs(misses: readonly Miss[], flags: string): string {
+  const entries = joinMisses(misses).map(({ job, first, last }) => `${job.name} (${formatRange({ first, last })})`);
+  const urgent = new Set(misses.filter(({ job }) => job.needsAction).map(({ job }) => job.name));
+  const outlook = misses.every(({ startsAgain }) => startsAgain)
+    ? '`catchUp` starts them again.'
+    : 'They continue with their next times, but not every missed time gets a run.';
+  const advice =
+    urgent.size > 0
+      ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${[...urgent].join(', ')}.`
+      : `${outlook} \`${COMMAND}${flags}\` shows their runs.`;
+  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
+}
+
+/** The latest time of a job has its own report, although it usually continues a range or a backlog. */
+function joinMisses(misses: readonly Miss[]): Miss[] {
+  const joined: Miss[] = [];
+  for (const miss of misses.map(withBacklog)) {
+    const previous = joined.at(-1);
+    const both = previous?.job.name === miss.job.name && { first: previous.first, last: miss.last };
+    if (both && spansOf(miss.job).some((span) => contains(span, both))) joined.splice(-1, 1, { ...miss, ...both });
+    else joined.push(miss);
+  }
+  return joined;
+}
+
+/** With `times: 'all'`, the oldest time that still waits has an entry. */
+function withBacklog(miss: Miss): Miss {
+  const { record } = miss.job;
+  const oldest = miss.startsAgain && record.schedules[0]!.catchesUpAll ? record.times.find(isWaiting) : undefined;
+  return oldest && oldest.time < miss.first ? { ...miss, first: oldest.time } : miss;
+}
+
+function spansOf({ notDone = [] }: WatchedJob): Span[] {
+  return notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
+}
+
+/** For missed times before the latest one. */
+export function describeMissedTimes(job: WatchedJob, span: Span, flags: string): string {
+  const entry = job.record.times.find(({ time }) => contains(span, spanAt(time)));
+  const cause = entry?.type === 'unstarted' ? entry.cause : undefined;
+  const run = { scheduledAt: new Date(span.first), result: 'missed', attempts: 0 } as const;
+  const text = describeEarlierRun(
+    job,
+    { ...run, ...(cause && { cause }), ...(!job.canRetry && { resolveOnly: true }) },
+    flags,
+  );
+  if (span.first === span.last) return text;
+  return `${text} The same applies to each scheduled time from ${formatRange(span)}. ${pointToList(job, flags)}`;
+}
+
+export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpan[], flags: string): string {
+  const ranges = spans.map(toNotDoneRange);
+  const parts = ranges.map((range) => `${describeRange(range)} (${range.result})`);
+  return `No completion of ${job.name} is stored for ${parts.join(', ')}. ${adviseOnRanges(job, ranges, flags)} ${pointToList(job, flags)}`;
+}
+
+/** For an operator who looks at all times of a job that are not done. */
+export function adviseOnList(job: WatchedJob, now: number, flags: string): string {
+  const { name, notDone = [], nextAt } = job;
+  const [first, last] = [notDone[0]!.first, notDone.at(-1)!.last].map((time) => time.toISOString());
+  const resolve = `If they need no run, \`${commandFor(name, flags)} --resolve --at ${first === last ? first : `${first}/${last}`}\` takes them off this list.`;
+  // Only an instance can calculate the times of a schedule.
+  const isUnchecked = nextAt !== undefined && Number(nextAt) + START_GRACE_MS < now;
+  const later = isUnchecked
+    ? ` Scheduled times after ${formatTime(nextAt)} are listed once an instance has the job again.`
+    : '';
+  return `${adviseOnRanges(job, notDone, flags)} ${resolve}${later}`;
+}
+
+/** Returns what to do about the times that are not done. The command is for the first one that is known to be so. */
+function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags: string): string {
+  const { name, canRetry, record } = job;
+  const known = ranges.filter(({ result }) => result !== 'unknown');
+  const sentences: string[] = [];
+  if (known.some(({ result }) => result === 'failed' || result === 'lost'))
+    sentences.push('Check what the failed and lost runs have done.');
+  if (known.length > 0) {
+    const condition = record.schedules[0]!.catchesUpAll ? 'To complete them' : 'If later runs do not cover their work';
+    const { first, count } = known[0]!;
+    const retry = adviseOnEarlierTime(name, count === undefined ? undefined : Number(first), canRetry, flags);
+    const others = known.length > 1 || count !== 1 ? ', and do the same for the other times' : '';
+    sentences.push(`${condition}, ${retry}${others}.`);
+  }
+  if (known.length < ranges.length)
+    sentences.push('The lock store has lost data, so only your own data shows whether the unknown ones are completed.');
+  return sentences.join(' ');
+}
+
+export function describeGivenUpTimes(job: WatchedJob, span: Span, flags: string): string {
+  const { name, canRetry } = job;
+  return (
+    `\`catchUp\` has given up scheduled times of ${name} without a run: ${formatRange(span)}. ` +
+    `If their work is needed, ${adviseOnEarlierTime(name, span.first, canRetry, flags)}, and do the same for the other times. ` +
+    `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
+  );
+}
+
+export function describeLeftTimes(job: WatchedJob, span: Span, schedule: string, flags: string): string {
+  const { name, canRetry } = job;
+  const advice = adviseOnEarlierTime(name, span.first, canRetry, flags);
+  const previous = `its previous schedule (${schedule})`;
+  const change = `The schedule of ${name} has changed.`;
+  if (span.first === span.last)
+    return (
+      `${change} The run for ${formatRange(span)} of ${previous} has not started, and this instance does not catch it up. ` +
+      `Unless an instance with that schedule starts it, or a run of the new one covers its work, ${advice}.`
+    );
+  return (
+    `${change} The times of ${previous} from ${formatRange(span)} have had no run, and this instance does not catch them up. ` +
+    `Unless an instance with that schedule runs them, or a run of the new one covers their work, ${advice}, and do the same for the other times.`
+  );
+}
+
+function pointToList({ name }: WatchedJob, flags: string): string {
+  return `\`${commandFor(name, flags)}\` lists the times that are left.`;
+}
+
+function formatRange({ first, last }: Span): string {
+  return [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
+}

@@ -1,0 +1,77 @@
+import { LONGEST_FREQUENT_PERIOD_MS } from '../job-periods.js';
+import type { JobSchedule } from '../job.js';
+import { findLeftEntries, findRetry, latestEntry } from '../planning/incomplete-run.js';
+import { scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { spanAt, subtract, type Span } from '../record/ledger.js';
+import { findOutcomes } from '../record/outcome-facts.js';
+import { toCountedSpan } from '../record/outcome-transitions.js';
+import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
+
+/* Which of the times that are not done still need a warning. */
+
+/** A job of this instance at one check. */
+export interface CheckedJob {
+  readonly record: JobRecord;
+  readonly own: JobSchedule;
+  readonly isFrequent: boolean;
+  /** No instance starts an earlier time of the current schedule by itself. */
+  readonly settledBefore: number;
+  readonly now: number;
+}
+
+/**
+ * Returns the ranges that no instance will start by itself, and that no warning has named.
+ * @param named the times that this instance has named, which the record may not show yet
+ */
+export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDoneSpan[] {
+  const { record, own } = job;
+  const all = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
+  return all
+    .filter(isNotDone)
+    .filter((span) => !span.isNamed && !waitsForItsEnd(job, span, all))
+    .flatMap((span) =>
+      subtract(span, [...named, ...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
+    )
+    .flatMap((span) => (span.count === undefined ? (toCountedSpan(record, own, span) ?? []) : span));
+}
+
+/** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */
+export function isOrdinaryOverlap({ isFrequent }: CheckedJob, { outcome, first, last }: NotDoneSpan): boolean {
+  return isFrequent && outcome === 'skipped' && last - first < LONGEST_FREQUENT_PERIOD_MS;
+}
+
+/** Whether a further time has passed, and only its grace period keeps it from joining a range. */
+export function mayGrowAtOnce({ record, now }: CheckedJob): boolean {
+  return (record.schedules[0]?.nextAt ?? Infinity) <= now;
+}
+
+/** A problem that lasts would cause a warning for each time. Its beginning has had one, and the rest gets one at its end. */
+function waitsForItsEnd({ isFrequent }: CheckedJob, span: NotDoneSpan, all: readonly OutcomeSpan[]): boolean {
+  const hasEnded = all.some((later) => later.first > span.last && !isNotDone(later));
+  if (hasEnded) return false;
+  if (span.outcome !== 'missed' && span.outcome !== 'unknown') return true;
+  const previous = all.findLast(({ last }) => last < span.first);
+  return isFrequent && previous?.isNamed === true;
+}
+
+/** Returns the times that can still start, that have a request, or that `catchUp` has given up. */
+function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob, span: NotDoneSpan): Span[] {
+  const underWay = record.times.filter(
+    (entry) => entry.time >= settledBefore && (entry.state === 'running' || findRetry(record, entry, now)),
+  );
+  const requested = (record.requests ?? []).filter(({ state }) => state === 'waiting' || state === 'running');
+  // Only the warning about a range says that the schedule has changed.
+  const givenUp = span.schedule === scheduleIdOf(own) ? (record.ledger?.open ?? []) : [];
+  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp];
+}
+
+/** Returns the first time of the span that must not be named yet. */
+function findLimit({ record, own, isFrequent, settledBefore, now }: CheckedJob, span: NotDoneSpan): number {
+  if (span.schedule !== scheduleIdOf(own)) {
+    const left = findLeftEntries(record, own, now).findLast(({ schedule }) => schedule === span.schedule);
+    return Math.max(settledBefore, (left?.time ?? 0) + 1);
+  }
+  // The latest time of a rare job has a warning of its own, because it needs a person.
+  const latest = latestEntry(record, now);
+  return isFrequent && latest?.time === settledBefore && latest.executions === 0 ? settledBefore + 1 : settledBefore;
+}

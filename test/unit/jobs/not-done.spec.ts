@@ -1,0 +1,262 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import type { StoreMethod } from 'nestjs-fenced-lock/testing';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
+import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
+import { PHRASES } from '../../support/phrases.js';
+import { jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
+
+const world = setUpApplications();
+const { linesWith } = world;
+type Instance = Awaited<ReturnType<typeof world.start>>;
+
+const NAME = 'Billing.bill';
+const [HOURLY, FREQUENT, EACH_SECOND] = ['0 * * * *', '*/10 * * * *', '* * * * * *'];
+let billed: string[];
+let failing: string[];
+let duringRun: () => unknown;
+
+beforeEach(() => void ([billed, failing, duringRun] = [[], [], () => undefined]));
+
+const at = (time: string) => new Date(`2030-01-01T${time}Z`);
+const toText = (time: Date) => time.toISOString().slice(11, 19).replace(/:00$/, '');
+const passUntil = (time: string) => pass(Number(at(time)) - Date.now());
+const status = async () => (await world.operator.jobs())[0]!;
+const notDone = async () =>
+  ((await status()).notDone ?? []).map(({ first, last, count, result }) =>
+    [toText(first), toText(last), count, result].join(' '),
+  );
+const range = (first: string, last: string) => `2030-01-01 ${first}:00 UTC to 2030-01-01 ${last}:00 UTC`;
+
+function deploy(schedule = HOURLY, options: WithLockDecoratorOptions = {}) {
+  async function bill(time: Date) {
+    await Promise.all([sleep(100), duringRun()]);
+    if (failing.includes(toText(time))) throw new RangeError();
+    billed.push(toText(time));
+  }
+  return world.start(jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]));
+}
+
+const methodsOf = ({ store }: Instance) => Object.keys(store.calls) as StoreMethod[];
+const disconnect = (instance: Instance) => methodsOf(instance).forEach((each) => instance.store.fail(each, 'reject'));
+const reconnect = ({ store }: Instance) => store.heal();
+
+/** The job runs at 03:00. Then its only instance stops, and the next one starts at this time. */
+async function stayDownUntil(time: string, schedule = HOURLY, options: WithLockDecoratorOptions = {}) {
+  const first = await deploy(schedule, options);
+  await passUntil('03:00:02');
+  await first.stop();
+  jest.setSystemTime(at(time));
+}
+
+async function command(...words: string[]): Promise<string> {
+  let said = '';
+  await jobs(world.operator, parseArguments(['jobs', NAME, ...words])!, (text) => void (said += text));
+  return said;
+}
+
+const retry = (time: string) => command('--retry', '--at', at(time).toISOString(), '--if-incomplete');
+
+describe('The times that are not done', () => {
+  it('are none in a healthy job, whose record has one span', async () => {
+    await Promise.all([deploy(EACH_SECOND), deploy(EACH_SECOND)]);
+    await pass(70_500);
+    const stored = [...(await world.memory.readLogs())].find(([name]) => name.endsWith('record'))![1];
+    expect([await notDone(), world.lines]).toEqual([[], []]);
+    const { spans } = readRecord(stored, Date.now())!.outcomes!;
+    expect(spans.filter(({ outcome }) => outcome !== 'empty')).toMatchObject([
+      { first: Number(at('02:59:51')), outcome: 'done' },
+    ]);
+  });
+
+  it('are listed until an operator who follows `jobs` has completed each once', async () => {
+    await stayDownUntil('07:10');
+    await deploy();
+    await pass(5000);
+    expect(await notDone()).toEqual(['04:00 07:00 4 missed']);
+    expect(await command()).toMatch(/T04:00:00.000Z +\S+T07:00:00.000Z +4 runs +missed/);
+    for (let step = 0; step < 4; step++) {
+      await command(.../--retry --at \S+ --if-incomplete/.exec(await command())![0].split(' '));
+      await pass(65_000);
+    }
+    expect([billed.sort(), await notDone()]).toEqual([['03:00', '04:00', '05:00', '06:00', '07:00'], []]);
+  });
+
+  it('outlast the history, and end with --resolve', async () => {
+    await stayDownUntil('03:00:30', EACH_SECOND);
+    await deploy(EACH_SECOND);
+    await pass(70_500);
+    expect([await notDone(), (await status()).missed]).toEqual([['03:00:03 03:00:30 28 missed'], []]);
+    await command('--resolve', '--at', '2030-01-01T03:00:10Z/2030-01-01T03:00:20Z');
+    await pass(60_000);
+    expect(await notDone()).toEqual(['03:00:03 03:00:09 7 missed', '03:00:21 03:00:30 10 missed']);
+  });
+
+  it('keep the last ten ranges, and an older time is unknown', async () => {
+    failing = Array.from({ length: 25 }, (_, index) => `03:00:${10 + 2 * index}`);
+    await deploy(EACH_SECOND);
+    await passUntil('03:01:30.500');
+    expect((await notDone()).slice(-10)).toEqual(failing.slice(-10).map((time) => `${time} ${time} 1 failed`));
+    await expect(retry('03:00:10')).rejects.toThrow('unknown whether');
+  });
+
+  it('are not those of a pause', async () => {
+    await stayDownUntil('04:10');
+    await world.operator.pauseJob(NAME);
+    jest.setSystemTime(at('06:10'));
+    await world.operator.resumeJob(NAME);
+    await deploy();
+    await pass(5000);
+    expect(await notDone()).toEqual(['04:00 04:00 1 missed']);
+    await retry('05:00');
+    await pass(65_000);
+    expect(billed).toEqual(['03:00', '05:00']);
+  });
+
+  it.each([{}, { catchUp: '45m' }])('are named after a restart in an outage, with the options %j', async (options) => {
+    await stayDownUntil('05:59', HOURLY, options);
+    const second = await deploy(HOURLY, options);
+    disconnect(second);
+    await passUntil('06:01');
+    reconnect(second);
+    await passUntil('06:03');
+    expect([billed, await notDone()]).toEqual([['03:00', '06:00'], ['04:00 05:00 2 missed']]);
+    expect(linesWith(range('04:00', '05:00'))).toHaveLength(1);
+  });
+
+  it('include those before a first registration that an outage has delayed', async () => {
+    const instance = await deploy('* * * * *');
+    disconnect(instance);
+    await passUntil('03:04:10');
+    reconnect(instance);
+    await passUntil('03:06:10');
+    expect(await notDone()).toEqual([expect.stringMatching(/^03:00 03:0[34] [45] missed$/)]);
+  });
+
+  it('are named with both ends after an outage, however frequent the job is', async () => {
+    const instance = await deploy(FREQUENT);
+    await passUntil('03:05');
+    disconnect(instance);
+    await passUntil('03:35');
+    reconnect(instance);
+    await passUntil('03:42');
+    expect(linesWith(PHRASES.severalMissed)).toEqual([expect.stringContaining(range('03:10', '03:20'))]);
+  });
+
+  it('cause one line in the deployment of a frequent job', async () => {
+    await stayDownUntil('03:00:30', EACH_SECOND);
+    await deploy(EACH_SECOND);
+    await pass(130_000);
+    expect(world.lines).toEqual([expect.stringContaining('03:00:03 UTC to 2030-01-01 03:00:30 UTC')]);
+  });
+
+  it('cause no further line if the runs of a frequent job overlap', async () => {
+    duringRun = () => sleep(1400);
+    await deploy(EACH_SECOND);
+    await pass(130_000);
+    expect(await notDone()).toContainEqual(expect.stringContaining('1 skipped'));
+    expect(world.lines).toEqual([expect.stringContaining(PHRASES.earlierRun)]);
+  });
+
+  it('are unknown if the store has lost the runs of another instance', async () => {
+    const [witness, runner] = [await deploy('* * * * *'), await deploy('* * * * *')];
+    await passUntil('03:00:30');
+    disconnect(witness);
+    await passUntil('03:03:30');
+    await runner.stop();
+    world.memory = new MemoryStore();
+    await passUntil('03:04:10');
+    reconnect(witness);
+    await passUntil('03:06:10');
+    expect(await notDone()).toEqual([expect.stringMatching(/^03:01 .* unknown$/)]);
+    await expect(retry('03:02')).rejects.toThrow('unknown whether');
+  });
+
+  it('leave out a run whose completion is stored after `catchUp` has given it up', async () => {
+    const options = { catchUp: { within: '90s', times: 'all' } } as const;
+    const [runner, other] = [await deploy('* * * * *', options), await deploy('* * * * *', options)];
+    await passUntil('03:00:50');
+    disconnect(other);
+    runner.store.fail('appendToLog', 'reject');
+    duringRun = () => disconnect(runner);
+    await passUntil('03:01:10');
+    duringRun = () => undefined;
+    await passUntil('03:02:40');
+    reconnect(other);
+    await passUntil('03:04:10');
+    expect((await status()).givenUp?.[0]?.scheduledAt).toEqual(at('03:01'));
+    reconnect(runner);
+    await passUntil('03:06:10');
+    const { givenUp, missed } = await status();
+    expect(billed.filter((time) => time === '03:01')).toHaveLength(1);
+    expect(
+      [givenUp?.map(({ scheduledAt }) => scheduledAt), missed.map(({ scheduledAt }) => scheduledAt)].flat(),
+    ).not.toContainEqual(at('03:01'));
+  });
+});
+
+describe('--retry --at --if-incomplete', () => {
+  it('starts no time that is completed or resolved, however long ago', async () => {
+    failing = ['03:00:01'];
+    await deploy(EACH_SECOND);
+    await passUntil('03:00:05.500');
+    await command('--resolve', '--at', '2030-01-01T03:00:01Z');
+    await passUntil('03:01:00.500');
+    expect(await retry('03:00:02')).toContain('already completed');
+    expect(await retry('03:00:01')).toContain('marked as resolved');
+    expect(await world.operator.retryJob(NAME, { at: at('03:00:02'), ifIncomplete: true })).toBe(false);
+    await pass(65_000);
+    expect(billed).toEqual([...new Set(billed)]);
+  });
+
+  it('starts no time whose completion is stored after the request', async () => {
+    const runner = await deploy('* * * * *');
+    await passUntil('03:00:50');
+    duringRun = () => disconnect(runner);
+    await passUntil('03:01:10');
+    duringRun = () => undefined;
+    const other = await deploy('* * * * *');
+    await passUntil('03:03:10');
+    await world.operator.pauseJob(NAME);
+    expect(await retry('03:01')).toContain('Requested');
+    await other.stop();
+    reconnect(runner);
+    await passUntil('03:04:30');
+    await world.operator.resumeJob(NAME);
+    await passUntil('03:06:30');
+    expect([billed.filter((time) => time === '03:01'), await notDone()]).toEqual([['03:01'], []]);
+  });
+
+  it('starts no time of which only the completion marker is stored', async () => {
+    const runner = await deploy('* * * * *');
+    await passUntil('03:00:30');
+    runner.store.fail('appendToLog', 'reject');
+    await passUntil('03:03:30');
+    runner.crash();
+    expect(await retry('03:02')).toContain('Requested');
+    await deploy('* * * * *');
+    await pass(70_000);
+    expect(billed.filter((time) => time === '03:02')).toHaveLength(1);
+  });
+
+  it('refuses a time before the first deployment, of which --retry --at alone warns', async () => {
+    await stayDownUntil('03:10');
+    await expect(retry('02:00')).rejects.toThrow('unknown whether');
+    expect(await command('--retry', '--at', '2030-01-01T02:00Z')).toContain('may have been completed');
+  });
+
+  it('needs its time', () => {
+    expect(() => parseArguments(['jobs', NAME, '--retry', '--if-incomplete'])).toThrow('requires --retry --at');
+  });
+});
+
+describe('During a downtime, `jobs`', () => {
+  it('names no empty range, and says that it knows only the first missed time', async () => {
+    await stayDownUntil('07:10', HOURLY, { catchUp: { within: '2h', times: 'all' } });
+    const text = await command();
+    expect(text).not.toContain(PHRASES.catchUpPending);
+    expect(text).toContain('after 2030-01-01 04:00:00 UTC are listed once an instance');
+  });
+});
