@@ -1,31 +1,45 @@
+import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
-import { numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
+import { dialectOf, forDriver, requireTransaction, type SqlDialect, type SqlSession } from '../sql-session.js';
 import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { isolationClause, sqlClaim, type Library } from './library.js';
+import { allowOnly, isolationClause, sqlClaim, type Library } from './library.js';
 
+/** postgres.js, and `Bun.SQL`, which has the same methods. */
 export const postgresJs: Library = {
   recognizes: (db) => hasMethods(db, 'unsafe', 'json'),
   claim: sqlClaim(sessionOf),
   open: (sql) => ({
     handle: sql,
+    exclusive: dialectOfClient(sql) === 'sqlite' ? sql : undefined,
     // A reserved connection can't begin a transaction either.
     isInTransaction: () => hasMethods(sql, 'savepoint') || !hasMethods(sql, 'begin'),
     transaction: (run, options) => transaction(sql, run, options),
   }),
 };
 
+/** Only `Bun.SQL` has adapters. */
+function dialectOfClient(sql: any): SqlDialect {
+  const adapter: unknown = sql.options?.adapter ?? 'postgres';
+  const dialect = dialectOf(adapter);
+  if (dialect !== 'mysql') return dialect;
+  // After a deadlock, MySQL would commit the queries that the client has queued, and the gate can't hold them back.
+  const remedy = 'guarded writes support `Bun.SQL` only on PostgreSQL and SQLite. Give a pool of mysql2 instead.';
+  throw new LockOptionsError('adapter', adapter, remedy);
+}
+
 function sessionOf(sql: any): SqlSession {
+  const dialect = dialectOfClient(sql);
   requireTransaction(hasMethods(sql, 'savepoint') || hasMethods(sql, 'release'), 'sql.begin()');
   return {
-    dialect: 'postgres',
+    dialect,
     // A reserved connection has no `savepoint()`.
     mayLackTransaction: !hasMethods(sql, 'savepoint'),
     // `values()` returns arrays, so that a transformation of column names has no effect.
-    run: (text, params) => sql.unsafe(numberParameters(text), params).values(),
+    run: (text, params) => sql.unsafe(forDriver(dialect, text), params).values(),
   };
 }
 
@@ -39,12 +53,18 @@ async function transaction(sql: any, run: (guard: Guard) => Promise<void>, optio
   const callback = (tx: object): Promise<void> =>
     run((guard = new PostgresJsGuard(sql, tx))).finally(() => hasRejected && new Promise(() => undefined));
   try {
-    await sql.begin(isolationClause(options) ?? '', callback);
+    await sql.begin(beginMode(sql, options), callback);
   } catch (error) {
     hasRejected = true;
     guard?.abandon(error);
     throw error;
   }
+}
+
+function beginMode(sql: object, options: LibraryOptions): string {
+  if (dialectOfClient(sql) === 'postgres') return isolationClause(options) ?? '';
+  allowOnly(options);
+  return 'IMMEDIATE';
 }
 
 class PostgresJsGuard extends SqlGuard {
@@ -77,7 +97,7 @@ class PostgresJsGuard extends SqlGuard {
 }
 
 function handleOf(tx: any, gate: StatementGate): object {
-  const createQuery: Interceptor = (call, args) => checkAtStart(call(args), gate);
+  const createQuery: Interceptor = (call, args) => checkAtStart(call(args), args[0], gate);
   const nest: Interceptor = async (call, args) => {
     gate.check();
     const withHandle =
@@ -92,11 +112,12 @@ function handleOf(tx: any, gate: StatementGate): object {
     // After `prepare()`, the transaction would be prepared instead of committed.
     prepare: () => gate.check('COMMIT'),
   });
-  return new Proxy(methods, { apply: (_methods, _self, args) => checkAtStart(tx(...args), gate) });
+  return new Proxy(methods, { apply: (_methods, _self, args) => checkAtStart(tx(...args), args[0], gate) });
 }
 
 /** A query can also be a fragment of another one. So the gate sees it only if it starts, which calls its handler. */
-function checkAtStart(query: any, gate: StatementGate): unknown {
+function checkAtStart(query: any, statement: unknown, gate: StatementGate): unknown {
+  if (!hasMethods(query, 'handler') && hasMethods(query, 'reject')) return checkBunQuery(query, statement, gate);
   intercept(query, {
     handler(call, args) {
       try {
@@ -107,5 +128,20 @@ function checkAtStart(query: any, gate: StatementGate): unknown {
       return call(args);
     },
   });
+  return query;
+}
+
+/** Bun hides the handler of a query, so the gate sees the methods that start it. Bun doesn't send a rejected query. */
+function checkBunQuery(query: any, statement: unknown, gate: StatementGate): unknown {
+  const start: Interceptor = (call, args) => {
+    restore();
+    try {
+      gate.check(statement);
+    } catch (error) {
+      query.reject(error);
+    }
+    return call(args);
+  };
+  const restore = intercept(query, forMethods(['then', 'catch', 'finally', 'execute', 'run'], start));
   return query;
 }

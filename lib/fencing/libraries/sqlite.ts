@@ -7,7 +7,7 @@ import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, type Library } from './library.js';
 
-/** better-sqlite3, and each database with the same methods. */
+/** better-sqlite3, and each database with the same methods, such as that of `bun:sqlite`. */
 export const sqlite: Library = {
   recognizes: (db) => hasMethods(db, 'prepare', 'exec'),
   claim: sqlClaim(sessionOf),
@@ -47,10 +47,16 @@ function handleOf(db: SqliteDatabase, gate: StatementGate): SqliteDatabase {
     if (!gate.isClosed || !openCalls().some(({ transaction }) => transaction.database.pool === db)) gate.check();
     return call(args);
   };
-  const methods = forMethods(['run', 'get', 'all', 'iterate'], runPrepared);
+  const methods = forMethods(['run', 'get', 'all', 'iterate', 'values'], runPrepared);
+  const prepare: Interceptor = (call, args) => {
+    const statement = gate.synchronous(call, args);
+    // In other drivers, `query` returns the result.
+    return hasMethods(statement, 'run') ? createHandle(statement as object, methods) : statement;
+  };
+  // `run`, `query` and `values` are methods of `bun:sqlite`.
   return createHandle(db, {
-    exec: gate.synchronous,
-    prepare: (call, args) => createHandle(gate.synchronous(call, args) as object, methods),
+    ...forMethods(['exec', 'run'], gate.synchronous),
+    ...forMethods(['prepare', 'query'], prepare),
   });
 }
 
