@@ -11,6 +11,15 @@ export function formatNotDone(job: WatchedJob, now: number, flags: string): stri
   return `${table}${toPrintable(adviseOnList(job, now, flags))}\n`;
 }
 
+/** The state of a job shows only its latest time. Begins with an empty line, or is empty. */
+export function formatJobsWithNotDone(jobs: readonly WatchedJob[]): string {
+  const hasEarlierTime = ({ notDone, incomplete }: WatchedJob): boolean =>
+    notDone !== undefined && Number(notDone[0]!.first) !== Number(incomplete?.scheduledAt);
+  const names = jobs.filter(hasEarlierTime).map(({ name }) => toPrintable(name));
+  if (names.length === 0) return '';
+  return `\nThese jobs have earlier scheduled times that are not done: ${names.join(', ')}. \`jobs <name>\` lists them.\n`;
+}
+
 function formatRow({ first, last, count, hasMore, result }: NotDoneRange): string[] {
   const runs = count === 1 ? '1 run' : `${hasMore ? 'more than ' : ''}${count} runs`;
   return [first.toISOString(), last.toISOString(), count === undefined ? 'not counted yet' : runs, result];

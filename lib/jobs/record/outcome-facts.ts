@@ -1,6 +1,6 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { hasCommonTimes, isInPause, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { hasCommonTimes, isInPause, MOST_REQUESTS, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt } from './ledger.js';
 import { isNotDone, mergeOutcomes, overlay, type NotDoneSpan } from './outcomes.js';
 import type { Outcome, Outcomes, OutcomeSpan } from './outcomes.js';
@@ -25,7 +25,8 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   const entries = record.times.filter(
     ({ time }) => time < keptFrom || notDone.some((span) => contains(span, spanAt(time))),
   );
-  const spans = [...toEntrySpans(record, entries, keptFrom), ...findOperatorSpans(record)];
+  // Earlier releases record requests, decisions and pauses too.
+  const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
   return mergeOutcomes([...copies, { keptFrom: 0, spans }], record.forgottenAt);
 }
 
@@ -46,15 +47,16 @@ export function findNotDoneSpans(record: JobRecord): NotDoneSpan[] {
 /** Returns the outcome of one time. It is `unknown` whenever a run may have completed the time without a trace. */
 export function outcomeOf(record: JobRecord, time: number): Outcome {
   const entries = record.times.filter((entry) => entry.time === time);
-  const found = [...findOutcomes(record), ...findGivenUpSpans(record)].find((span) => contains(span, spanAt(time)));
+  // A request and the ledger can outlast the stored outcome of their time.
+  const spans = [...findOutcomes(record), ...findRequestSpans(record), ...findGivenUpSpans(record)];
+  const found = spans.find((span) => contains(span, spanAt(time)));
   // One call of a loop, or the run with one of several keys, can fail after the others are done.
   const isPartlyDone = entries.length > 1 && entries.some(({ state }) => state !== 'done');
   if (found?.outcome === 'done' && isPartlyDone && !hasCompletedRequest(record, time)) return 'failed';
   if (found) return found.outcome;
   const { nextAt = Infinity } = record.schedules[0] ?? {};
-  // No instance has come to this time yet, as during a downtime, or its run has not ended.
+  // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
-  if (isInPause(record, time)) return 'paused';
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
 }
 
@@ -82,21 +84,27 @@ function resultOf(open: readonly TimeEntry[]): Outcome {
   return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';
 }
 
-/** Earlier releases record these facts too. */
-function findOperatorSpans(record: JobRecord): OutcomeSpan[] {
-  const { requests = [], decision, schedules, outcomes } = record;
-  const ofRequests = requests.flatMap(({ time, state }): OutcomeSpan[] => {
+function findRequestSpans({ requests = [], schedules: [current], outcomes }: JobRecord): OutcomeSpan[] {
+  return requests.flatMap(({ time, state }): OutcomeSpan[] => {
     if (state === 'done' || state === 'resolved') return [{ ...spanAt(time), outcome: state }];
     if (state !== 'failed' && state !== 'lost') return [];
     const known = outcomes?.spans.find((span) => contains(span, spanAt(time)));
-    const schedule = known?.schedule ?? (schedules[0] && scheduleIdOf(schedules[0]));
+    const schedule = known?.schedule ?? (current && scheduleIdOf(current));
     // A request has its own warning.
     return [{ ...spanAt(time), outcome: state, schedule, count: 1, isNamed: true }];
   });
+}
+
+/** Returns the time that an operator has resolved last, and the pauses that have ended. */
+function findDecidedSpans(record: JobRecord): OutcomeSpan[] {
+  const { requests = [], decision } = record;
   const resolved = decision?.kind === 'resolved' ? [spanAt(decision.time)] : [];
-  const pauses = pausedSpansOf(record).filter(({ first, last }) => first <= last && last < Infinity);
+  // A request that the record has dropped may have completed a time of an earlier pause.
+  const knownFrom = requests.length < MOST_REQUESTS ? 0 : requests[0]!.requestedAt;
+  const pauses = pausedSpansOf(record).filter(
+    ({ first, last }) => knownFrom <= last && first <= last && last < Infinity,
+  );
   return [
-    ...ofRequests,
     ...resolved.map((span): OutcomeSpan => ({ ...span, outcome: 'resolved' })),
     ...pauses.map((span): OutcomeSpan => ({ ...span, outcome: 'paused' })),
   ];

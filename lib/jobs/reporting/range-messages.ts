@@ -1,5 +1,5 @@
 import { formatTime } from '../../common/errors.js';
-import { START_GRACE_MS } from '../record/job-record.js';
+import { isDoneOrResolved, START_GRACE_MS } from '../record/job-record.js';
 import { contains, spanAt, type Span } from '../record/ledger.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { isWaiting } from '../record/time-entry.js';
@@ -45,7 +45,8 @@ function joinMisses(misses: readonly Miss[]): Miss[] {
 /** With `times: 'all'`, the oldest time that still waits has an entry. */
 function withBacklog(miss: Miss): Miss {
   const { record } = miss.job;
-  const oldest = miss.startsAgain && record.schedules[0]!.catchesUpAll ? record.times.find(isWaiting) : undefined;
+  if (!miss.startsAgain || !record.schedules[0]!.catchesUpAll) return miss;
+  const oldest = record.times.find((entry) => isWaiting(entry) && !isDoneOrResolved(record, entry));
   return oldest && oldest.time < miss.first ? { ...miss, first: oldest.time } : miss;
 }
 

@@ -77,6 +77,9 @@ describe('The times that are not done', () => {
     await pass(5000);
     expect(await notDone()).toEqual(['04:00 07:00 4 missed']);
     expect(await command()).toMatch(/T04:00:00.000Z +\S+T07:00:00.000Z +4 runs +missed/);
+    let overview = '';
+    await jobs(world.operator, parseArguments(['jobs'])!, (text) => void (overview += text));
+    expect(overview).toContain(`not done: ${NAME}`);
     for (let step = 0; step < 4; step++) {
       await command(.../--retry --at \S+ --if-incomplete/.exec(await command())![0].split(' '));
       await pass(65_000);
@@ -239,6 +242,20 @@ describe('--retry --at --if-incomplete', () => {
     await deploy('* * * * *');
     await pass(70_000);
     expect(billed.filter((time) => time === '03:02')).toHaveLength(1);
+  });
+
+  it('starts no time of a pause again after its outcome is dropped', async () => {
+    await deploy(EACH_SECOND);
+    await passUntil('03:00:00.500');
+    await world.operator.pauseJob(NAME);
+    await passUntil('03:00:09.500');
+    await world.operator.resumeJob(NAME);
+    await retry('03:00:05');
+    failing = Array.from({ length: 25 }, (_, index) => `03:02:${10 + 2 * index}`);
+    await passUntil('03:03:10.500');
+    expect(billed).toContain('03:00:05');
+    expect(await retry('03:00:05')).toContain('already completed');
+    await expect(retry('03:00:06')).rejects.toThrow('unknown whether');
   });
 
   it('refuses a time before the first deployment, of which --retry --at alone warns', async () => {

@@ -1,0 +1,88 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import * as today from 'nestjs-fenced-lock';
+import { ArchivingStore } from '../../support/archiving-store.js';
+import { loadRelease } from '../../support/releases.js';
+import { DUE, jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
+
+/** The last release that stores no outcomes. */
+const old = await loadRelease('9b1f4b1');
+const world = setUpApplications();
+const NAME = 'Billing.bill';
+let store: ArchivingStore;
+let billed: number[];
+let failing: number[];
+
+beforeEach(() => void ([store, billed, failing] = [new ArchivingStore(), [], []]));
+
+const at = (minute: number) => new Date(Number(DUE) + minute * 60_000);
+const minuteOf = (time: Date) => (Number(time) - Number(DUE)) / 60_000;
+const passUntil = (minute: number) => pass(Number(at(minute)) - Date.now());
+const retry = (minute: number) => new today.LockManager(store).retryJob(NAME, { at: at(minute), ifIncomplete: true });
+
+async function notDone(): Promise<number[][]> {
+  const [job] = await new today.LockManager(store).jobs();
+  return (job!.notDone ?? []).map(({ first, last }) => [minuteOf(first), minuteOf(last)]);
+}
+
+describe.each([
+  { name: 'without `catchUp`', options: {}, isKeptInRollback: false },
+  {
+    name: "with `times: 'all'`",
+    options: { catchUp: { within: '1d', times: 'all' } } as const,
+    isKeptInRollback: true,
+  },
+])('Beside a release without outcomes, a job $name', ({ options, isKeptInRollback }) => {
+  function start({ WithLock, ScheduledTime, DistributedLockModule: module }: typeof today) {
+    function bill(time: Date) {
+      if (failing.includes(minuteOf(time))) throw new RangeError();
+      billed.push(minuteOf(time));
+    }
+    const decorators = [Cron('* * * * *', UTC), WithLock('billing', options)];
+    return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]), { module, store });
+  }
+
+  it('keeps its times that are not done through a rolling deployment, and completes each once', async () => {
+    failing = [1];
+    const first = await start(old);
+    await passUntil(0.5);
+    await start(today);
+    await passUntil(3.5);
+    await first.stop();
+    await passUntil(4.5);
+    expect(await notDone()).toEqual([[1, 1]]);
+    failing = [];
+    expect([await retry(1), await retry(2)]).toEqual([true, false]);
+    await passUntil(6.5);
+    expect([billed.sort(), await notDone()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
+  });
+
+  it('calls no time not done that the release has run during a rollback', async () => {
+    failing = [1];
+    const first = await start(today);
+    await passUntil(2.5);
+    const rolledBack = await start(old);
+    await first.stop();
+    await passUntil(6.5);
+    world.lines.length = 0;
+    await start(today);
+    await rolledBack.stop();
+    await passUntil(8.5);
+    expect(await notDone()).toEqual(isKeptInRollback ? [[1, 1]] : []);
+    expect(world.lines.filter((line) => /03:0[2-8]:00/.test(line))).toEqual([]);
+    await expect(retry(4)).rejects.toThrow('unknown whether');
+    expect(billed).toEqual([0, 2, 3, 4, 5, 6, 7, 8]);
+  });
+
+  it('calls no time not done that the release has run while this instance was disconnected', async () => {
+    const disconnected = await start(today);
+    await start(old);
+    await passUntil(0.5);
+    for (const method of ['acquire', 'readLogs', 'inspect'] as const) disconnected.store.fail(method, 'reject');
+    await passUntil(4.5);
+    disconnected.store.heal();
+    await passUntil(6.5);
+    expect([billed, await notDone()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
+    await expect(retry(2)).rejects.toThrow('unknown whether');
+  });
+});
