@@ -1,13 +1,14 @@
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { WithLock } from 'nestjs-fenced-lock';
-import { describeProblem } from '../../../lib/jobs/reporting/job-messages.js';
+import { ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
 import { jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
 import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/catch-up.md');
-const [output, report] = codeBlocks(snippets.text, 'text').map(({ code }) => code.trim());
+const [output, list] = codeBlocks(snippets.text, 'text').map(({ code }) => code.trim());
 const world = setUpApplications();
 
 beforeAll(() => snippets.write());
@@ -23,6 +24,12 @@ async function stayDownUntil(time: string, Service: ReturnType<typeof jobClass>)
   await pass(10_000);
 }
 
+async function run(words: readonly string[]): Promise<string> {
+  let said = '';
+  expect(await jobs(world.operator, parseArguments(words)!, (text) => void (said += text))).toBe(0);
+  return said;
+}
+
 it('The page on `catchUp` shows a report that is created after a downtime', async () => {
   const { ReportService } = await snippets.claim('class ReportService').load<any>();
   const log = jest.spyOn(console, 'log').mockReturnValue();
@@ -30,10 +37,32 @@ it('The page on `catchUp` shows a report that is created after a downtime', asyn
   expect(log.mock.calls).toEqual([[output]]);
 });
 
-it('The page on `catchUp` shows the report about the runs that are given up', async () => {
+it('The page on `catchUp` shows the list of the runs that are given up', async () => {
   const create = jest.fn();
   const decorators = [Cron('0 2 * * *', UTC), WithLock('job:report', { catchUp: { within: '7d', times: 'all' } })];
   await stayDownUntil('2027-03-11T12:00Z', jobClass('ReportService.create', decorators, create));
   expect(create).toHaveBeenCalledTimes(7);
-  expect(describeProblem((await world.operator.jobs())[0]!, '')).toContain(report);
+  expect(await run(['jobs', 'ReportService.create'])).toContain(list);
+});
+
+it('The page on scheduled jobs shows a retry that starts a run only once, unless its last flag is left out', async () => {
+  const [, section] = new Snippets('docs/scheduled-jobs.md').text.split('## Retry a failed run');
+  const missed = '2027-03-02T02:00Z';
+  const [show, retry] = codeBlocks(section!, 'sh')[0]!
+    .code.trim()
+    .replace(/--at \S+/, `--at ${missed}`)
+    .split('\n')
+    .map((line) => line.split(' ').slice(2));
+  const clean = jest.fn();
+  const decorators = [Cron('0 2 * * *', UTC), WithLock('job:cleanup')];
+  await stayDownUntil('2027-03-02T02:10Z', jobClass('CleanupService.clean', decorators, clean, [ScheduledTime()]));
+  expect(await run(show!)).toContain('NOT DONE');
+
+  for (const words of [retry!, retry!]) await run(words).then(() => pass(60_000));
+  expect(clean.mock.calls).toEqual([[new Date(missed)]]);
+  expect(await run(show!)).not.toContain('NOT DONE');
+
+  await run(retry!.slice(0, -1));
+  await pass(60_000);
+  expect(clean).toHaveBeenCalledTimes(2);
 });
