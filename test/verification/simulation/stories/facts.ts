@@ -87,7 +87,8 @@ export class Facts {
 
   /** A rollback before the first run of a new schedule makes the earlier schedule owe the times of a downtime instead. */
   isRolledBack(time: number): boolean {
-    const lastRun = this.seen.runs.findLast(({ from }) => from < time);
+    // A retry for a time of the earlier schedule is no run of the new one.
+    const lastRun = this.seen.runs.findLast((run) => run.from < time && hasTime(run.life.schedule, run.time));
     const [next] = this.startedBetween(time, Infinity);
     if (!lastRun || next?.schedule !== lastRun.life.schedule || hasTime(next.schedule, time)) return false;
     return timesOf(next.schedule, lastRun.time, next.from).length > 0;

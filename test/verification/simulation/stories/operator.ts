@@ -9,9 +9,6 @@ const ADVISED_TIME = /--retry --at (\d[\w:.-]+)/;
 /** The operator repeats an advised command for so many times of a range. */
 const TIMES_OF_A_RANGE = 4;
 
-/** Earlier releases have no `notDone`. */
-type Status = JobStatus & { readonly notDone?: readonly { first: Date; last: Date; result: string }[] };
-
 /** Acts through the public API. Like the command line, each action remembers nothing of the one before. */
 export class Operator {
   #readWarnings = 0;
@@ -89,7 +86,7 @@ export class Operator {
   /** Like `jobs <name>`. Returns the times that its output advises to retry. */
   async readStatus(): Promise<number[]> {
     if (this.isCutOff) return [];
-    const [job]: readonly Status[] = await this.#connect().jobs();
+    const [job] = await this.#connect().jobs();
     if (!job) return [];
     const ranges = (job.notDone ?? []).map(({ first, last, result }) => ({
       first: Number(first),
@@ -106,8 +103,8 @@ export class Operator {
   /** Runs an advised command without looking at the data. An earlier release ignores `ifIncomplete`. */
   obey(time: number, ifIncomplete: boolean): Promise<void> {
     return this.#act(async (locks, { name }) => {
-      const options = { at: new Date(time), ifIncomplete };
-      if (await locks.retryJob(name, options)) this.seen.requests.push({ at: this.clock.now, time, isAdvised: true });
+      if (await locks.retryJob(name, { at: new Date(time), ifIncomplete }))
+        this.seen.requests.push({ at: this.clock.now, time, isAdvised: true });
     });
   }
 

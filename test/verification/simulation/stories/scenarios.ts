@@ -16,16 +16,19 @@ export interface Scenario {
   readonly hasSeparateStores?: true;
 }
 
-export const SCENARIOS: readonly Scenario[] = [{ name: 'stories of a team with one job' }];
+export const SCENARIOS: readonly Scenario[] = [
+  { name: 'stories of a team with one job' },
+  { name: 'stories with faults of the store', hasFaults: true },
+];
 
-/** For `--compare` and `--commit`. The package breaks rules in some stories of the further ones. */
+/** For `--compare` and `--commit`. The package reports some times of a disabled job, which breaks the rules. */
 export const ALL_SCENARIOS: readonly Scenario[] = [
   ...SCENARIOS,
   { name: 'stories with a disabled job', disablesJob: true },
-  { name: 'stories with faults of the store', hasFaults: true },
 ];
 
 export const MUTATIONS: readonly Scenario[] = [
   { name: 'stories, nobody reads the log', hasNoLog: true },
   { name: 'stories, the instances share no store', hasSeparateStores: true },
+  { name: 'stories, the operator leaves out --if-incomplete', hasFaults: true, omitsCondition: true },
 ];
