@@ -8,7 +8,8 @@ import { alignColumns } from './lock-commands.js';
 export function formatNotDone(job: WatchedJob, now: number, flags: string): string {
   const head = ['NOT DONE FROM', 'TO', 'NUMBER', 'RESULT'];
   const table = alignColumns([head, ...job.notDone!.map(formatRow)]);
-  return `${table}${toPrintable(adviseOnList(job, now, flags))}\n`;
+  const advice = adviseOnList(job, now, flags);
+  return advice === '' ? table : `${table}${toPrintable(advice)}\n`;
 }
 
 /** The state of a job shows only its latest time. Begins with an empty line, or is empty. */

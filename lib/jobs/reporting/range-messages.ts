@@ -1,7 +1,9 @@
 import { formatTime } from '../../common/errors.js';
-import { isDoneOrResolved, START_GRACE_MS } from '../record/job-record.js';
+import { findWaitingSpans } from '../planning/waiting-runs.js';
+import { isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { contains, spanAt, type Span } from '../record/ledger.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
+import { findRequests } from '../record/requested-runs.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
 import { adviseOnEarlierTime, COMMAND, commandFor, describeEarlierRun } from './job-messages.js';
@@ -76,15 +78,37 @@ export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpa
 
 /** For an operator who looks at all times of a job that are not done. */
 export function adviseOnList(job: WatchedJob, now: number, flags: string): string {
-  const { name, notDone = [], nextAt } = job;
-  const [first, last] = [notDone[0]!.first, notDone.at(-1)!.last].map((time) => time.toISOString());
-  const resolve = `If they need no run, \`${commandFor(name, flags)} --resolve --at ${first === last ? first : `${first}/${last}`}\` takes them off this list.`;
+  const { name, notDone = [], nextAt, incomplete, record } = job;
+  const underWay = findTimesUnderWay(record, now);
+  const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));
+  // The report about the incomplete run has more to say about it.
+  const isReported = ({ first, last }: NotDoneRange): boolean =>
+    Number(first) === Number(last) && Number(first) === Number(incomplete?.scheduledAt);
+  const open = notDone.filter((range) => !waiting.includes(range) && !isReported(range));
+  const sentences: string[] = [];
+  if (waiting.length > 0)
+    sentences.push(
+      `The run for ${formatTime(waiting[0]!.first)} is running or waits for its start, so look again later.`,
+    );
+  if (open.length > 0) {
+    const ends = new Set([open[0]!.first, open[0]!.last].map((time) => time.toISOString()));
+    const resolve = `${commandFor(name, flags)} --resolve --at ${[...ends].join('/')}`;
+    sentences.push(
+      adviseOnRanges(job, open, flags),
+      `To take a range off this list without a run, use \`${resolve}\`.`,
+    );
+  }
   // Only an instance can calculate the times of a schedule.
-  const isUnchecked = nextAt !== undefined && Number(nextAt) + START_GRACE_MS < now;
-  const later = isUnchecked
-    ? ` Scheduled times after ${formatTime(nextAt)} are listed once an instance has the job again.`
-    : '';
-  return `${adviseOnRanges(job, notDone, flags)} ${resolve}${later}`;
+  if (nextAt !== undefined && Number(nextAt) + START_GRACE_MS < now)
+    sentences.push(`Scheduled times after ${formatTime(nextAt)} are listed once an instance has the job again.`);
+  return sentences.join(' ');
+}
+
+/** Returns the times that are running, or that a request or `catchUp` starts. */
+function findTimesUnderWay(record: JobRecord, now: number): Span[] {
+  const running = record.times.filter(({ state }) => state === 'running');
+  const requested = [...findRequests(record, 'waiting'), ...findRequests(record, 'running')];
+  return [...[...running, ...requested].map(({ time }) => spanAt(time)), ...findWaitingSpans(record, now)];
 }
 
 /** Returns what to do about the times that are not done. The command is for the first one that is known to be so. */

@@ -105,6 +105,16 @@ describe('The times that are not done', () => {
     await expect(retry('03:00:10')).rejects.toThrow('unknown whether');
   });
 
+  it('get no advice while `catchUp` works on them', async () => {
+    const options = { catchUp: { within: '1d', times: 'all' } } as const;
+    await stayDownUntil('07:10', HOURLY, options);
+    duringRun = () => sleep(3000);
+    await deploy(HOURLY, options);
+    await pass(2500);
+    expect(await notDone()).toEqual(['04:00 07:00 4 missed']);
+    expect(await command()).not.toMatch(/--retry|--resolve/);
+  });
+
   it('are not those of a pause', async () => {
     await stayDownUntil('04:10');
     await world.operator.pauseJob(NAME);
