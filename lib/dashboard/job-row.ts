@@ -1,3 +1,4 @@
+import { outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type Attention } from '../jobs/reporting/job-attention.js';
 import {
   describeHangingRun,
@@ -6,15 +7,16 @@ import {
   explainOverdue,
 } from '../jobs/reporting/job-messages.js';
 import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
+import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
-import type { JobRow } from './protocol.js';
+import type { JobRow, NotDoneRow } from './protocol.js';
 
 type ReportedJob = JobStatus & Partial<Attention>;
 
 const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the cause.';
 
 export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
-  const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, runs, missed } = job;
+  const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, notDone, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   const zone = job.record?.schedules[0]?.zone;
   return {
@@ -36,16 +38,21 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
         ...(incomplete.range && { last: incomplete.range.last.getTime() }),
         ...(job.givenUp && { hasGivenUp: true }),
         ...(incomplete.harmless && { harmless: true }),
-        ...(incomplete.resolveOnly && { resolveOnly: true }),
+        ...(isResolveOnly(job) && { resolveOnly: true }),
         ...((isUnattended(job) || !hasNextRun(job)) && { isUnattended: true }),
       },
     }),
     ...(advisedAction && { advisedAction }),
+    ...(notDone && { notDone: notDone.map((range) => toNotDoneRow(range, job)) }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.
     // But the later calls of a loop must not hide those that have a problem.
     runs: runs
       .filter(({ key, result }, index) => index < MAX_LOG_ENTRIES || (key !== undefined && result !== 'done'))
-      .map(({ scheduledAt: _, startedAt, ...run }) => ({ ...run, startedAt: startedAt.getTime() })),
+      .map(({ scheduledAt, startedAt, ...run }) => ({
+        ...run,
+        ...(scheduledAt && { scheduledAt: scheduledAt.getTime() }),
+        startedAt: startedAt.getTime(),
+      })),
     ...(runs.length >= MAX_LOG_ENTRIES && { isHistoryCut: true }),
     missed: missed.map(({ result, scheduledAt, until }) => ({
       result,
@@ -53,6 +60,25 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
       ...(until ? { until: until.getTime() } : {}),
     })),
   };
+}
+
+function toNotDoneRow(range: NotDoneRange, { canRetry }: ReportedJob): NotDoneRow {
+  const { first, last, count, result } = range;
+  return {
+    ...range,
+    first: first.getTime(),
+    last: last.getTime(),
+    description: describeRange(range),
+    // Until a range is counted, its first time need not be a scheduled one.
+    ...(canRetry && count !== undefined && result !== 'unknown' && { canRetry }),
+  };
+}
+
+function isResolveOnly({ incomplete, record }: ReportedJob): boolean {
+  const { resolveOnly, range, requested, scheduledAt } = incomplete!;
+  // An operator can have asked elsewhere to repeat a completed time, which the page never does.
+  const isCompleted = requested && record && outcomeOf(record, Number(scheduledAt)) === 'done';
+  return Boolean(resolveOnly || isCompleted || (range && !range.count));
 }
 
 /** Returns the first command that the report about the job advises. Undefined if waiting or a look at the process helps. */
@@ -65,5 +91,7 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
   if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
-  return incomplete.resolveOnly || !hasNextRun(job) ? 'resolve' : 'retry';
+  // An instance counts the range at its next check, and a retry is possible from then on.
+  if (incomplete.range && !incomplete.range.count && !incomplete.resolveOnly) return undefined;
+  return isResolveOnly(job) || !hasNextRun(job) ? 'resolve' : 'retry';
 }

@@ -22,6 +22,7 @@ import { LockOptionsError, LockUnavailableError } from '../common/errors.js';
 import type { DashboardSettings } from './lock-dashboard.options.js';
 import { LockMonitor } from './lock-monitor.js';
 import { dashboardPage, pageHeaders } from './page.js';
+import type { ChangeResponse } from './protocol.js';
 import {
   DashboardRequestGuard,
   isNavigation,
@@ -82,7 +83,7 @@ export class ReleasingRoutes extends DashboardRoutes {
   @Post('release')
   @HttpCode(200)
   async release(@Req() request: DashboardRequest, @Res() response: AnyResponse): Promise<void> {
-    const released = this.monitor.release(parseReleaseRequest(request), request.ip);
+    const released = this.monitor.release(parseReleaseRequest(request), request.ip).then((outcome) => ({ outcome }));
     await this.replyWithOutcome(response, released, 'This store cannot release the locks of other processes.');
   }
 
@@ -93,10 +94,13 @@ export class ReleasingRoutes extends DashboardRoutes {
     await this.replyWithOutcome(response, changed, 'This job cannot be started again.');
   }
 
-  private async replyWithOutcome(response: AnyResponse, change: Promise<string>, ifUnsupported: string): Promise<void> {
+  private async replyWithOutcome(
+    response: AnyResponse,
+    change: Promise<ChangeResponse>,
+    ifUnsupported: string,
+  ): Promise<void> {
     try {
-      const outcome = await change;
-      this.reply(response, { outcome }, { 'Cache-Control': 'no-store' });
+      this.reply(response, await change, { 'Cache-Control': 'no-store' });
     } catch (error) {
       if (error instanceof LockUnavailableError) {
         throw new ServiceUnavailableException('The store is unavailable. Check its nodes and try again.');

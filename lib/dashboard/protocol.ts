@@ -1,5 +1,6 @@
 import type { LossReason } from '../common/errors.js';
 import type { JobRun, MissedTimes } from '../jobs/reporting/job-status.js';
+import type { NotDoneRange } from '../jobs/reporting/not-done.js';
 import type { LockHealth } from '../locks/lock-info.js';
 import type { StoreHealth } from '../stores/lock-store.js';
 
@@ -141,6 +142,7 @@ export interface JobRow {
     readonly hasGivenUp?: true;
     /** Nobody has to act. */
     readonly harmless?: true;
+    /** The page can't start this run: the job allows no retry, the time is completed, or its range is not counted yet. */
     readonly resolveOnly?: true;
     /** A retry would not start, because the job is off, or no instance has had it since that time. */
     readonly isUnattended?: true;
@@ -149,6 +151,8 @@ export interface JobRow {
   readonly hanging?: string;
   /** What an operator should do about the problem of the job. Undefined if no action on the job helps. */
   readonly advisedAction?: 'retry' | 'resolve' | 'forget';
+  /** The scheduled times that are neither completed nor resolved, oldest first. They are no problem of the job. */
+  readonly notDone?: readonly NotDoneRow[];
   /** Latest first. */
   readonly runs: readonly JobRunRow[];
   /** The job can have had more runs than `runs` has. */
@@ -157,12 +161,34 @@ export interface JobRow {
   readonly missed: readonly MissedTimesRow[];
 }
 
-/** What an operator wants for the incomplete run of a job, or for the whole job. */
+/** What an operator wants for scheduled times of a job, or for the whole job. */
 export type JobRequest =
+  /** For the incomplete run, or one that is given up, if it has this time. */
   | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
+  /** For any scheduled time that is not completed. */
+  | { readonly action: 'retry'; readonly name: string; readonly at: number }
+  | { readonly action: 'resolve'; readonly name: string; readonly first: number; readonly last: number }
   | { readonly action: 'forget' | 'pause' | 'resume'; readonly name: string };
 
+/** The response to a request that changes something. */
+export interface ChangeResponse {
+  readonly outcome: string;
+  /** Why the change was refused, and what to do, in whole sentences. */
+  readonly refusal?: string;
+}
+
+export interface NotDoneRow extends Pick<NotDoneRange, 'result' | 'count' | 'hasMore'> {
+  readonly first: number;
+  readonly last: number;
+  /** The number and both ends of these times, in the words of the log. */
+  readonly description: string;
+  /** An operator can ask for a run for the first of these times. */
+  readonly canRetry?: true;
+}
+
 export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error' | 'key'> {
+  /** Undefined for an `@Interval` method. */
+  readonly scheduledAt?: number;
   readonly startedAt: number;
 }
 

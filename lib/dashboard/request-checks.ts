@@ -111,15 +111,20 @@ export function parseReleaseRequest(request: Pick<DashboardRequest, 'headers' | 
 }
 
 export function parseJobRequest(request: Pick<DashboardRequest, 'headers' | 'body'>): JobRequest {
-  const { action, name, scheduledAt } = readChange(request, 'change jobs');
-  if ((action === 'forget' || action === 'pause' || action === 'resume') && typeof name === 'string')
-    return { action, name };
-  const isTime = typeof scheduledAt === 'number' && new Date(scheduledAt).getTime() > 0;
-  if ((action === 'retry' || action === 'resolve') && typeof name === 'string' && isTime)
-    return { action, name, scheduledAt };
+  const { action, name, scheduledAt, at, first, last } = readChange(request, 'change jobs');
+  if (typeof name === 'string') {
+    if (action === 'forget' || action === 'pause' || action === 'resume') return { action, name };
+    if ((action === 'retry' || action === 'resolve') && isTime(scheduledAt)) return { action, name, scheduledAt };
+    if (action === 'retry' && isTime(at)) return { action, name, at };
+    if (action === 'resolve' && isTime(first) && isTime(last) && first <= last) return { action, name, first, last };
+  }
   throw new BadRequestException(
-    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "pause" or "resume", "name": "…"}.',
+    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "pause" or "resume", "name": "…"}. In place of "scheduledAt", "retry" also takes "at", and "resolve" takes "first" and "last".',
   );
+}
+
+function isTime(value: unknown): value is number {
+  return typeof value === 'number' && new Date(value).getTime() > 0;
 }
 
 /** Returns the body of a request that changes something, if no other site can have sent it. */

@@ -1,11 +1,11 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
-import { PAGE_FIELDS_QUERY, type JobRequest, type LockRow } from '../protocol.js';
+import { PAGE_FIELDS_QUERY, type LockRow } from '../protocol.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
 import { formatLossReason, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
-import { JobDialog } from './job-dialog.js';
+import { JobDialog, type JobChange } from './job-dialog.js';
 import { JobsCard } from './jobs-card.js';
 import { LockDetails } from './lock-details.js';
 import { LocksCard } from './locks-card.js';
@@ -32,7 +32,7 @@ export function App({ path }: { readonly path: string }) {
   const [opened, setOpened] = useState<{ readonly key: string }>();
   const [activeKey, setActiveKey] = useState<string>();
   const [lockToRelease, setLockToRelease] = useState<LockRow>();
-  const [jobRequest, setJobRequest] = useState<JobRequest>();
+  const [jobChange, setJobChange] = useState<JobChange>();
   const activeRow = useRef<HTMLDivElement>(null);
   const details = useRef<HTMLElement>(null);
 
@@ -63,7 +63,7 @@ export function App({ path }: { readonly path: string }) {
   }
 
   function onJobDialogClosed(outcome: string | undefined): void {
-    setJobRequest(undefined);
+    setJobChange(undefined);
     if (outcome !== undefined) announcer.announce(outcome);
   }
 
@@ -76,7 +76,7 @@ export function App({ path }: { readonly path: string }) {
           jobs={state.jobs}
           now={now}
           lateBefore={state.jobsLateBefore}
-          onRequest={state.server?.release ? setJobRequest : undefined}
+          onRequest={state.server?.release ? setJobChange : undefined}
         />
         <div class="columns">
           <LocksCard
@@ -111,14 +111,7 @@ export function App({ path }: { readonly path: string }) {
         </div>
       </main>
       {announcements}
-      {jobRequest && (
-        <JobDialog
-          request={jobRequest}
-          last={state.jobs.find(({ name }) => name === jobRequest.name)?.incomplete?.last}
-          url={`${path}/jobs`}
-          onClose={onJobDialogClosed}
-        />
-      )}
+      {jobChange && <JobDialog {...jobChange} url={`${path}/jobs`} onClose={onJobDialogClosed} />}
       {lockToRelease && <ReleaseDialog lock={lockToRelease} url={`${path}/release`} onClose={onReleaseDialogClosed} />}
     </>
   );

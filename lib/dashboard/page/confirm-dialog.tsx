@@ -1,6 +1,7 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren } from 'preact';
-import { RELEASE_HEADER } from '../protocol.js';
+import { RELEASE_HEADER, type ChangeResponse } from '../protocol.js';
+import { withCode } from './with-code.js';
 import './confirm-dialog.css';
 
 const REASONS: ConfirmDialogProps['reasons'] = {
@@ -25,7 +26,7 @@ export interface ConfirmDialogProps {
   readonly onClose: (outcome?: string) => void;
 }
 
-async function send({ url, body, reasons }: ConfirmDialogProps): Promise<string> {
+async function send({ url, body, reasons }: ConfirmDialogProps): Promise<ChangeResponse> {
   const response = await fetch(url, {
     method: 'POST',
     headers: { 'content-type': 'application/json', [RELEASE_HEADER.name]: RELEASE_HEADER.value },
@@ -34,7 +35,7 @@ async function send({ url, body, reasons }: ConfirmDialogProps): Promise<string>
   });
   const { ok, status } = response;
   if (!ok) throw new Error(reasons[status] ?? REASONS[status] ?? `the server responded with ${status}`);
-  return ((await response.json()) as { outcome: string }).outcome;
+  return (await response.json()) as ChangeResponse;
 }
 
 /** Sends a change to the server after a confirmation. */
@@ -63,12 +64,14 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
     setIsSending(true);
     setMessage(progress);
     try {
-      close(describe(await send(props)));
+      const { outcome, refusal } = await send(props);
+      if (refusal === undefined) return close(describe(outcome));
+      setMessage(`${failure}. ${refusal}`);
     } catch (error) {
       // The dialog stays open, so that the operator sees the error and can try again.
       setMessage(`${failure}: ${(error as Error).message}.`);
-      setIsSending(false);
     }
+    setIsSending(false);
   }
 
   return (
@@ -83,7 +86,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       <h2 id="confirm-title">{title}</h2>
       <p id="confirm-text">{children}</p>
       <p id="confirm-message" role="status">
-        {message}
+        {withCode(message)}
       </p>
       <div class="actions">
         <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => close()}>

@@ -1,15 +1,18 @@
 import type { JobRequest } from '../protocol.js';
 import { ConfirmDialog } from './confirm-dialog.js';
-import { formatDateTime } from './format.js';
 
 const TEXTS = {
   retry: {
     action: 'Run again',
     effect:
-      'starts from the beginning. A loop with oncePerTick skips its completed calls. Any other job must itself skip what is done already',
-    outcome: 'will run again',
+      'starts from the beginning, unless it is completed by then. A loop with oncePerTick skips its completed calls. Any other job must itself skip what is done already',
+    outcome: 'is requested. It starts when an instance has the job, its key is free, and it is not paused',
   },
-  resolve: { action: 'Mark as resolved', effect: 'is neither reported nor repeated any more', outcome: 'is resolved' },
+  resolve: {
+    action: 'Mark as resolved',
+    effect: 'will be neither reported nor repeated any more',
+    outcome: 'will not be reported any more',
+  },
   forget: {
     action: 'Forget',
     effect: 'is neither listed nor reported any more, until it runs again. Do this if it was removed on purpose',
@@ -24,18 +27,28 @@ const TEXTS = {
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
 };
 
-export interface JobDialogProps {
+/** A request that waits for its confirmation. */
+export interface JobChange {
   readonly request: JobRequest;
-  /** Set if the incomplete run of the job stands for several: the scheduled time of the last one. */
-  readonly last?: number | undefined;
+  /** The runs that it is for, such as `the run for …`. Undefined if it is for the whole job. */
+  readonly runs: string | undefined;
+}
+
+export interface JobDialogProps extends JobChange {
   readonly url: string;
   readonly onClose: (outcome?: string) => void;
 }
 
-/** Repeats or resolves the incomplete run of a job, or pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, last, url, onClose }: JobDialogProps) {
+/** Repeats or resolves runs of a job, or pauses, resumes or forgets the job, after a confirmation. */
+export function JobDialog({ request, runs, url, onClose }: JobDialogProps) {
   const { name } = request;
   const { action, effect, outcome } = TEXTS[request.action];
+  const describe = (result: string): string => {
+    if (result === 'recorded') return runs ? `${name}: ${runs} ${outcome}.` : `${name} ${outcome}.`;
+    return request.action === 'retry'
+      ? `${name}: nothing was requested, because ${runs} is completed or resolved, or the job is forgotten.`
+      : `${name} has changed meanwhile, so nothing was done.`;
+  };
   return (
     <ConfirmDialog
       url={url}
@@ -44,20 +57,12 @@ export function JobDialog({ request, last, url, onClose }: JobDialogProps) {
       title={`${action}?`}
       body={request}
       progress="Sending …"
-      failure="Not done"
-      reasons={{
-        403: 'you are not allowed to change jobs',
-        501: 'only a cron job with its own lock, or a loop within its catchUp, can run again',
-      }}
-      describe={(result) =>
-        `${name} ${result === 'recorded' ? outcome : 'has changed meanwhile, so nothing was done'}.`
-      }
+      failure="The request failed"
+      reasons={{ 403: 'you are not allowed to change jobs' }}
+      describe={describe}
     >
-      {'scheduledAt' in request ? 'The run of' : 'The job'} <b>{name}</b>
-      {'scheduledAt' in request && ` for ${formatDateTime(request.scheduledAt)}`} {effect}.
-      {request.action === 'resolve' &&
-        last !== undefined &&
-        ` The same applies to each run up to ${formatDateTime(last)}.`}
+      {runs ? 'In the job' : 'The job'} <b>{name}</b>
+      {runs && `, ${runs}`} {effect}.
     </ConfirmDialog>
   );
 }

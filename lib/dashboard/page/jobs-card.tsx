@@ -1,9 +1,13 @@
-import type { ComponentChild } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatSpacedDuration } from '../../common/format-duration.js';
-import type { JobRequest, JobRow, JobRunRow, MissedTimesRow } from '../protocol.js';
+import type { JobRequest, JobRow, JobRunRow } from '../protocol.js';
 import { formatCount, formatDateTime, formatDistance, formatNextRun, formatProcess, formatZone } from './format.js';
+import type { JobChange } from './job-dialog.js';
+import { describeEntry, entriesOf, idOf, timeOf, type JobEntry } from './job-entries.js';
 import { hasProblem, problemOf } from './job-problem.js';
+import { NotDoneList } from './not-done-list.js';
+import { summarizeNotDone } from './not-done-summary.js';
+import { withCode } from './with-code.js';
 import './jobs-card.css';
 
 /** More jobs are hidden behind a button, so that the locks stay in view. Paused jobs and those with a problem are always visible. */
@@ -15,7 +19,7 @@ export interface JobsCardProps {
   /** A job is late if its next run is before this time. */
   readonly lateBefore: number;
   /** Undefined if this dashboard changes nothing. */
-  readonly onRequest: ((request: JobRequest) => void) | undefined;
+  readonly onRequest: ((change: JobChange) => void) | undefined;
 }
 
 /** The scheduled jobs of all instances, with their last runs. Jobs with a problem come first. */
@@ -24,7 +28,8 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
   if (jobs.length === 0) return null;
   const problems = jobs.filter(hasProblem);
   const notable = [...problems, ...jobs.filter((job) => job.paused && !hasProblem(job))];
-  const sorted = [...notable, ...jobs.filter((job) => !notable.includes(job))];
+  const withNotDone = jobs.filter((job) => job.notDone);
+  const sorted = [...new Set([...notable, ...withNotDone, ...jobs])];
   const shown = showsAll ? sorted : sorted.slice(0, Math.max(MAX_JOBS, notable.length));
   return (
     <section class="card jobs" aria-labelledby="jobs-title">
@@ -34,6 +39,9 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
           <span class="pill down">{problems.length} with a problem</span>
         ) : (
           <span class="dim">{formatCount(jobs.length, 'job')}, none has a problem</span>
+        )}
+        {withNotDone.length > 0 && (
+          <span class="not-done-count">{withNotDone.length} with times that are not done</span>
         )}
         <ResultLegend jobs={shown} />
       </div>
@@ -61,7 +69,7 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
 
 function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, zone, paused, nextAt, lastSuccess, runs } = job;
+  const { name, schedule, zone, paused, nextAt, lastSuccess, notDone = [], runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
   const badge = problemOf(job) ?? (paused && 'paused');
@@ -74,6 +82,11 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
               {name}
             </button>
             {badge !== undefined && <span class="badge">{badge}</span>}
+            {summarizeNotDone(notDone).map((text) => (
+              <span key={text} class="badge not-done-count">
+                {text}
+              </span>
+            ))}
             <span class="dim">{zone ? `${schedule} (${formatZone(zone)})` : schedule}</span>
           </div>
         </th>
@@ -101,6 +114,7 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
               </p>
             )}
             {onRequest && <JobActions job={job} onRequest={onRequest} />}
+            {isOpen && notDone.length > 0 && <NotDoneList name={name} ranges={notDone} onRequest={onRequest} />}
             {isOpen && <HistoryTable entries={entries} />}
             {isOpen && job.isHistoryCut && <p class="dim">Earlier runs are not shown.</p>}
           </td>
@@ -132,12 +146,12 @@ const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
   forget: 'Forget …',
 };
 
-function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onRequest: (request: JobRequest) => void }) {
+function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onRequest: (change: JobChange) => void }) {
   const { name, incomplete, paused, advisedAction } = job;
   const requests: JobRequest[] = [];
   if (incomplete) {
     const { scheduledAt, resolveOnly, isUnattended } = incomplete;
-    if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, scheduledAt });
+    if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, at: scheduledAt });
     requests.push({ action: 'resolve', name, scheduledAt });
   }
   requests.push({ action: paused ? 'resume' : 'pause', name }, { action: 'forget', name });
@@ -149,7 +163,7 @@ function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onReque
           key={request.action}
           type="button"
           class={isAdvised(request) ? 'primary' : undefined}
-          onClick={() => onRequest(request)}
+          onClick={() => onRequest({ request, runs: describeRuns(request, job) })}
         >
           {ACTION_TITLES[request.action]}
         </button>
@@ -158,29 +172,16 @@ function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onReque
   );
 }
 
-/** The reasons are written for the log, with commands and options in backticks. */
-function withCode(text: string): ComponentChild[] {
-  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>));
+/** A retry starts only the first run of a range, but all of them are resolved. */
+function describeRuns(request: JobRequest, { incomplete }: JobRow): string | undefined {
+  if ('at' in request) return `the run for ${formatDateTime(request.at)}`;
+  if (!('scheduledAt' in request)) return undefined;
+  const first = formatDateTime(request.scheduledAt);
+  const last = incomplete?.last;
+  return last === undefined ? `the run for ${first}` : `the runs from ${first} to ${formatDateTime(last)}`;
 }
-
-/** What happened at a scheduled time: a run, or no run. */
-type JobEntry = ShownRun | MissedTimesRow;
-type ShownRun = Omit<JobRunRow, 'result'> & { readonly result: JobRunRow['result'] | 'hanging' };
 
 const RESULTS: readonly JobEntry['result'][] = ['done', 'running', 'hanging', 'failed', 'lost', 'skipped', 'missed'];
-
-const timeOf = (entry: JobEntry): number => ('startedAt' in entry ? entry.startedAt : entry.scheduledAt);
-
-/** Several calls of a loop can start in the same millisecond. */
-const idOf = (entry: JobEntry): string => `${timeOf(entry)} ${describeEntry(entry)}`;
-
-/** Returns the history of a job, latest first. */
-function entriesOf({ runs, missed, hanging }: JobRow): readonly JobEntry[] {
-  // If several runs overlap, the oldest one hangs.
-  const hangingRun = hanging === undefined ? undefined : runs.findLast(({ result }) => result === 'running');
-  const shownRuns = runs.map((run): ShownRun => (run === hangingRun ? { ...run, result: 'hanging' } : run));
-  return [...shownRuns, ...missed].sort((one, other) => timeOf(other) - timeOf(one));
-}
 
 function ResultLegend({ jobs }: { readonly jobs: readonly JobRow[] }) {
   const occurring = new Set(jobs.flatMap(entriesOf).map(({ result }) => result));
@@ -214,11 +215,13 @@ function HistoryStrip({ entries }: { readonly entries: readonly JobEntry[] }) {
 }
 
 function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
+  const hasScheduledTimes = entries.some(({ scheduledAt }) => scheduledAt !== undefined);
   return (
     <table class="small-table">
       <thead>
         <tr>
-          <th scope="col">Time</th>
+          {hasScheduledTimes && <th scope="col">Scheduled</th>}
+          <th scope="col">Started</th>
           <th scope="col">Result</th>
           <th scope="col">Duration</th>
           <th scope="col">Instance</th>
@@ -227,12 +230,19 @@ function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
       <tbody>
         {entries.map((entry) => {
           const isRun = 'startedAt' in entry;
+          const scheduled = entry.scheduledAt === undefined ? '–' : formatDateTime(entry.scheduledAt);
+          const started = isRun ? formatDateTime(entry.startedAt) : '–';
           return (
             <tr key={idOf(entry)}>
-              <th scope="row">{formatDateTime(timeOf(entry))}</th>
-              <td>{describeEntry(entry)}</td>
-              <td>{isRun && entry.durationMs !== undefined ? formatSpacedDuration(entry.durationMs) : '–'}</td>
-              <td>{isRun ? formatProcess(entry) : '–'}</td>
+              <th scope="row" data-title={hasScheduledTimes ? 'Scheduled' : 'Started'}>
+                {hasScheduledTimes ? scheduled : started}
+              </th>
+              {hasScheduledTimes && <td data-title="Started">{started}</td>}
+              <td data-title="Result">{describeEntry(entry)}</td>
+              <td data-title="Duration">
+                {isRun && entry.durationMs !== undefined ? formatSpacedDuration(entry.durationMs) : '–'}
+              </td>
+              <td data-title="Instance">{isRun ? formatProcess(entry) : '–'}</td>
             </tr>
           );
         })}
@@ -244,12 +254,4 @@ function HistoryTable({ entries }: { readonly entries: readonly JobEntry[] }) {
 function describeLastRun(run: JobRunRow, now: number): string {
   if (run.result === 'running') return `running for ${formatSpacedDuration(now - run.startedAt)}`;
   return `${describeEntry(run)} ${formatDistance(run.startedAt, now)}`;
-}
-
-function describeEntry(entry: JobEntry): string {
-  if ('startedAt' in entry) {
-    const details = [entry.key, entry.error].filter(Boolean).join(', ');
-    return details === '' ? entry.result : `${entry.result} (${details})`;
-  }
-  return entry.until === undefined ? entry.result : `${entry.result} until ${formatDateTime(entry.until)}`;
 }

@@ -4,6 +4,7 @@ import type { IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js
 import type { Attention } from '../../../lib/jobs/reporting/job-attention.js';
 import { describeProblem } from '../../../lib/jobs/reporting/job-messages.js';
 import type { JobStatus } from '../../../lib/jobs/reporting/job-status.js';
+import type { NotDoneRange } from '../../../lib/jobs/reporting/not-done.js';
 
 const DUE = new Date('2030-01-01T03:00Z');
 const STOPPED: JobStatus = { name: 'Billing.bill', schedule: '0 3 * * *', overdue: false, runs: [], missed: [] };
@@ -44,5 +45,23 @@ describe('The advised action for a job', () => {
     ],
   ])('does not exist for %s', (_, job) => {
     expect(toJobRow(job, '')).not.toHaveProperty('advisedAction');
+  });
+});
+
+describe('A retry', () => {
+  const RANGE: NotDoneRange = { first: DUE, last: DUE, count: 1, result: 'missed' };
+
+  it.each<[string, NotDoneRange, boolean, true | undefined]>([
+    ['a missed time', RANGE, true, true],
+    ['an unknown time', { ...RANGE, result: 'unknown' }, true, undefined],
+    ['a range that is not counted', { first: DUE, last: DUE, result: 'missed' }, true, undefined],
+    ['a job that cannot be repeated', RANGE, false, undefined],
+  ])('is offered only if it can start: %s', (_, range, canRetry, expected) => {
+    expect(toJobRow({ ...HEALTHY, notDone: [range], canRetry }, '').notDone![0]!.canRetry).toBe(expected);
+  });
+
+  it('is neither offered nor advised for given-up runs that are not counted', () => {
+    const { incomplete, advisedAction } = toJobRow(failed({ range: { last: DUE } }), '');
+    expect([incomplete!.resolveOnly, advisedAction]).toEqual([true, undefined]);
   });
 });

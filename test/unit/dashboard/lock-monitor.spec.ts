@@ -237,7 +237,7 @@ describe('LockMonitor', () => {
     const viewer = await watch();
     const sent = (): JobRow[] => viewer.updates.flatMap((update) => (update.jobs as JobRow[] | undefined) ?? []);
     await world.runtime.advance(1000);
-    const runs = [{ result: 'done', startedAt: at, pod: 'pod', pid: 7 }];
+    const runs = [{ result: 'done', scheduledAt: at, startedAt: at, pod: 'pod', pid: 7 }];
     const job = { name: 'Jobs.report', schedule: '* * * * *', nextAt: at + 60_000, lastSuccess: at, runs, missed: [] };
     expect(sent()).toEqual([job]);
     await world.runtime.advance(17_000);
@@ -253,7 +253,8 @@ describe('LockMonitor', () => {
     };
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
     const overdue = expect.stringContaining(`${PHRASES.noSuccess} since`);
-    const unattended = { ...job, missed, incomplete, advisedAction: 'forget' };
+    const notDone = [expect.objectContaining({ first: at + 60_000, count: 1, result: 'missed' })];
+    const unattended = { ...job, missed, incomplete, notDone, advisedAction: 'forget' };
     expect(sent()).toEqual([job, unattended, { ...unattended, overdue }]);
   });
 

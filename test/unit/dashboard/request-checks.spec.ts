@@ -95,6 +95,29 @@ describe('parseReleaseRequest', () => {
   });
 });
 
+describe('A request for scheduled times', () => {
+  it.each([
+    { action: 'retry', scheduledAt: 1000 },
+    { action: 'resolve', scheduledAt: 1000 },
+    { action: 'retry', at: 1000 },
+    { action: 'resolve', first: 1000, last: 1000 },
+  ])('can be %j', (fields) => {
+    const body = { name: 'Jobs.report', ...fields };
+    expect(parseJobRequest({ headers, body })).toEqual(body);
+  });
+
+  it.each([
+    { action: 'retry', at: '1000' },
+    { action: 'retry', first: 1000, last: 2000 },
+    { action: 'resolve', at: 1000 },
+    { action: 'resolve', first: 1000 },
+    { action: 'resolve', first: 2000, last: 1000 },
+    { action: 'resolve', first: 1000, last: 1e20 },
+  ])('cannot be %j', (fields) => {
+    expect(() => parseJobRequest({ headers, body: { name: 'Jobs.report', ...fields } })).toThrow('"first" and "last"');
+  });
+});
+
 describe('A request to forget a job', () => {
   const forget = { action: 'forget', name: 'Jobs.report' };
 

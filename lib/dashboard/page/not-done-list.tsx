@@ -1,0 +1,63 @@
+import type { NotDoneRow } from '../protocol.js';
+import { formatDateTime } from './format.js';
+import type { JobChange } from './job-dialog.js';
+import './not-done-list.css';
+
+export interface NotDoneListProps {
+  readonly name: string;
+  readonly ranges: readonly NotDoneRow[];
+  /** Undefined if this dashboard changes nothing. */
+  readonly onRequest: ((change: JobChange) => void) | undefined;
+}
+
+/** The scheduled times of a job that are neither completed nor resolved. */
+export function NotDoneList({ name, ranges, onRequest }: NotDoneListProps) {
+  return (
+    <div class="not-done">
+      <h3>Not done</h3>
+      <ul>
+        {ranges.map((range) => (
+          // A retry moves the start of a range, and its buttons must keep the focus.
+          <li key={range.last}>
+            <p>
+              <b>{range.result}:</b> {range.description}
+              {range.count === undefined && ', not counted yet'}
+            </p>
+            {onRequest && <RangeActions name={name} range={range} onRequest={onRequest} />}
+          </li>
+        ))}
+      </ul>
+      {ranges.some(({ result }) => result === 'unknown') && (
+        <p class="dim">
+          The lock store has lost data, so only your own data shows whether the unknown times are completed.
+        </p>
+      )}
+    </div>
+  );
+}
+
+interface RangeActionsProps {
+  readonly name: string;
+  readonly range: NotDoneRow;
+  readonly onRequest: (change: JobChange) => void;
+}
+
+function RangeActions({ name, range, onRequest }: RangeActionsProps) {
+  const { first, last, description, canRetry } = range;
+  const retry: JobChange = {
+    request: { action: 'retry', name, at: first },
+    runs: `the run for ${formatDateTime(first)}`,
+  };
+  const resolve: JobChange = { request: { action: 'resolve', name, first, last }, runs: description };
+  const button = (title: string, change: JobChange) => (
+    <button type="button" aria-label={`${title}: ${change.runs}`} onClick={() => onRequest(change)}>
+      {title} …
+    </button>
+  );
+  return (
+    <div class="range-actions">
+      {canRetry && button(first === last ? 'Run' : 'Run the first', retry)}
+      {button(first === last ? 'Resolve' : 'Resolve all', resolve)}
+    </div>
+  );
+}
