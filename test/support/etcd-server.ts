@@ -109,7 +109,7 @@ export async function sendToEtcd(
 ): Promise<Message> {
   const grpc = await loadGrpc(toEtcdSettings(url));
   const member = new EtcdMember(grpc, new URL(url), 30_000, systemRuntime);
-  const login = new Login(member, { username: 'root', password: 'root' }, grpc, systemRuntime.clock);
+  const login = new Login(member, { username: 'root', password: 'root' }, grpc, systemRuntime);
   return login.send((metadata) => member.call(method, encode(request), metadata)).finally(() => member.close());
 }
 

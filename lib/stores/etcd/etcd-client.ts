@@ -51,7 +51,7 @@ export class EtcdClient {
     log: (message: string) => void,
   ) {
     this.#members = endpoints.map((endpoint) => new EtcdMember(grpc, endpoint, timeoutMs, runtime, log));
-    this.#logins = this.#members.map((member) => new Login(member, credentials, grpc, runtime.clock));
+    this.#logins = this.#members.map((member) => new Login(member, credentials, grpc, runtime));
   }
 
   /** Executes `success` if all conditions are true, or else `failure`, as one transaction. */

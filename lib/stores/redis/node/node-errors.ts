@@ -71,7 +71,9 @@ export function withConnectionHint(reason: string, options: object | undefined):
   // A port for TLS resets a plain connection without a message.
   if (wasReset && !tls)
     return `${reason}: if the server requires TLS, use rediss:// or the option \`tls\`, and ${BYPASS_PROXY}`;
-  return wasReset || reason === CONNECTION_CLOSED || reason === CONNECTION_LOST ? `${reason}: ${BYPASS_PROXY}` : reason;
+  return wasReset || reason === CONNECTION_CLOSED || reason === CONNECTION_LOST
+    ? `${reason}: check that the server has started, and ${BYPASS_PROXY}`
+    : reason;
 }
 
 /** Returns sentences for the log if no Redis runs on this machine, as on the first start of a new project. */
