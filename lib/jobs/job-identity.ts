@@ -77,3 +77,8 @@ export function toVariant(text: string): string {
 export function markName(job: string, time: number): string {
   return `${job} at ${new Date(time).toISOString()}`;
 }
+
+/** A failed run leaves the marks of its time too. If it can't store its failure in the record, this mark shows it. */
+export function failureMarkOf({ id }: Pick<JobLabel, 'id'>, time: number): string {
+  return `failure of ${markName(id, time)}`;
+}

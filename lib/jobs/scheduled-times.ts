@@ -34,7 +34,10 @@ export function countTimes(
   const first = timeAfter(limits.first - 1);
   let [last, count] = [first, 0];
   for (let time = first; time <= limits.last; time = timeAfter(time)) {
-    if (count === most) return { first, last: latestTime(timeAfter, limits.last), count, hasMore: true };
+    if (count === most) {
+      const endsOnTime = timeAfter(limits.last - 1) === limits.last;
+      return { first, last: endsOnTime ? limits.last : latestTime(timeAfter, limits.last), count, hasMore: true };
+    }
     last = time;
     count++;
   }

@@ -32,7 +32,5 @@ export function describeEntry(entry: JobEntry): string {
     const details = [entry.key, entry.error].filter(Boolean).join(', ');
     return details === '' ? entry.result : `${entry.result} (${details})`;
   }
-  return entry.until === undefined
-    ? entry.result
-    : `${entry.result}, as was each time before ${formatDateTime(entry.until)}`;
+  return entry.until === undefined ? entry.result : `${entry.result} until just before ${formatDateTime(entry.until)}`;
 }

@@ -1,7 +1,7 @@
 import { isPermanent, toUnavailableError } from '../../common/errors.js';
 import type { LockState } from '../../stores/lock-store.js';
 import { readOwner } from '../../stores/support/owner.js';
-import { holderOf, markName } from '../job-identity.js';
+import { failureMarkOf, holderOf, markName } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { hasMark, type JobContext, type Switch } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
@@ -11,7 +11,12 @@ import { IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { findHoldings, type Holding } from '../planning/job-planner.js';
 import { isDoneOrResolved, type JobRecord } from '../record/job-record.js';
 import { lost, marked, startAwaited } from '../record/job-transitions.js';
-import { withTidyOutcomes, withTimesBeforeRegistration } from '../record/outcome-transitions.js';
+import {
+  withCompletedTimes,
+  withLongerCount,
+  withTidyOutcomes,
+  withTimesBeforeRegistration,
+} from '../record/outcome-transitions.js';
 import { observed, presumed } from '../record/registration.js';
 import { findRequests, requestEnded } from '../record/requested-runs.js';
 import {
@@ -35,11 +40,14 @@ const LONGEST_START_MS = 60_000;
 const LONGEST_DOUBT_MS = 60_000;
 /** A timer can start a run slightly early, and clocks differ a little. */
 const EARLY_START_MS = 1000;
+/** Counting a long range blocks the process, so a read of all jobs does it only this often. */
+const LONG_COUNTS = 3;
 
 /** Adds the facts that a run could not record itself: its lock is gone, its mark exists, or its time has passed. */
 export class JobInspector {
   /** The first and the last of successive reads that have failed, on the monotonic clock. */
   readonly #failures = new Map<'key' | 'mark', { readonly since: number; readonly at: number }>();
+  #longCountsLeft = 0;
 
   constructor(
     private readonly context: JobContext,
@@ -55,6 +63,7 @@ export class JobInspector {
   async inspect(wanted?: readonly KnownJob[]): Promise<Map<string, JobState>> {
     this.ownJobs.refresh();
     const jobs = await this.records.load(wanted);
+    if (!wanted) this.#longCountsLeft = LONG_COUNTS;
     this.ownJobs.refresh();
     return new Map(await inSlices(jobs, (slice) => this.#toStates(slice)));
   }
@@ -154,6 +163,7 @@ export class JobInspector {
     const events = withEnds([...withRecordedEnds(job), ...notes.flat()], (token) =>
       gone.has(token) ? 'lost' : findState({ ...job.record, times }, token),
     );
+    this.records.change(label, (record) => withCompletedTimes(record, findCompletedTimes(job), now));
     const own = this.ownJobs.find(job.id);
     if (own?.switch) this.records.change(label, (record) => withGivenUpRuns(record, own.schedule, now));
     if (own?.switch) this.#completeOutcomes(own, own.switch, now);
@@ -162,11 +172,16 @@ export class JobInspector {
   }
 
   #completeOutcomes({ job, schedule }: OwnJob, { isOn, since }: Switch, now: number): void {
-    if (isOn) {
+    // A loop is registered by its first call, so it has had nothing to do at earlier times.
+    if (isOn && !JOB_KINDS[job.kind].isLoop) {
       const unheard = { first: since, last: (this.ownJobs.activityOf(job).firstReadAt ??= now) };
       this.records.change(job, (record) => withTimesBeforeRegistration(record, schedule, unheard, now));
     }
-    this.records.change(job, (record) => withTidyOutcomes(record, schedule, now));
+    const tidy = this.records.change(job, (record) => withTidyOutcomes(record, schedule, now));
+    const counted = this.#longCountsLeft > 0 && withLongerCount(tidy, schedule, now);
+    if (!counted) return;
+    this.#longCountsLeft--;
+    this.records.change(job, () => counted);
   }
 
   /** A time is not missed while this instance still handles its tick, or its key has a holder since that tick. */
@@ -196,11 +211,14 @@ export class JobInspector {
     if (key === undefined || !this.context.capabilities.find('marks')) return [];
     const found = marksOf(job, entry).map((mark) => this.#read('mark', key, () => hasMark(this.context, key, mark)));
     if (!(await Promise.all(found)).includes(true)) return [];
-    this.records.change(label, (record, now) => marked(record, entry, now));
+    const failureMark = entry.type === 'call' ? undefined : failureMarkOf(label, entry.time);
+    const hasFailed =
+      failureMark !== undefined && (await this.#read('mark', key, () => hasMark(this.context, key, failureMark)));
+    this.records.change(label, (record, now) => marked(record, entry, now, hasFailed ? 'failed' : 'done'));
     // A mark expires long before the record and the history.
     await this.history.inBackground(() => this.records.save(label));
     const last = job.events.at(-1);
-    if (!last || (tokenOf(entry) === 0 && entry.type !== 'call')) return [];
+    if (!last || hasFailed || (tokenOf(entry) === 0 && entry.type !== 'call')) return [];
     const note: JobNote = {
       kind: 'marked',
       scheduledAt: entry.time,
@@ -219,6 +237,12 @@ function marksOf({ record: { label }, events }: KnownJob, entry: TimeEntry): str
   if (!JOB_KINDS[label.kind].hasOneRun || hasFailure(entry)) return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
   return [...names].map((name) => markName(name, entry.time));
+}
+
+/** The events of a loop are about its calls. */
+function findCompletedTimes({ record, events }: KnownJob): number[] {
+  if (JOB_KINDS[record.label.kind].isLoop) return [];
+  return events.flatMap(({ type, run }) => (type === 'done' ? (run?.scheduledAt ?? []) : []));
 }
 
 function toHolding({ run }: RunEvent): Holding {

@@ -133,12 +133,12 @@ export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecor
   return merge(record, [{ times: [asLost(entry)] }], now);
 }
 
-/** The work of this entry is done, although the record has no such run: its mark exists. */
-export function marked(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
-  return merge(record, [{ times: [asDone(record, entry)] }], now);
+/** The work of this entry has ended, although the record has no such run: its mark exists. */
+export function marked(record: JobRecord, entry: TimeEntry, now: number, state: 'done' | 'failed' = 'done'): JobRecord {
+  return merge(record, [{ times: [{ ...asDone(record, entry), state }] }], now);
 }
 
-function asDone({ label }: JobRecord, entry: TimeEntry): TimeEntry {
+function asDone({ label }: JobRecord, entry: TimeEntry): Exclude<TimeEntry, UnstartedEntry> {
   const done = { state: 'done', executions: entry.executions || 1 } as const;
   if (entry.type === 'loop') return { ...entry, ...done };
   // After a failure, only a later holder can have completed the work.

@@ -64,7 +64,7 @@ function hasCompletedRequest({ requests = [] }: JobRecord, time: number): boolea
   return requests.some((request) => request.time === time && request.state === 'done');
 }
 
-/** @param keptFrom an earlier execution that still runs counts as lost, until its end is stored */
+/** @param keptFrom the outcome of an earlier execution that still runs is unknown, until its end is stored */
 function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], keptFrom: number): OutcomeSpan[] {
   return groupBy(entries, ({ time }) => String(time)).flatMap((ofTime): OutcomeSpan[] => {
     const { time, schedule } = ofTime[0]!;
@@ -79,6 +79,7 @@ function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], keptFrom
 
 /** A failure counts also after a further execution was interrupted, because it has left the marks of its time. */
 function resultOf(open: readonly TimeEntry[]): Outcome {
+  if (open.some(({ state }) => state === 'running')) return 'unknown';
   if (open.some(hasFailure)) return 'failed';
   if (open.some(({ executions }) => executions > 0)) return 'lost';
   return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';

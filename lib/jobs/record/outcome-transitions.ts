@@ -6,9 +6,12 @@ import { findOutcomes, keepsOutcomes } from './outcome-facts.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
+import { isWaiting } from './time-entry.js';
 
 /** The search for each scheduled time blocks the process, and after a downtime, all jobs have times to count. */
-const MOST_COUNTED_OUTCOMES = 100;
+const COUNTED_AT_ONCE = 10;
+/** A later step counts on to this number, for a few jobs at a time. */
+const COUNTED_LATER = 100;
 
 export function withOutcomes(record: JobRecord, spans: readonly OutcomeSpan[], now: number): JobRecord {
   const isNeeded = spans.length > 0 && keepsOutcomes(record);
@@ -53,6 +56,39 @@ export function withUnknownTimes(record: JobRecord, now: number): JobRecord {
   return withOutcomes(record, subtract(span, pausedSpansOf(record)), now);
 }
 
+/**
+ * A time leaves a backlog when it is completed or enters the ledger. If it has left with neither, an earlier release has
+ * had its run, and has dropped the entry before this instance could read it.
+ * @param before the record before it was merged with the stored one
+ */
+export function withUnseenRuns(before: JobRecord, record: JobRecord, now: number): JobRecord {
+  const [current] = record.schedules;
+  const oldest = before.times.find((entry) => entry.backlog !== undefined && isWaiting(entry));
+  if (!current?.catchesUpAll || !oldest || oldest.time >= record.settledBefore) return record;
+  const givenUp = record.ledger?.open ?? [];
+  const others = [{ first: 0, last: oldest.time - 1 }, { first: record.settledBefore, last: Infinity }, ...givenUp];
+  const unseen = (record.outcomes?.spans ?? [])
+    .filter((span) => isNotDone(span) && span.schedule === scheduleIdOf(current))
+    .flatMap((span) => subtract(span, others));
+  // That release has its own warnings.
+  return withOutcomes(
+    record,
+    unseen.map((span) => ({ ...span, outcome: 'unknown', isNamed: true })),
+    now,
+  );
+}
+
+/** Takes these completed times off the list. Only the history may have the runs of an earlier release. */
+export function withCompletedTimes(record: JobRecord, times: readonly number[], now: number): JobRecord {
+  const notDone = record.outcomes?.spans.filter(isNotDone) ?? [];
+  const listed = times.map(spanAt).filter((time) => notDone.some((span) => contains(span, time)));
+  return withOutcomes(
+    record,
+    listed.map((time) => ({ ...time, outcome: 'done' })),
+    now,
+  );
+}
+
 /** Records that warnings have named the times in these spans that are not done. */
 export function withNamedTimes(record: JobRecord, named: readonly Span[], now: number): JobRecord {
   if (named.length === 0) return record;
@@ -80,15 +116,29 @@ export function withTidyOutcomes(record: JobRecord, own: JobSchedule, now: numbe
   return withOutcomes(counted, [...ranges, ...closed], now);
 }
 
+/** Counts on in one range of which only the first times are counted. Returns undefined if the job has none. */
+export function withLongerCount(record: JobRecord, own: JobSchedule, now: number): JobRecord | undefined {
+  const span = record.outcomes?.spans.find(
+    ({ hasMore, count = 0, schedule }) => hasMore && count < COUNTED_LATER && findTimeAfter(record, own, schedule!),
+  );
+  const counted = span && toCountedSpan(record, own, span, COUNTED_LATER);
+  return counted && withOutcomes(record, [counted], now);
+}
+
 /**
  * Moves both ends to scheduled times. Returns undefined if the span has none, and the span itself if this instance can't
  * read its schedule.
  */
-export function toCountedSpan<S extends OutcomeSpan>(record: JobRecord, own: JobSchedule, span: S): S | undefined {
+export function toCountedSpan<S extends OutcomeSpan>(
+  record: JobRecord,
+  own: JobSchedule,
+  span: S,
+  most = COUNTED_AT_ONCE,
+): S | undefined {
   const timeAfter = findTimeAfter(record, own, span.schedule!);
   if (!timeAfter) return span;
-  const times = countTimes(timeAfter, span, MOST_COUNTED_OUTCOMES);
-  return times && { ...span, ...times };
+  const times = countTimes(timeAfter, span, most);
+  return times && { ...span, hasMore: undefined, ...times };
 }
 
 /** The margins without a scheduled time make old copies of the span get the same ends. */

@@ -11,7 +11,7 @@ import { subtract, type Span } from './ledger.js';
 /**
  * If two copies have different outcomes for a moment, the later one in this list counts. So copies can be merged in any
  * order, and a completion counts however late it is stored.
- * - `unknown`: the store has lost data, so a run may have completed the time.
+ * - `unknown`: a run may have completed the time without a trace, as when the store has lost data.
  * - `paused`: the time was not due.
  * - `empty`: the span has no scheduled time. It joins its neighbors, or shortens a span that was cut.
  */

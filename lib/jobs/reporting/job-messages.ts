@@ -7,6 +7,7 @@ import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
+import { outcomeOf } from '../record/outcome-facts.js';
 import { hasNextRun, type Attention } from './job-attention.js';
 import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
@@ -145,6 +146,8 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
     return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
   if (job.isFrequent && !job.overdue && !requested && !job.givenUp)
     return ' This run is not repeated, but the next one is due within minutes.';
+  if (requested && job.record && outcomeOf(job.record, Number(scheduledAt)) === 'done')
+    return ` An earlier run has completed this time. Check what this one has done, and then run \`${command} ${resolveFlags}\`.`;
   const isOff = !hasNextRun(job) && !job.paused;
   if (range && !resolveOnly && !isOff)
     return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;

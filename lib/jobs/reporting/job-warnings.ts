@@ -33,7 +33,7 @@ import {
   describeNotDoneTimes,
   type MissedSpan,
 } from './range-messages.js';
-import { findUnnamedSpans, isOrdinaryOverlap, mayGrowAtOnce, type CheckedJob } from './unnamed-times.js';
+import { findUnnamedSpans, mayGrowAtOnce, type CheckedJob } from './unnamed-times.js';
 
 /** A record has fewer times than this. */
 const REMEMBERED_TIMES = 20;
@@ -150,7 +150,7 @@ export class JobWarnings {
   /** Names each range that no other warning has named. */
   #findRangeNews({ id, job, record, checked }: Finding): News[] {
     if (!checked) return [];
-    const { log, warnings } = this.context;
+    const { warnings } = this.context;
     const logged = this.#loggedOf(id);
     const spans = findUnnamedSpans(checked, this.findNamedTimes(id));
     logged.ranges = [...logged.ranges, ...spans].slice(-MOST_OUTCOME_SPANS);
@@ -160,8 +160,7 @@ export class JobWarnings {
       const previous = record.schedules.find(
         (each) => scheduleIdOf(each) === span.schedule && !isSameSchedule(each, checked.own),
       );
-      if (isOrdinaryOverlap(checked, span)) log.debug(describeNotDoneTimes(job, [span], warnings.commandFlags));
-      else if (span.outcome !== 'missed') others.push(span);
+      if (span.outcome !== 'missed') others.push(span);
       else if (previous)
         news.push({ job, isRange: true, text: describeLeftTimes(job, span, previous.text, warnings.commandFlags) });
       else

@@ -16,7 +16,7 @@ export interface NotDoneRange {
   readonly count?: number;
   /** There were too many times to count, so `count` is a lower limit. */
   readonly hasMore?: true;
-  /** As in `JobRun` and `MissedTimes`. `unknown`: the lock store has lost data, so these times may be completed. */
+  /** As in `JobRun` and `MissedTimes`. `unknown`: these times may be completed, as when the lock store has lost data. */
   readonly result: 'missed' | 'skipped' | 'lost' | 'failed' | 'unknown';
 }
 

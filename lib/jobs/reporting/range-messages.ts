@@ -126,7 +126,9 @@ function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags:
     sentences.push(`${condition}, ${retry}${others}.`);
   }
   if (known.length < ranges.length)
-    sentences.push('The lock store has lost data, so only your own data shows whether the unknown ones are completed.');
+    sentences.push(
+      'Only your own data shows whether the unknown ones are completed, because the lock store has no end of their runs.',
+    );
   return sentences.join(' ');
 }
 

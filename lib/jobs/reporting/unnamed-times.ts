@@ -28,7 +28,7 @@ export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDo
   const all = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
   return all
     .filter(isNotDone)
-    .filter((span) => !span.isNamed && !waitsForItsEnd(job, span, all))
+    .filter((span) => !span.isNamed && !isOrdinaryOverlap(job, span) && !waitsForItsEnd(job, span, all))
     .flatMap((span) =>
       subtract(span, [...named, ...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
     )
@@ -36,7 +36,7 @@ export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDo
 }
 
 /** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */
-export function isOrdinaryOverlap({ isFrequent }: CheckedJob, { outcome, first, last }: NotDoneSpan): boolean {
+function isOrdinaryOverlap({ isFrequent }: CheckedJob, { outcome, first, last }: NotDoneSpan): boolean {
   return isFrequent && outcome === 'skipped' && last - first < LONGEST_FREQUENT_PERIOD_MS;
 }
 

@@ -3,7 +3,7 @@ import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
-import { withUnknownTimes } from '../record/outcome-transitions.js';
+import { withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
 import { merge } from '../record/record-merge.js';
 import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
 import { findNeededScope } from './job-archive.js';
@@ -302,7 +302,8 @@ export class JobRecords {
     const isLost = isCurrent && !stored && cached.stored !== undefined;
     const hasGoneBack = isCurrent && stored !== undefined && stored.label.at < cached.storedAt;
     if (isLost || hasGoneBack) cached.record = withUnknownTimes(cached.record, this.history.now);
-    cached.record = merge(isLost ? emptied(cached.record) : cached.record, record ? [record] : [], this.history.now);
+    const known = isLost ? emptied(cached.record) : cached.record;
+    cached.record = withUnseenRuns(known, merge(known, record ? [record] : [], this.history.now), this.history.now);
     const toMerged = (log: string, known: readonly string[]): readonly string[] => {
       const entries = (stored && logs.get(log)) ?? [];
       return isCurrent ? entries : [...new Set([...known, ...entries])];

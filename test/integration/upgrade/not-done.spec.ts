@@ -1,9 +1,9 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
 /** The last release that stores no outcomes. */
 const old = await loadRelease('9b1f4b1');
@@ -85,4 +85,29 @@ describe.each([
     expect([billed, await notDone()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
     await expect(retry(2)).rejects.toThrow('unknown whether');
   });
+});
+
+it('Beside a release without outcomes, no time of a shared backlog is called missed', async () => {
+  function start({ WithLock, ScheduledTime, DistributedLockModule: module }: typeof today) {
+    const bill = (time: Date) => sleep(200).then(() => billed.push(minuteOf(time)));
+    const decorators = [Cron('* * * * *', UTC), WithLock('billing', { catchUp: { within: '1d', times: 'all' } })];
+    return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]), { module, store });
+  }
+  const first = await start(old);
+  await passUntil(0.1);
+  await first.stop();
+  jest.setSystemTime(at(30.2));
+  const upgraded = await start(today);
+  await pass(1300);
+  upgraded.store.fail('acquire', 'reject');
+  upgraded.store.fail('readLogs', 'reject');
+  await start(old);
+  await passUntil(31.5);
+  upgraded.store.heal();
+  await passUntil(33.5);
+  const [job] = await new today.LockManager(store).jobs();
+  expect(billed).toHaveLength(34);
+  expect(job!.notDone?.filter(({ result }) => result !== 'unknown') ?? []).toEqual([]);
+  expect(world.linesWith('--if-incomplete')).toEqual([]);
+  await expect(retry(5)).rejects.toThrow('unknown whether');
 });

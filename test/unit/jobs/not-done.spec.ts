@@ -115,6 +115,34 @@ describe('The times that are not done', () => {
     expect(await command()).not.toMatch(/--retry|--resolve/);
   });
 
+  it('are counted for a few jobs at a time after a long downtime', async () => {
+    const start = () =>
+      world.start(
+        ['A', 'B', 'C', 'D'].map((name) =>
+          jobClass(`${name}.run`, [Cron('* * * * *', UTC), WithLock(name)], () => undefined),
+        ),
+      );
+    const counts = async () =>
+      (await world.operator.jobs()).map(({ notDone }) => [notDone![0]!.count, notDone![0]!.hasMore]);
+    const first = await start();
+    await passUntil('03:00:02');
+    await first.stop();
+    jest.setSystemTime(at('03:30:10'));
+    await start();
+    await pass(1500);
+    expect(await counts()).toContainEqual([expect.any(Number), true]);
+    await pass(120_000);
+    expect(await counts()).toEqual(Array.from({ length: 4 }, () => [30, undefined]));
+  });
+
+  it('are none before the first call of a loop', async () => {
+    const Reports = jobClass('Reports.send', [WithLock('report', { oncePerTick: true })], () => undefined);
+    const sendAll = () => new Date() >= at('03:03') && instance.app.get(Reports).send();
+    const instance: Instance = await world.start([Reports, jobClass('Nightly.all', [Cron('* * * * *', UTC)], sendAll)]);
+    await passUntil('03:05:30');
+    expect([(await status()).lastSuccess, await notDone(), world.lines]).toEqual([expect.any(Date), [], []]);
+  });
+
   it('are not those of a pause', async () => {
     await stayDownUntil('04:10');
     await world.operator.pauseJob(NAME);
@@ -266,6 +294,31 @@ describe('--retry --at --if-incomplete', () => {
     expect(billed).toContain('03:00:05');
     expect(await retry('03:00:05')).toContain('already completed');
     await expect(retry('03:00:06')).rejects.toThrow('unknown whether');
+  });
+
+  it('starts a time whose failure could not be stored, although it has a completion marker', async () => {
+    failing = ['03:00'];
+    const runner = await deploy();
+    duringRun = () => sleep(50).then(() => runner.store.fail('appendToLog', 'reject'));
+    await passUntil('03:00:01');
+    runner.crash();
+    [failing, duringRun] = [[], () => undefined];
+    await deploy();
+    await pass(20_000);
+    expect(await notDone()).toEqual(['03:00 03:00 1 failed']);
+    await retry('03:00');
+    await pass(65_000);
+    expect([billed, await notDone()]).toEqual([['03:00'], []]);
+  });
+
+  it('is not advised if the deliberate repeat of a completed time fails', async () => {
+    await deploy();
+    await passUntil('03:00:10');
+    failing = ['03:00'];
+    await command('--retry', '--at', '2030-01-01T03:00Z');
+    await pass(65_000);
+    expect(await command()).toMatch(/An earlier run has completed this time.* --resolve/);
+    expect(await command()).not.toContain('--if-incomplete');
   });
 
   it('refuses a time before the first deployment, of which --retry --at alone warns', async () => {

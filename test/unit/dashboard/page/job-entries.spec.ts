@@ -19,6 +19,6 @@ describe('The history of a job', () => {
   });
 
   it('does not include the time that has ended a gap', () => {
-    expect(describeEntry(MISSED)).toBe('missed, as was each time before 2030-01-01 06:00:00 UTC');
+    expect(describeEntry(MISSED)).toBe('missed until just before 2030-01-01 06:00:00 UTC');
   });
 });
