@@ -90,6 +90,19 @@ describe('connectPostgres', () => {
     await eventually(async () => expect((await warningsOfStart()).join()).toContain('schemas tenant, public'));
   });
 
+  it('warns of the tables of another role that is connected, before its first lock', async () => {
+    const url = await database('logins');
+    const { Client } = (await import('pg')).default;
+    const admin = new Client(url);
+    await admin.connect();
+    lab.onEnd(() => admin.end());
+    await admin.query('create role worker login; create schema authorization worker');
+    await lab.open({}, url.replace('postgres@', 'worker@'));
+    const warnings: string[] = [];
+    await lab.open({}, url, warnings);
+    expect(warnings).toEqual([expect.stringContaining('schemas worker, public')]);
+  });
+
   it('works with a role without CREATE after the migration, and asks for the migration before', async () => {
     const url = await database('bare');
     await lab.rows('create role app login');
