@@ -68,7 +68,8 @@ export class Facts {
   }
 
   isOff(time: number): boolean {
-    return this.deployedAt(time).every(({ isDisabled }) => isDisabled);
+    const deployed = this.deployedAt(time);
+    return deployed.length > 0 && deployed.every(({ isDisabled }) => isDisabled);
   }
 
   /** Returns the owed times that are neither done nor resolved, and that the instances have had the time to notice. */
@@ -97,7 +98,7 @@ export class Facts {
   /** Whether a later instance has taken over, while this one can't reach the store for the rest of its life. */
   #isReplacedUnheard(life: Life, time: number): boolean {
     const isCutOff = this.seen.outages.some(
-      (each) => each.life === life && each.from <= time && life.until <= each.until,
+      (each) => (each.life ?? life) === life && each.from <= time && life.until <= each.until,
     );
     return isCutOff && this.startedBetween(life.from, time).length > 0;
   }
@@ -114,12 +115,18 @@ export class Facts {
   }
 }
 
-/** Nobody can know of a schedule whose instances have never reached the store. */
+/**
+ * Nobody can know of a schedule or a `catchUp` whose instances have never reached the store, or only with a request that
+ * has arrived after their end, when a successor had registered.
+ */
 function isKnown(life: Life, { lives, outages }: Observations): boolean {
-  if (outages.length === 0 || life.registeredAt !== undefined) return true;
-  return (
-    lives.findLast(({ id, registeredAt }) => id < life.id && registeredAt !== undefined)?.schedule === life.schedule
-  );
+  const isOvertaken = (id: number, at: number): boolean =>
+    lives.some((each) => each.id > id && (each.registeredAt ?? Infinity) < at);
+  const hasRegistered = ({ id, registeredAt, until }: Life): boolean =>
+    registeredAt !== undefined && (registeredAt < until || !isOvertaken(id, registeredAt));
+  if (outages.length === 0 || hasRegistered(life)) return true;
+  const previous = lives.findLast((each) => each.id < life.id && hasRegistered(each));
+  return previous?.schedule === life.schedule && previous.mode === life.mode;
 }
 
 /** A range names only the times of a schedule that has its first time. One that begins between two times names all. */

@@ -72,11 +72,12 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
     other.time > periodStart &&
     !hasTime(life.schedule, other.time) &&
     !facts.lastRequest(other.time, at);
+  const hasWarnedOfPause = seen.warnings.some((each) => each.at === at && each.text.includes('missed a recent pause'));
   return listBroken(time, {
     'a completed time starts again': isKnownDone && !isRepeatedByAdvice(run, seen, facts),
     'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
     'a disabled job runs': life.isDisabled,
-    'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000),
+    'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000) && !hasWarnedOfPause,
     'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
     'a dropped time starts':
       isAutomatic && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
@@ -98,6 +99,8 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
     const requestedAt = facts.lastRequest(time, end);
     // The check shows one failed request after the other.
     if (requestedAt && lastAlarms.some(({ isRequested }) => isRequested)) return [];
+    // The overlap of a frequent job needs no warning, if the list has it.
+    if (!requestedAt && isListedOverlap(time, seen)) return [];
     const told = reports.filter(
       (report) => report.source !== 'check without instances' && namesTime(report, time, seen.lives),
     );
@@ -110,6 +113,12 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
       "times: 'all' does not list an open time": isNamed && !isListed && facts.needsEachRun(time, end),
     });
   });
+}
+
+function isListedOverlap(time: number, { lives, lists, end }: Observations): boolean {
+  const ranges = lists.filter(({ at }) => at === end).flatMap((list) => list.ranges);
+  const isFrequent = lives.every(({ schedule }) => schedule.everyMs <= FREQUENT_MS);
+  return isFrequent && ranges.some((range) => range.result === 'skipped' && includesTime(range, time));
 }
 
 /** The check fails when a person is needed, and only then. */
