@@ -3,7 +3,7 @@ import type { LockState } from '../../stores/lock-store.js';
 import { readOwner } from '../../stores/support/owner.js';
 import { failureMarkOf, holderOf, markName } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { hasMark, type JobContext, type Switch } from '../job.js';
+import { hasMark, type JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { withGivenUpRuns } from '../planning/given-up-runs.js';
 import { owedEntries } from '../planning/incomplete-run.js';
@@ -11,6 +11,7 @@ import { IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { findHoldings, type Holding } from '../planning/job-planner.js';
 import { isDoneOrResolved, type JobRecord } from '../record/job-record.js';
 import { lost, marked, startAwaited } from '../record/job-transitions.js';
+import { outcomeOf } from '../record/outcome-facts.js';
 import {
   withCompletedTimes,
   withLongerCount,
@@ -18,7 +19,7 @@ import {
   withTimesBeforeRegistration,
 } from '../record/outcome-transitions.js';
 import { observed, presumed } from '../record/registration.js';
-import { findRequests, requestEnded } from '../record/requested-runs.js';
+import { findRequest, findRequests, requestEnded } from '../record/requested-runs.js';
 import {
   hasFailure,
   isLostExecution,
@@ -166,17 +167,14 @@ export class JobInspector {
     this.records.change(label, (record) => withCompletedTimes(record, findCompletedTimes(job), now));
     const own = this.ownJobs.find(job.id);
     if (own?.switch) this.records.change(label, (record) => withGivenUpRuns(record, own.schedule, now));
-    if (own?.switch) this.#completeOutcomes(own, own.switch, now);
+    if (own?.switch) this.#completeOutcomes(own, now);
     // A reader must not depend on an instance with the job having checked it already.
     return { record: withGivenUpRuns(this.view(job), undefined, now), events, now };
   }
 
-  #completeOutcomes({ job, schedule }: OwnJob, { isOn, since }: Switch, now: number): void {
-    // A loop is registered by its first call, so it has had nothing to do at earlier times.
-    if (isOn && !JOB_KINDS[job.kind].isLoop) {
-      const unheard = { first: since, last: (this.ownJobs.activityOf(job).firstReadAt ??= now) };
-      this.records.change(job, (record) => withTimesBeforeRegistration(record, schedule, unheard, now));
-    }
+  #completeOutcomes({ job, schedule }: OwnJob, now: number): void {
+    const unheard = this.ownJobs.noteRead(job, now);
+    if (unheard) this.records.change(job, (record) => withTimesBeforeRegistration(record, schedule, unheard, now));
     const tidy = this.records.change(job, (record) => withTidyOutcomes(record, schedule, now));
     const counted = this.#longCountsLeft > 0 && withLongerCount(tidy, schedule, now);
     if (!counted) return;
@@ -232,9 +230,12 @@ export class JobInspector {
 }
 
 /** Returns the marks of which each shows that the work of the entry is done. A failed run leaves them too. */
-function marksOf({ record: { label }, events }: KnownJob, entry: TimeEntry): string[] {
+function marksOf({ record, events }: KnownJob, entry: TimeEntry): string[] {
+  const { label } = record;
   if (entry.type === 'call') return entry.mark === undefined ? [] : [entry.mark];
   if (!JOB_KINDS[label.kind].hasOneRun || hasFailure(entry)) return [];
+  // The entry does not show a run on request, which can have failed since the record was read.
+  if (findRequest(record, entry.time)?.state === 'running' || outcomeOf(record, entry.time) === 'failed') return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
   return [...names].map((name) => markName(name, entry.time));
 }

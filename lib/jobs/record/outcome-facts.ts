@@ -60,6 +60,13 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
 }
 
+/** With changing keys, a completion of such a time can be that of another key, which is other work. */
+export function hasUnsuccessfulRun(copies: readonly Outcomes[], time: number): boolean {
+  return copies
+    .flatMap(({ spans }) => spans)
+    .some((span) => (span.outcome === 'failed' || span.outcome === 'lost') && contains(span, spanAt(time)));
+}
+
 function hasCompletedRequest({ requests = [] }: JobRecord, time: number): boolean {
   return requests.some((request) => request.time === time && request.state === 'done');
 }

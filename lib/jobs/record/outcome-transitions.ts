@@ -1,8 +1,9 @@
+import { JOB_KINDS } from '../job-kind.js';
 import type { JobSchedule } from '../job.js';
 import { countTimes } from '../scheduled-times.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
-import { findOutcomes, keepsOutcomes } from './outcome-facts.js';
+import { findOutcomes, hasUnsuccessfulRun, keepsOutcomes } from './outcome-facts.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
@@ -39,13 +40,17 @@ export function withTimesBeforeRegistration(
   unheard: Span,
   now: number,
 ): JobRecord {
-  const stored = findSchedule(record, own);
-  if (!stored || stored.isOff) return record;
-  const last = Math.min(unheard.last, standingOf(record, stored, now).tookOverAt);
-  if (last < unheard.first || own.timeAfter!(unheard.first) > last) return record;
+  const schedule = findSchedule(record, own);
+  // A loop is registered by its first call, so it has had nothing to do at earlier times.
+  if (!schedule || schedule.isOff || !own.timeAfter || JOB_KINDS[record.label.kind].isLoop) return record;
+  const last = Math.min(unheard.last, standingOf(record, schedule, now).tookOverAt);
+  if (last < unheard.first || own.timeAfter(unheard.first) > last) return record;
   const span: OutcomeSpan = { first: unheard.first + 1, last, outcome: 'missed', schedule: scheduleIdOf(own) };
-  const known = [...(record.outcomes?.spans ?? []), ...pausedSpansOf(record)];
-  return withOutcomes(record, subtract(span, known), now);
+  const stored = record.outcomes?.spans.filter(({ outcome }) => outcome !== 'empty') ?? [];
+  const started = record.times.filter(({ executions }) => executions > 0).map(({ time }) => spanAt(time));
+  const known = [...stored, ...started, ...pausedSpansOf(record)];
+  const counted = subtract(span, known).flatMap((part) => toCountedSpan(record, own, part) ?? []);
+  return withOutcomes(record, counted, now);
 }
 
 /** The store has lost data, so other instances may have completed the times that have passed since the last read. */
@@ -81,7 +86,11 @@ export function withUnseenRuns(before: JobRecord, record: JobRecord, now: number
 /** Takes these completed times off the list. Only the history may have the runs of an earlier release. */
 export function withCompletedTimes(record: JobRecord, times: readonly number[], now: number): JobRecord {
   const notDone = record.outcomes?.spans.filter(isNotDone) ?? [];
-  const listed = times.map(spanAt).filter((time) => notDone.some((span) => contains(span, time)));
+  const copies = record.label.hasChangingKey && record.outcomes ? [record.outcomes] : [];
+  const listed = times
+    .filter((time) => !hasUnsuccessfulRun(copies, time))
+    .map(spanAt)
+    .filter((time) => notDone.some((span) => contains(span, time)));
   return withOutcomes(
     record,
     listed.map((time) => ({ ...time, outcome: 'done' })),
@@ -163,11 +172,12 @@ function findEmptyGaps(
       record.times.some(({ time }) => contains(gap, spanAt(time))) ||
       record.ledger?.open.some((open) => overlaps(open, gap));
     if (gap.first > gap.last || hasOtherTime) return [];
-    const timeAfter = findTimeAfter(record, own, span.schedule ?? scheduleIdOf(own));
-    return timeAfter && timeAfter(span.last) > gap.last ? [toEmptySpan(gap)] : [];
+    const schedule = span.schedule ?? scheduleIdOf(own);
+    const timeAfter = findTimeAfter(record, own, schedule);
+    return timeAfter && timeAfter(span.last) > gap.last ? [toEmptySpan({ ...gap, schedule })] : [];
   });
 }
 
-function toEmptySpan({ first, last }: Span): OutcomeSpan {
-  return { first, last, outcome: 'empty' };
+function toEmptySpan({ first, last, schedule }: Omit<OutcomeSpan, 'outcome'>): OutcomeSpan {
+  return { first, last, outcome: 'empty', schedule };
 }

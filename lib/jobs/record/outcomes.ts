@@ -11,18 +11,18 @@ import { subtract, type Span } from './ledger.js';
 /**
  * If two copies have different outcomes for a moment, the later one in this list counts. So copies can be merged in any
  * order, and a completion counts however late it is stored.
+ * - `empty`: its schedule has no time in this span. It joins its neighbors, and shortens the spans of that schedule.
  * - `unknown`: a run may have completed the time without a trace, as when the store has lost data.
  * - `paused`: the time was not due.
- * - `empty`: the span has no scheduled time. It joins its neighbors, or shortens a span that was cut.
  */
 export const OUTCOMES = [
+  'empty',
   'missed',
   'skipped',
   'unknown',
   'paused',
   'lost',
   'failed',
-  'empty',
   'resolved',
   'done',
 ] as const;
@@ -31,7 +31,7 @@ export type Outcome = (typeof OUTCOMES)[number];
 const NOT_DONE_RESULTS = ['missed', 'skipped', 'unknown', 'lost', 'failed'] as const;
 export type NotDoneResult = (typeof NOT_DONE_RESULTS)[number];
 
-/** Each scheduled time in this span has the same outcome. Only times that are not done have the optional fields. */
+/** Each scheduled time in this span has the same outcome. A span that is done, resolved or paused has no optional field. */
 export interface OutcomeSpan extends Span {
   readonly outcome: Outcome;
   /** The id of the schedule that has these times. */
@@ -75,7 +75,12 @@ export function overlay(spans: readonly OutcomeSpan[]): OutcomeSpan[] {
   if (spans.length < 2) return [...spans];
   const sorted = spans.toSorted(compareSpans);
   const parts: OutcomeSpan[] = [];
-  for (const span of sorted) parts.push(...subtract(span, parts));
+  const empty = spans.filter(({ outcome }) => outcome === 'empty');
+  for (const span of sorted) {
+    // Another schedule can have times where this one has none.
+    const margins = isNotDone(span) ? empty.filter(({ schedule }) => schedule === span.schedule) : [];
+    parts.push(...subtract(span, [...parts, ...margins]));
+  }
   parts.sort((one, other) => one.first - other.first);
   const counted = sorted.filter(({ count }) => count !== undefined);
   const withKnownCount = (span: OutcomeSpan): OutcomeSpan => {
@@ -107,13 +112,17 @@ function joinNeighbors(spans: readonly OutcomeSpan[]): OutcomeSpan[] {
   for (const span of spans) {
     const previous = joined.at(-1);
     const touches = previous?.last === span.first - 1;
-    const beforeEmpty = touches && previous.outcome === 'empty' ? joined.at(-2) : undefined;
+    const beforeEmpty = touches && isEmptyFor(previous, span) ? joined.at(-2) : undefined;
     if (touches && isAlike(previous, span)) joined.splice(-1, 1, join(previous, span));
     else if (beforeEmpty && beforeEmpty.last === previous!.first - 1 && isAlike(beforeEmpty, span))
       joined.splice(-2, 2, join(beforeEmpty, span));
     else joined.push(span);
   }
   return joined;
+}
+
+function isEmptyFor({ outcome, schedule }: OutcomeSpan, next: OutcomeSpan): boolean {
+  return outcome === 'empty' && schedule === (next.schedule ?? schedule);
 }
 
 function isAlike(one: OutcomeSpan, other: OutcomeSpan): boolean {

@@ -20,7 +20,7 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import { contains, spanAt, type Ledger } from './ledger.js';
-import { toOutcomes } from './outcome-facts.js';
+import { hasUnsuccessfulRun, toOutcomes } from './outcome-facts.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
@@ -57,11 +57,12 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const requests = all.flatMap((part) => part.requests ?? []);
   const ledgers = all.flatMap((part) => part.ledger ?? []);
   const outcomes = all.flatMap((part) => part.outcomes ?? []);
+  const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   // An instance can store a completion only after another one has settled its time, as after an outage.
   const lateCompletions = times
     .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
+    .filter(({ time }) => !hasChangingKey || !hasUnsuccessfulRun(outcomes, time))
     .map(({ time }): OutcomeSpan => ({ ...spanAt(time), outcome: 'done' }));
-  const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
   const registrations = groupBy(
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
     ({ text, zone }) => `${text}\n${zone}`,

@@ -11,6 +11,7 @@ import {
   type ScheduleName,
 } from '../record/job-record.js';
 import { spanAt, type Span } from '../record/ledger.js';
+import { outcomeOf } from '../record/outcome-facts.js';
 import { MOST_OUTCOME_SPANS, type NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
 import { describeDifference } from '../record/schedule-states.js';
@@ -234,6 +235,7 @@ export class JobWarnings {
       isBacklog && hasBacklog(scheduledAt) && attempts === 0 && retry !== 'requested';
     const others = earlier
       .filter((run) => !isGivenUp(run) && !startsOnRequest(record, run))
+      .filter((run) => run.retry === 'requested' || !isResolved(record, run))
       // A time without a run is named with its range, unless a warning has promised that it starts.
       .filter((run) => run.attempts > 0 || run.retry === 'requested' || this.#wasPromised(finding, run))
       .flatMap((run) => this.#toEarlierNews(finding, run, isBacklog));
@@ -352,6 +354,12 @@ function stateOf(run: IncompleteRun): string {
 
 function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
   return attempts === 0 && !range?.includesCompleted;
+}
+
+/** The record has room for one decision, so only the outcome may show that an entry is resolved. */
+function isResolved(record: JobRecord, { scheduledAt }: IncompleteRun): boolean {
+  const time = Number(scheduledAt);
+  return record.decision?.time !== time && outcomeOf(record, time) === 'resolved';
 }
 
 /** Such a run is reported if its request fails. The report of a time without a run also names the times after it. */

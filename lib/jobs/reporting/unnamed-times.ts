@@ -28,7 +28,13 @@ export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDo
   const all = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
   return all
     .filter(isNotDone)
-    .filter((span) => !span.isNamed && !isOrdinaryOverlap(job, span) && !waitsForItsEnd(job, span, all))
+    .filter(
+      (span) =>
+        !span.isNamed &&
+        !isOrdinaryOverlap(job, span) &&
+        !isOfFirstDeployment(job, span, all) &&
+        !waitsForItsEnd(job, span, all),
+    )
     .flatMap((span) =>
       subtract(span, [...named, ...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
     )
@@ -45,6 +51,18 @@ function mostCountedOf({ outcome }: NotDoneSpan): number | undefined {
 /** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */
 function isOrdinaryOverlap({ isFrequent }: CheckedJob, { outcome, first, last }: NotDoneSpan): boolean {
   return isFrequent && outcome === 'skipped' && last - first < LONGEST_FREQUENT_PERIOD_MS;
+}
+
+/** A frequent job begins a little later if the store is new too, and its servers are still in quarantine. */
+function isOfFirstDeployment(
+  { record, isFrequent }: CheckedJob,
+  span: NotDoneSpan,
+  all: readonly OutcomeSpan[],
+): boolean {
+  const { knownSince = 0, catchesUpAll } = record.schedules[0]!;
+  const isBeforeFirstRun = all.every((other) => other.first >= span.first || other.outcome === 'missed');
+  const isShort = Math.max(span.last - knownSince, knownSince - span.first) < LONGEST_FREQUENT_PERIOD_MS;
+  return isFrequent && !catchesUpAll && span.outcome === 'missed' && isBeforeFirstRun && isShort;
 }
 
 /** Whether a further time has passed, and only its grace period keeps it from joining a range. */

@@ -143,6 +143,21 @@ describe('The times that are not done', () => {
     expect([(await status()).lastSuccess, await notDone(), world.lines]).toEqual([expect.any(Date), [], []]);
   });
 
+  it('keep the failure of one changing key beside the success of another', async () => {
+    for (const region of ['eu', 'us']) {
+      const lock = WithLock(() => `${region}:${new Date().getUTCMinutes()}`, {
+        catchUp: { within: '1h', times: 'all' },
+      });
+      const bill = (time: Date) =>
+        sleep(100).then(() => region === 'us' && toText(time) === '03:03' && Promise.reject(new RangeError()));
+      await world.start(
+        jobClass(NAME, [Cron('* * * * *', { ...UTC, name: 'billing' }), lock], bill, [ScheduledTime()]),
+      );
+    }
+    await passUntil('03:06:30');
+    expect([await notDone(), (await status()).givenUp?.length]).toEqual([['03:03 03:03 1 failed'], 1]);
+  });
+
   it('are not those of a pause', async () => {
     await stayDownUntil('04:10');
     await world.operator.pauseJob(NAME);
@@ -309,6 +324,18 @@ describe('--retry --at --if-incomplete', () => {
     await retry('03:00');
     await pass(65_000);
     expect([billed, await notDone()]).toEqual([['03:00'], []]);
+  });
+
+  it('leaves a time on the list if its retry fails, although that leaves a completion marker', async () => {
+    await stayDownUntil('04:10');
+    failing = ['04:00'];
+    await deploy('30 * * * *');
+    await pass(5000);
+    await retry('04:00');
+    await pass(65_000);
+    await deploy(HOURLY);
+    await pass(65_000);
+    expect(await notDone()).toEqual(['04:00 04:00 1 failed']);
   });
 
   it('is not advised if the deliberate repeat of a completed time fails', async () => {

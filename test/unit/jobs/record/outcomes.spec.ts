@@ -39,11 +39,18 @@ describe('The outcomes of a job', () => {
     const missed = { outcome: 'missed', schedule: 'a' } as const;
     const parts = [
       { ...missed, first: 1, last: 3, count: 2 },
-      { first: 4, last: 4, outcome: 'empty' },
+      { first: 4, last: 4, outcome: 'empty', schedule: 'a' },
       { ...missed, first: 5, last: 5, count: 1 },
     ] as const;
     expect(overlay(parts)).toEqual([{ ...missed, first: 1, last: 5, count: 3 }]);
     expect(merged(overlay(parts), parts)).toEqual(overlay(parts));
+  });
+
+  it('keep the time of one schedule in a span in which another one has none', () => {
+    const empty = { first: 1, last: 9, outcome: 'empty', schedule: 'a' } as const;
+    const missed = (schedule: string) => ({ first: 5, last: 5, outcome: 'missed', schedule }) as const;
+    expect(merged([empty], [missed('a')])).toEqual([empty]);
+    expect(merged([empty], [missed('b')])).toContainEqual(missed('b'));
   });
 
   it('do not take back the dropped times from an old copy', () => {

@@ -12,7 +12,6 @@ const MOST_WITH_WRONG_REPORTS = IS_THOROUGH ? 3 : 0;
 /** The stories in which the package still breaks a rule. docs/reports/simulation.md describes them. */
 const KNOWN_VIOLATIONS: Partial<Record<string, readonly number[]>> = {
   'stories of a team with one job': [45],
-  'stories with faults of the store': [1528, 2221],
 };
 /** The earlier seeds take ten seconds without a result. */
 const FIRST_SEED_OF_MUTATIONS = 28;
