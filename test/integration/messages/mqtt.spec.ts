@@ -59,7 +59,8 @@ async function startInstance(store = new MemoryStore()) {
   await app.listen();
   onTestFinished(() => app.close());
   const orders = app.get(Orders);
-  for (const pattern of ['pay', 'ordered', 'viewed']) {
+  // With `once`, an earlier instance can take each probe of `ordered`. It is subscribed before `viewed`.
+  for (const pattern of ['pay', 'viewed']) {
     await eventually(() => {
       client.emit(pattern, { id: `ready ${pattern} ${Math.random()}` });
       expect(orders.handled.join()).toContain(`ready ${pattern}`);
