@@ -6,6 +6,7 @@ import { paused, resumed } from '../../../../lib/jobs/record/job-transitions.js'
 import { reached } from '../../../../lib/jobs/record/registration.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
+import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + 5 * DAY + HOUR;
@@ -108,4 +109,11 @@ describe('A pause that follows another one', () => {
     const before = paused(waiting, 'ops', NOW);
     expect(readRecord(encodeRecord(before), NOW)!.pause).toEqual(before.pause);
   });
+});
+
+it('A pause closes the times that an instance has given up before it knew the pause', () => {
+  const span = { first: T, last: T + 2 * DAY, schedule: 'daily', result: 'missed', executions: 0, count: 3 } as const;
+  const pause = { at: T + 3 * DAY, by: 'me', since: T + HOUR, until: T + 3 * DAY };
+  const { ledger } = merge(record({ ledger: { open: [span], closed: [] } }), [{ pause }], T + 3 * DAY);
+  expect(ledger!.open).toMatchObject([{ first: T, last: T + HOUR - 1 }]);
 });
