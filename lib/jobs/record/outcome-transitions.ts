@@ -21,7 +21,8 @@ export function withOutcomes(record: JobRecord, spans: readonly OutcomeSpan[], n
 
 /** Returns the outcomes of the times in a span that a schedule passes without a run. */
 export function toPassedSpans({ times }: JobRecord, { first, last }: Span, schedule: string): OutcomeSpan[] {
-  const executions = times.filter((entry) => entry.executions > 0 && entry.time < first);
+  // The loss of a run can be recorded long after its end.
+  const executions = times.filter((entry) => entry.executions > 0 && entry.state !== 'lost' && entry.time < first);
   const busyUntil = Math.max(0, ...executions.map(({ state, at }) => (state === 'running' ? last : at - 1)));
   const spans: OutcomeSpan[] = [
     { first, last: Math.min(last, busyUntil), outcome: 'skipped', schedule },

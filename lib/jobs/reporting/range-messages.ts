@@ -72,8 +72,13 @@ export function describeMissedTimes(job: WatchedJob, span: Span, flags: string):
 
 export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpan[], flags: string): string {
   const ranges = spans.map(toNotDoneRange);
-  const parts = ranges.map((range) => `${describeRange(range)} (${range.result})`);
-  return `No completion of ${job.name} is stored for ${parts.join(', ')}. ${adviseOnRanges(job, ranges, flags)} ${pointToList(job, flags)}`;
+  const results = ranges.map(describeResult).join(' ');
+  return `Some scheduled runs of ${job.name} are not done. ${results} ${adviseOnRanges(job, ranges, flags)} ${pointToList(job, flags)}`;
+}
+
+function describeResult(range: NotDoneRange): string {
+  const subject = describeRange(range).replace(/^./, (letter) => letter.toUpperCase());
+  return `${subject} ${range.count === 1 ? 'has' : 'have'} the result \`${range.result}\`.`;
 }
 
 /** For an operator who looks at all times of a job that are not done. */

@@ -140,7 +140,9 @@ describe('A frequent job', () => {
     expect(reports()).toEqual([
       expect.stringContaining('within minutes'),
       expect.stringContaining(PHRASES.overdue),
-      expect.stringContaining('14 runs from 2030-01-01 03:00:10 UTC to 2030-01-01 03:02:20 UTC (failed)'),
+      expect.stringContaining(
+        '14 runs from 2030-01-01 03:00:10 UTC to 2030-01-01 03:02:20 UTC have the result `failed`',
+      ),
       'The scheduled job Outbox.flush runs again.',
     ]);
   });
