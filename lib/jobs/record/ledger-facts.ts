@@ -1,5 +1,5 @@
-import { isInPause, isDoneOrResolved, pausedSpansOf, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
-import { mergeLedgers, overlaps, spanAt, within, type Ledger, type OpenSpan } from './ledger.js';
+import { isInPause, isDoneOrResolved, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
 import { isOfDowntime, isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
@@ -29,9 +29,6 @@ export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom:
   const open = [...copies.flatMap((copy) => copy.open), ...dropped];
   const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record).map(spanAt)];
   const closed = ended.filter((each) => open.some((span) => overlaps(span, each)));
-  // An instance that is cut off from the store gives up times of a pause that it does not know yet.
-  const missed = open.filter(({ result, isSummary }) => result === 'missed' && !isSummary);
-  closed.push(...pausedSpansOf(record).flatMap((pause) => within(missed, pause)));
   return mergeLedgers([...copies, { open: dropped, closed }], record.settledBefore);
 }
 

@@ -2,7 +2,7 @@ import type { JobSchedule } from '../job.js';
 import { countTimes, type TimeAfter } from '../scheduled-times.js';
 import { withResolvedRun } from './abandoned-run.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
-import { contains, spanAt, subtract, type Ledger, type OpenSpan, type Span } from './ledger.js';
+import { contains, spanAt, subtract, within, type Ledger, type OpenSpan, type Span } from './ledger.js';
 import { merge } from './record-merge.js';
 import { findTimeAfter } from './schedule-states.js';
 
@@ -40,9 +40,10 @@ export function spanResolved(record: JobRecord, span: Span, now: number): JobRec
   return record.abandoned && contains(span, spanAt(record.abandoned.time)) ? withResolvedRun(next, now) : next;
 }
 
-/** Counts the spans that were cut, and keeps the ledger small. Both need the schedule. */
+/** Closes the times of pauses, counts the spans that were cut, and keeps the ledger small. All need the schedule. */
 export function withTidyLedger(record: JobRecord, own: JobSchedule, now: number): JobRecord {
-  const counted = openSpansOf(record).reduce((each, span) => withCount(each, span, own, now), record);
+  const due = withSpans(record, { closed: findPausedTimes(record, own) }, now);
+  const counted = openSpansOf(due).reduce((each, span) => withCount(each, span, own, now), due);
   const joined = withSpans(counted, { open: findSeries(counted, own).filter(isWorthJoining).map(join) }, now);
   const oldest = openSpansOf(joined).slice(0, 1 - MOST_OPEN_SPANS);
   return oldest.length > 1 ? withSpans(joined, { open: [{ ...join(oldest), isSummary: true }] }, now) : joined;
@@ -54,6 +55,18 @@ function openSpansOf({ ledger }: JobRecord): readonly OpenSpan[] {
 
 function withSpans(record: JobRecord, { open = [], closed = [] }: Partial<Ledger>, now: number): JobRecord {
   return open.length + closed.length > 0 ? merge(record, [{ ledger: { open, closed } }], now) : record;
+}
+
+/** An instance that is cut off from the store gives up the times of a pause that it does not know yet. */
+function findPausedTimes(record: JobRecord, own: JobSchedule): Span[] {
+  const missed = openSpansOf(record).filter(({ result, isSummary }) => result === 'missed' && !isSummary);
+  return missed.flatMap((span) =>
+    within(pausedSpansOf(record), span).filter(({ first, last }) => {
+      const timeAfter = findTimeAfter(record, own, span.schedule);
+      // A pause between two scheduled times must not split their range.
+      return timeAfter !== undefined && timeAfter(first - 1) <= last;
+    }),
+  );
 }
 
 /** Closes the margins that have no scheduled time, so that old copies of the span get the same ends. */

@@ -1,12 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
 import { withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
 import { hasEarlierWork, isHeldBack, planJob } from '../../../../lib/jobs/planning/job-planner.js';
-import { isInPause, isSuspended, type JobRecord, type Pause } from '../../../../lib/jobs/record/job-record.js';
+import {
+  isInPause,
+  isSuspended,
+  scheduleIdOf,
+  type JobRecord,
+  type Pause,
+} from '../../../../lib/jobs/record/job-record.js';
 import { paused, resumed } from '../../../../lib/jobs/record/job-transitions.js';
 import { reached } from '../../../../lib/jobs/record/registration.js';
 import { encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
-import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { after, DAILY, DAY, days, entry, HOUR, OWN, record, schedule, T } from '../record-fixtures.js';
 
 const NOW = T + 5 * DAY + HOUR;
@@ -111,9 +116,23 @@ describe('A pause that follows another one', () => {
   });
 });
 
-it('A pause closes the times that an instance has given up before it knew the pause', () => {
-  const span = { first: T, last: T + 2 * DAY, schedule: 'daily', result: 'missed', executions: 0, count: 3 } as const;
-  const pause = { at: T + 3 * DAY, by: 'me', since: T + HOUR, until: T + 3 * DAY };
-  const { ledger } = merge(record({ ledger: { open: [span], closed: [] } }), [{ pause }], T + 3 * DAY);
-  expect(ledger!.open).toMatchObject([{ first: T, last: T + HOUR - 1 }]);
+describe('A pause within a range that was given up', () => {
+  const range = { first: T, last: T + 2 * DAY, count: 3 };
+
+  function openRangesAfter(since: number, until: number) {
+    const open = [{ ...range, schedule: scheduleIdOf(DAILY), result: 'missed', executions: 0 } as const];
+    const stored = record({ ledger: { open, closed: [] }, pause: { at: until, by: 'ops', since, until } });
+    return withGivenUpRuns(stored, DAILY, NOW).ledger!.open;
+  }
+
+  it('takes its times out of the range, which an instance has entered before it knew the pause', () => {
+    expect(openRangesAfter(T + HOUR, T + DAY + HOUR)).toMatchObject([
+      { first: T, last: T, count: 1 },
+      { first: T + 2 * DAY, last: T + 2 * DAY, count: 1 },
+    ]);
+  });
+
+  it('leaves the range whole if it has no scheduled time', () => {
+    expect(openRangesAfter(T + HOUR, T + 2 * HOUR)).toMatchObject([range]);
+  });
 });
