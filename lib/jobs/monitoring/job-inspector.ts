@@ -235,7 +235,9 @@ function marksOf({ record, events }: KnownJob, entry: TimeEntry): string[] {
   if (entry.type === 'call') return entry.mark === undefined ? [] : [entry.mark];
   if (!JOB_KINDS[label.kind].hasOneRun || hasFailure(entry)) return [];
   // The entry does not show a run on request, which can have failed since the record was read.
-  if (findRequest(record, entry.time)?.state === 'running' || outcomeOf(record, entry.time) === 'failed') return [];
+  if (findRequest(record, entry.time)?.state === 'running') return [];
+  // With several keys, the failure can be that of another key, which has its own marks.
+  if (outcomeOf(record, entry.time) === 'failed' && !record.outcomes?.hasSeveralKeys) return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
   return [...names].map((name) => markName(name, entry.time));
 }

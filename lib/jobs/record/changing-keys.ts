@@ -24,6 +24,11 @@ export function asRepeatSeesIt(record: JobRecord, time: number, key: string | un
   return findRuns(record, time).length > 1 ? withoutOtherKeys(record, time, key) : record;
 }
 
+/** Whether a scheduled time has runs with different keys. */
+export function hasRunsWithSeveralKeys(record: JobRecord): boolean {
+  return record.label.hasChangingKey === true && record.times.some(({ time }) => findRuns(record, time).length > 1);
+}
+
 function findRuns({ times }: JobRecord, time: number): MethodEntry[] {
   return times
     .filter((entry) => entry.type === 'method')

@@ -1,5 +1,6 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
+import { hasRunsWithSeveralKeys } from './changing-keys.js';
 import { hasCommonTimes, isInPause, MOST_REQUESTS, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt } from './ledger.js';
 import { isNotDone, mergeOutcomes, overlay, type NotDoneSpan } from './outcomes.js';
@@ -27,7 +28,8 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   );
   // Earlier releases record requests, decisions and pauses too.
   const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
-  return mergeOutcomes([...copies, { keptFrom: 0, spans }], record.forgottenAt);
+  const hasSeveralKeys = hasRunsWithSeveralKeys(record);
+  return mergeOutcomes([...copies, { keptFrom: 0, spans, hasSeveralKeys }], record.forgottenAt);
 }
 
 /** Returns all outcomes that are known, including those that only an entry or the ledger has. */
@@ -60,8 +62,9 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
 }
 
-/** With changing keys, a completion of such a time can be that of another key, which is other work. */
-export function hasUnsuccessfulRun(copies: readonly Outcomes[], time: number): boolean {
+/** Whether a completion of this time can be that of another key than its failed or lost run, which is other work. */
+export function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
+  if (!copies.some(({ hasSeveralKeys }) => hasSeveralKeys)) return false;
   return copies
     .flatMap(({ spans }) => spans)
     .some((span) => (span.outcome === 'failed' || span.outcome === 'lost') && contains(span, spanAt(time)));

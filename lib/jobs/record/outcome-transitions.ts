@@ -3,7 +3,7 @@ import type { JobSchedule } from '../job.js';
 import { countTimes } from '../scheduled-times.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
-import { findOutcomes, hasUnsuccessfulRun, keepsOutcomes } from './outcome-facts.js';
+import { findOutcomes, keepsOutcomes, mayBeOfOtherKey } from './outcome-facts.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
@@ -87,9 +87,9 @@ export function withUnseenRuns(before: JobRecord, record: JobRecord, now: number
 /** Takes these completed times off the list. Only the history may have the runs of an earlier release. */
 export function withCompletedTimes(record: JobRecord, times: readonly number[], now: number): JobRecord {
   const notDone = record.outcomes?.spans.filter(isNotDone) ?? [];
-  const copies = record.label.hasChangingKey && record.outcomes ? [record.outcomes] : [];
+  const copies = record.outcomes ? [record.outcomes] : [];
   const listed = times
-    .filter((time) => !hasUnsuccessfulRun(copies, time))
+    .filter((time) => !mayBeOfOtherKey(copies, time))
     .map(spanAt)
     .filter((time) => notDone.some((span) => contains(span, time)));
   return withOutcomes(

@@ -51,6 +51,8 @@ export interface Outcomes {
   readonly keptFrom: number;
   /** Sorted by time, and without overlaps. A job that has never had a problem has one span. */
   readonly spans: readonly OutcomeSpan[];
+  /** The job has had runs with different keys for one time, so the success of one run may not complete a time. */
+  readonly hasSeveralKeys?: boolean | undefined;
 }
 
 /** Each run writes them all. Ten ranges that are not done fit, with the spans between them. */
@@ -67,7 +69,8 @@ export function mergeOutcomes(copies: readonly Outcomes[], forgottenAt: number):
   const spans = overlay(copies.flatMap((copy) => copy.spans).flatMap((span) => subtract(span, [dropped])));
   if (spans.length === 0) return undefined;
   const kept = spans.slice(-MOST_OUTCOME_SPANS);
-  return { keptFrom: kept.length < spans.length ? kept[0]!.first : limit, spans: kept };
+  const keptFrom = kept.length < spans.length ? kept[0]!.first : limit;
+  return { keptFrom, spans: kept, hasSeveralKeys: copies.some((copy) => copy.hasSeveralKeys) || undefined };
 }
 
 /** Gives each moment the outcome that counts, and joins the neighbors that have the same one. */

@@ -20,7 +20,7 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import { contains, spanAt, type Ledger } from './ledger.js';
-import { hasUnsuccessfulRun, toOutcomes } from './outcome-facts.js';
+import { mayBeOfOtherKey, toOutcomes } from './outcome-facts.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
@@ -61,7 +61,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   // An instance can store a completion only after another one has settled its time, as after an outage.
   const lateCompletions = times
     .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
-    .filter(({ time }) => !hasChangingKey || !hasUnsuccessfulRun(outcomes, time))
+    .filter(({ time }) => !mayBeOfOtherKey(outcomes, time))
     .map(({ time }): OutcomeSpan => ({ ...spanAt(time), outcome: 'done' }));
   const registrations = groupBy(
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),

@@ -14,7 +14,7 @@ import {
   type RunDurations,
 } from '../record/job-record.js';
 import { OPEN_RESULTS, type Ledger, type OpenSpan, type Span } from '../record/ledger.js';
-import { OUTCOMES, type OutcomeSpan } from '../record/outcomes.js';
+import { OUTCOMES, type Outcomes, type OutcomeSpan } from '../record/outcomes.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
@@ -150,7 +150,7 @@ const ITEMS = {
     isNamed: isFlag,
     hasMore: isFlag,
   } satisfies Fields<OutcomeSpan>,
-  kept: { keptFrom: isTime },
+  kept: { keptFrom: isTime, hasSeveralKeys: isFlag },
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
 type ItemType = keyof typeof ITEMS;
@@ -182,7 +182,7 @@ export function ifShort(text: string | undefined): string | undefined {
 /** The times and outcomes come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, abandoned, requests = [], obstacle, success, durations, schedules } = record;
-  const { keptFrom = 0, spans = [] } = record.outcomes ?? {};
+  const { keptFrom = 0, spans = [], hasSeveralKeys } = record.outcomes ?? {};
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -191,7 +191,7 @@ export function encodeRecord(record: JobRecord): string[] {
         encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
       ),
     ...spans.map((span) => encodeItem('span', span)),
-    ...(keptFrom > 0 ? [encodeItem('kept', { keptFrom })] : []),
+    ...(keptFrom > 0 || hasSeveralKeys ? [encodeItem('kept', { keptFrom, hasSeveralKeys })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
@@ -265,7 +265,7 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
     case 'span':
       return { outcomes: { keptFrom: 0, spans: [fields as OutcomeSpan] } };
     case 'kept':
-      return { outcomes: { ...(fields as { keptFrom: number }), spans: [] } };
+      return { outcomes: { ...(fields as Omit<Outcomes, 'spans'>), spans: [] } };
     case 'obstacle':
     case 'decision':
     case 'pause':

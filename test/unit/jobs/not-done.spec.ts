@@ -158,6 +158,21 @@ describe('The times that are not done', () => {
     expect([await notDone(), (await status()).givenUp?.length]).toEqual([['03:03 03:03 1 failed'], 1]);
   });
 
+  it('lose a time whose completion is stored late, also if the key changes over time', async () => {
+    const lock = () => WithLock(() => `billing:${Math.floor(Date.now() / 600_000)}`);
+    const start = () =>
+      world.start(jobClass(NAME, [Cron(FREQUENT, UTC), lock()], () => sleep(2000), [ScheduledTime()]));
+    const first = await start();
+    await passUntil('03:20:01');
+    disconnect(first);
+    await start();
+    await passUntil('03:32');
+    expect(await notDone()).toEqual(['03:20 03:20 1 lost']);
+    reconnect(first);
+    await passUntil('03:35');
+    expect([await notDone(), await retry('03:20')]).toEqual([[], expect.stringContaining('already completed')]);
+  });
+
   it('are not those of a pause', async () => {
     await stayDownUntil('04:10');
     await world.operator.pauseJob(NAME);
