@@ -165,8 +165,8 @@ export interface JobRow {
 export type JobRequest =
   /** For the incomplete run, or one that is given up, if it has this time. */
   | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
-  /** For any scheduled time that is not completed. */
-  | { readonly action: 'retry'; readonly name: string; readonly at: number }
+  /** For any scheduled time that is not completed. An instance with a release before 0.8.0 reads only `scheduledAt`. */
+  | { readonly action: 'retry'; readonly name: string; readonly at: number; readonly scheduledAt?: number }
   | { readonly action: 'resolve'; readonly name: string; readonly first: number; readonly last: number }
   | { readonly action: 'forget' | 'pause' | 'resume'; readonly name: string };
 

@@ -114,8 +114,8 @@ export function parseJobRequest(request: Pick<DashboardRequest, 'headers' | 'bod
   const { action, name, scheduledAt, at, first, last } = readChange(request, 'change jobs');
   if (typeof name === 'string') {
     if (action === 'forget' || action === 'pause' || action === 'resume') return { action, name };
-    if ((action === 'retry' || action === 'resolve') && isTime(scheduledAt)) return { action, name, scheduledAt };
     if (action === 'retry' && isTime(at)) return { action, name, at };
+    if ((action === 'retry' || action === 'resolve') && isTime(scheduledAt)) return { action, name, scheduledAt };
     if (action === 'resolve' && isTime(first) && isTime(last) && first <= last) return { action, name, first, last };
   }
   throw new BadRequestException(

@@ -151,7 +151,7 @@ function JobActions({ job, onRequest }: { readonly job: JobRow; readonly onReque
   const requests: JobRequest[] = [];
   if (incomplete) {
     const { scheduledAt, resolveOnly, isUnattended } = incomplete;
-    if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, at: scheduledAt });
+    if (!resolveOnly && !isUnattended) requests.push({ action: 'retry', name, at: scheduledAt, scheduledAt });
     requests.push({ action: 'resolve', name, scheduledAt });
   }
   requests.push({ action: paused ? 'resume' : 'pause', name }, { action: 'forget', name });

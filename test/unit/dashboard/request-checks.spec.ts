@@ -106,6 +106,11 @@ describe('A request for scheduled times', () => {
     expect(parseJobRequest({ headers, body })).toEqual(body);
   });
 
+  it('ignores `scheduledAt` beside `at`, which the page adds for an instance of an earlier release', () => {
+    const request = { action: 'retry', name: 'Jobs.report', at: 1000 };
+    expect(parseJobRequest({ headers, body: { ...request, scheduledAt: 1000 } })).toEqual(request);
+  });
+
   it.each([
     { action: 'retry', at: '1000' },
     { action: 'retry', first: 1000, last: 2000 },
