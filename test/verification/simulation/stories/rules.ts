@@ -179,6 +179,7 @@ function judgeReport(report: Report, { lives }: Observations, facts: Facts): str
     facts.deployedAt(first).some(({ registeredAt = Infinity }) => registeredAt > at - PATIENCE_MS);
   const wasDue = isChangeUnknown || deployed.some(({ schedule }) => hasTime(schedule, first));
   return listBroken(first, {
+    [`${source} names a time of no schedule`]: report.source === 'log' && schedules.length === 0,
     [`${source} names a completed time`]: named.some((time) => facts.isStored(time, at - 5000)),
     [`${source} names a resolved time`]: facts.isResolved(first, at - PATIENCE_MS),
     [`${source} names a time in a pause`]: isUntouched && facts.isPaused(first),
