@@ -86,16 +86,16 @@ export function adviseOnList(job: WatchedJob, now: number, flags: string): strin
   const { name, notDone = [], nextAt, incomplete, record } = job;
   const underWay = findTimesUnderWay(record, now);
   const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));
-  // The report about the incomplete run has more to say about it.
+  // If the incomplete run is the only one, its own report has said all.
   const isReported = ({ first, last }: NotDoneRange): boolean =>
     Number(first) === Number(last) && Number(first) === Number(incomplete?.scheduledAt);
-  const open = notDone.filter((range) => !waiting.includes(range) && !isReported(range));
+  const open = notDone.filter((range) => !waiting.includes(range));
   const sentences: string[] = [];
   if (waiting.length > 0)
     sentences.push(
       `The run for ${formatTime(waiting[0]!.first)} is running or waits for its start, so look again later.`,
     );
-  if (open.length > 0) {
+  if (!open.every(isReported)) {
     const ends = new Set([open[0]!.first, open[0]!.last].map((time) => time.toISOString()));
     const resolve = `${commandFor(name, flags)} --resolve --at ${[...ends].join('/')}`;
     sentences.push(

@@ -73,13 +73,15 @@ export function describeOpenRun(job: WatchedJob, now: number, flags: string): st
 
 /** With `times: 'all'`: names the runs that wait for `catchUp`. Undefined if none does. */
 export function describeBacklog(
-  { record, paused }: Pick<WatchedJob, 'record' | 'paused'>,
+  { name, record, paused }: Pick<WatchedJob, 'name' | 'record' | 'paused'>,
   now: number,
 ): string | undefined {
   const runs = describeWaitingRuns(record, now);
   if (!runs) return undefined;
   // Without a pause, the runs can wait for the key, or for the delay after an error.
-  return paused ? `When you resume the job, \`catchUp\` starts ${runs}.` : `\`catchUp\` has yet to start ${runs}.`;
+  return paused
+    ? `When you resume the job, \`catchUp\` starts ${runs}.`
+    : `${name}: \`catchUp\` has yet to start ${runs}.`;
 }
 
 /** Returns what starts first after the end of a pause. */

@@ -87,6 +87,13 @@ describe('The times that are not done', () => {
     expect([billed.sort(), await notDone()]).toEqual([['03:00', '04:00', '05:00', '06:00', '07:00'], []]);
   });
 
+  it('get advice that begins with the oldest one, also if it has a report of its own', async () => {
+    failing = ['03:00', '05:00'];
+    await deploy(HOURLY, { catchUp: { within: '1h', times: 'all', attempts: 1 } });
+    await passUntil('06:05');
+    expect(await command()).toMatch(/To complete them, run .* --at \S+T03:00:00.000Z .* for the other times/);
+  });
+
   it('outlast the history, and end with --resolve', async () => {
     await stayDownUntil('03:00:30', EACH_SECOND);
     await deploy(EACH_SECOND);

@@ -53,7 +53,9 @@ describe("With `times: 'all'`, `jobs <name>`", () => {
     await startInstance();
     await passUntil(3 * PERIOD_MS + 120_000);
     work.durationMs = 100;
-    expect(await run('jobs', NAME)).toMatch(/has yet to start the open runs .* up to \S+ 04:00:00 UTC, oldest first/);
+    expect(await run('jobs', NAME)).toMatch(
+      /^Billing\.bill: `catchUp` has yet to start the open runs .* up to \S+ 04:00:00 UTC, oldest first/m,
+    );
     await pass(300_000);
     expect(work.done).toEqual(['0', '20', '40', '60']);
     expect(await run('jobs', NAME)).not.toContain(PHRASES.catchUpPending);
