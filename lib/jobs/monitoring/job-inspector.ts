@@ -237,7 +237,8 @@ function marksOf({ record, events }: KnownJob, entry: TimeEntry): string[] {
   // The entry does not show a run on request, which can have failed since the record was read.
   if (findRequest(record, entry.time)?.state === 'running') return [];
   // With several keys, the failure can be that of another key, which has its own marks.
-  if (outcomeOf(record, entry.time) === 'failed' && !record.outcomes?.hasSeveralKeys) return [];
+  const hasOneKey = entry.time > (record.outcomes?.severalKeysUntil ?? 0);
+  if (hasOneKey && outcomeOf(record, entry.time) === 'failed') return [];
   const names = new Set([label.name, label.id, events.findLast(({ run }) => run)?.name ?? label.name]);
   return [...names].map((name) => markName(name, entry.time));
 }

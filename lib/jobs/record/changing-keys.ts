@@ -24,9 +24,10 @@ export function asRepeatSeesIt(record: JobRecord, time: number, key: string | un
   return findRuns(record, time).length > 1 ? withoutOtherKeys(record, time, key) : record;
 }
 
-/** Whether a scheduled time has runs with different keys. */
-export function hasRunsWithSeveralKeys(record: JobRecord): boolean {
-  return record.label.hasChangingKey === true && record.times.some(({ time }) => findRuns(record, time).length > 1);
+/** Returns the last scheduled time that has runs with different keys. */
+export function findTimeWithSeveralKeys(record: JobRecord): number | undefined {
+  if (!record.label.hasChangingKey) return undefined;
+  return record.times.findLast(({ time }) => findRuns(record, time).length > 1)?.time;
 }
 
 function findRuns({ times }: JobRecord, time: number): MethodEntry[] {

@@ -1,6 +1,6 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { hasRunsWithSeveralKeys } from './changing-keys.js';
+import { findTimeWithSeveralKeys } from './changing-keys.js';
 import { hasCommonTimes, isInPause, MOST_REQUESTS, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt } from './ledger.js';
 import { isNotDone, mergeOutcomes, overlay, type NotDoneSpan } from './outcomes.js';
@@ -28,8 +28,8 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   );
   // Earlier releases record requests, decisions and pauses too.
   const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
-  const hasSeveralKeys = hasRunsWithSeveralKeys(record);
-  return mergeOutcomes([...copies, { keptFrom: 0, spans, hasSeveralKeys }], record.forgottenAt);
+  const severalKeysUntil = findTimeWithSeveralKeys(record);
+  return mergeOutcomes([...copies, { keptFrom: 0, spans, severalKeysUntil }], record.forgottenAt);
 }
 
 /** Returns all outcomes that are known, including those that only an entry or the ledger has. */
@@ -64,7 +64,7 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
 
 /** Whether a completion of this time can be that of another key than its failed or lost run, which is other work. */
 export function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
-  if (!copies.some(({ hasSeveralKeys }) => hasSeveralKeys)) return false;
+  if (copies.every(({ severalKeysUntil = 0 }) => severalKeysUntil < time)) return false;
   return copies
     .flatMap(({ spans }) => spans)
     .some((span) => (span.outcome === 'failed' || span.outcome === 'lost') && contains(span, spanAt(time)));

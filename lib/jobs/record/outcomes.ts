@@ -51,8 +51,8 @@ export interface Outcomes {
   readonly keptFrom: number;
   /** Sorted by time, and without overlaps. A job that has never had a problem has one span. */
   readonly spans: readonly OutcomeSpan[];
-  /** The job has had runs with different keys for one time, so the success of one run may not complete a time. */
-  readonly hasSeveralKeys?: boolean | undefined;
+  /** The last time that has had runs with different keys. Up to it, the success of one run may not complete a time. */
+  readonly severalKeysUntil?: number | undefined;
 }
 
 /** Each run writes them all. Ten ranges that are not done fit, with the spans between them. */
@@ -70,7 +70,8 @@ export function mergeOutcomes(copies: readonly Outcomes[], forgottenAt: number):
   if (spans.length === 0) return undefined;
   const kept = spans.slice(-MOST_OUTCOME_SPANS);
   const keptFrom = kept.length < spans.length ? kept[0]!.first : limit;
-  return { keptFrom, spans: kept, hasSeveralKeys: copies.some((copy) => copy.hasSeveralKeys) || undefined };
+  const severalKeysUntil = Math.max(0, ...copies.map((copy) => copy.severalKeysUntil ?? 0)) || undefined;
+  return { keptFrom, spans: kept, severalKeysUntil };
 }
 
 /** Gives each moment the outcome that counts, and joins the neighbors that have the same one. */

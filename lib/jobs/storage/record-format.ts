@@ -150,7 +150,7 @@ const ITEMS = {
     isNamed: isFlag,
     hasMore: isFlag,
   } satisfies Fields<OutcomeSpan>,
-  kept: { keptFrom: isTime, hasSeveralKeys: isFlag },
+  kept: { keptFrom: isTime, severalKeysUntil: optional(isTime) },
   limits: { settledBefore: isTime, forgottenAt: isTime },
 };
 type ItemType = keyof typeof ITEMS;
@@ -182,7 +182,7 @@ export function ifShort(text: string | undefined): string | undefined {
 /** The times and outcomes come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, abandoned, requests = [], obstacle, success, durations, schedules } = record;
-  const { keptFrom = 0, spans = [], hasSeveralKeys } = record.outcomes ?? {};
+  const { keptFrom = 0, spans = [], severalKeysUntil } = record.outcomes ?? {};
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -191,7 +191,7 @@ export function encodeRecord(record: JobRecord): string[] {
         encodeItem('time', { ...entry, key: ifShort(key), mark: ifShort(mark), firstKey: ifShort(firstKey) }),
       ),
     ...spans.map((span) => encodeItem('span', span)),
-    ...(keptFrom > 0 || hasSeveralKeys ? [encodeItem('kept', { keptFrom, hasSeveralKeys })] : []),
+    ...(keptFrom > 0 || severalKeysUntil ? [encodeItem('kept', { keptFrom, severalKeysUntil })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
     ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),

@@ -165,11 +165,31 @@ describe('The times that are not done', () => {
     expect([await notDone(), (await status()).givenUp?.length]).toEqual([['03:03 03:03 1 failed'], 1]);
   });
 
-  it('lose a time whose completion is stored late, also if the key changes over time', async () => {
-    const lock = () => WithLock(() => `billing:${Math.floor(Date.now() / 600_000)}`);
-    const start = () =>
-      world.start(jobClass(NAME, [Cron(FREQUENT, UTC), lock()], () => sleep(2000), [ScheduledTime()]));
-    const first = await start();
+  it('do not hide the completion marker of one changing key behind the failure of another', async () => {
+    function start(region: string, bill: (time: Date) => unknown) {
+      const lock = WithLock(() => `${region}:${new Date().getUTCHours()}`);
+      return world.start(jobClass(NAME, [Cron(HOURLY, UTC), lock], bill, [ScheduledTime()]));
+    }
+    await start('eu', (time) => sleep(100).then(() => toText(time) === '05:00' && Promise.reject(new RangeError())));
+    const us = await start('us', () => sleep(4000));
+    await passUntil('05:00:02');
+    us.store.fail('appendToLog', 'reject');
+    await passUntil('05:03');
+    const results = (await status()).runs.filter(({ scheduledAt }) => toText(scheduledAt!) === '05:00');
+    expect(results.map(({ result }) => result).sort()).toEqual(['done', 'failed']);
+  });
+
+  it.each([
+    ['changes over time', 'billing'],
+    ['was also renamed in a rolling deploy', 'invoices'],
+  ])('lose a time whose completion is stored late, if the key %s', async (_, earlierPrefix) => {
+    function start(prefix = 'billing') {
+      const lock = WithLock(() => `${prefix}:${Math.floor(Date.now() / 600_000)}`);
+      return world.start(jobClass(NAME, [Cron(FREQUENT, UTC), lock], () => sleep(2000), [ScheduledTime()]));
+    }
+    const [earlier, first] = [await start(earlierPrefix), await start()];
+    await passUntil('03:11');
+    await earlier.stop();
     await passUntil('03:20:01');
     disconnect(first);
     await start();
