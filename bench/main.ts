@@ -5,7 +5,7 @@
  * - `--write` updates results.json, docs/reports/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
  * - `--smoke` only checks that the scenarios run, and `--json` prints the tables as JSON.
  * - `--rounds 3` triples the number of rounds.
- * - `--against` compares this build with a released commit, or with the folder of a built clone. The exit code is 1 if a
+ * - `--against` compares this build with a release, such as 0.8.0, or with the folder of a built clone. The exit code is 1 if a
  *   cell is marked as worse. `--only` then selects stores and loads. `--only builds` compares the CPU time instead.
  *
  * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
@@ -53,7 +53,7 @@ const isKnown = (word: string): boolean =>
 const isInvalid = against !== undefined && (write || otherClone === undefined);
 if (!only.every(isKnown) || isInvalid || !(Number(values.rounds) > 0) || (smoke && write)) {
   console.error(
-    'usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name>] [--against <released commit or built clone>] | --render',
+    'usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name>] [--against <released version or built clone>] | --render',
   );
   console.error(`names: ${scenarios.map(({ name }) => name).join(' | ')}, or the part before a dash`);
   if (cellNames.length > 0) console.error(`or stores and loads: ${cellNames.join(' | ')}`);

@@ -1,12 +1,12 @@
 import { cpSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { RELEASE_NAMES, RELEASES, releaseFolder } from '../test/support/releases.js';
+import { findRelease, releaseFolder } from '../test/support/releases.js';
 
 const COPY = new URL(`../node_modules/.cache/other-build-${process.pid}/`, import.meta.url);
 
-/** Returns the folder of a released commit or of a built clone, or undefined if the name is neither. */
+/** Returns the folder of a release or of a built clone, or undefined if the name is neither. */
 export function findOtherBuild(name: string): string | undefined {
-  const release = RELEASE_NAMES.find((short) => name.startsWith(short) && RELEASES[short].startsWith(name));
+  const release = findRelease(name);
   if (release) return releaseFolder(release);
   return existsSync(join(name, 'dist/esm')) ? resolve(name) : undefined;
 }

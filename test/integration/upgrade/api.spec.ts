@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import { COMPARED_RELEASES, loadRelease, releaseFolder } from '../../support/releases.js';
 import { formatReport, readApis, type Api } from './public-api.js';
 
-/** Steps of the failover protocol in cc0ad99. Only the package calls them, and it never exported their interface. */
+/** Steps of the failover protocol in 0.1.0. Only the package calls them, and it never exported their interface. */
 const INTERNAL = /^PostgresStore\.(acquireUnder|carry|renewAlone|consult|move)$/;
 
 describe('The public API', () => {

@@ -7,7 +7,7 @@ import { eventually } from '../../support/eventually.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { storesOf, today } from './deployments.js';
 
-const stores = allIfThorough(storesOf('f471796'));
+const stores = allIfThorough(storesOf('0.1.0+2'));
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
 it.concurrent.each(stores)('`catchUp` completes a run that a deployment has interrupted, on $name', async (store) => {

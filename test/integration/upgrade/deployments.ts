@@ -15,7 +15,7 @@ export const today = { ...main, ...postgres, ...etcd, ...kubernetes, ...zookeepe
 export type Version = typeof today;
 
 export async function loadVersion(release: Release): Promise<Version> {
-  const entries = ['.', './postgres', ...(release === 'cc0ad99' ? [] : ['./etcd', './kubernetes', './zookeeper'])];
+  const entries = ['.', './postgres', ...(release === '0.1.0' ? [] : ['./etcd', './kubernetes', './zookeeper'])];
   const version = {};
   // One after the other, because Jest fails to link a module that two imports load at once.
   for (const entry of entries) Object.assign(version, await loadRelease(release, entry));
@@ -41,7 +41,7 @@ const timeout = '10s';
 
 /** Returns the stores of a release, with the features that it had on each. */
 export function storesOf(release: Release): readonly StoreKind[] {
-  if (release !== 'cc0ad99') return [...FIRST_STORES, ...LATER_STORES];
+  if (release !== '0.1.0') return [...FIRST_STORES, ...LATER_STORES];
   return FIRST_STORES.map((store) => ({ ...store, features: store.features.filter((each) => each === 'failover') }));
 }
 

@@ -6,7 +6,7 @@ import { loadRelease } from '../../support/releases.js';
 import { DUE, jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
 
 /** The last release without a ledger. It drops the unknown parts of each record that it writes. */
-const old = await loadRelease('cde5270');
+const old = await loadRelease('0.5.0');
 const world = setUpApplications();
 const NAME = 'Billing.bill';
 const PERIOD_MS = 1_200_000;
@@ -43,7 +43,7 @@ async function runAt(periods: readonly number[], ...releases: Package[]) {
   }
 }
 
-describe("A job with `times: 'all'` and the release cde5270", () => {
+describe("A job with `times: 'all'` and the release 0.5.0", () => {
   it('opens whole, and keeps the run that was reported, but raises no alert for older history', async () => {
     failing = [0, 1];
     await runAt([0, 1, 8], old);

@@ -12,11 +12,11 @@ const world = setUpApplications();
 const EACH_MINUTE = '* * * * *';
 const MINUTE_MS = 60_000;
 const JOB = 'Billing.bill';
-/** 31cea94 is the last release without an archive. */
+/** 0.2.0 is the last release without an archive. */
 const RELEASES: Release[] = [
   LAST_RELEASE,
-  '31cea94',
-  ...onlyIfThorough<Release>(['496572d', 'cde5270', '18894c3', 'f16ca6f']),
+  '0.2.0',
+  ...onlyIfThorough<Release>(['0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.1.0+3']),
 ];
 let store: ArchivingStore;
 let runs: number[];
@@ -63,7 +63,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
     await pass(18 * MINUTE_MS);
     await next.stop();
     expect(await sharedEntries()).toHaveLength(1);
-    for (const reader of ['today', LAST_RELEASE, '496572d', 'cde5270', '18894c3', '31cea94'] as const)
+    for (const reader of ['today', LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
   });
 
@@ -91,7 +91,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
   });
 });
 
-const DIRECTIONS = [LAST_RELEASE, ...onlyIfThorough<Release>(['496572d', 'cde5270', '18894c3', '31cea94'])].flatMap(
+const DIRECTIONS = [LAST_RELEASE, ...onlyIfThorough<Release>(['0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'])].flatMap(
   (release): [Name, Name][] => [
     [release, 'today'],
     ['today', release],
@@ -140,7 +140,7 @@ describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to
   });
 });
 
-it.each([LAST_RELEASE, '496572d', 'cde5270', '18894c3', '31cea94'] as const)(
+it.each([LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
   'shows %s the run of a loop that first runs during the deployment',
   async (release) => {
     const old = await start(release, '0 4 1 * *');

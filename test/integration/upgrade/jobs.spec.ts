@@ -18,9 +18,9 @@ const rows = async () =>
 
 describe('A job runs once', () => {
   it.each(['Billing.bill', 'Invoices.create'])(
-    'and keeps its history as %s beside the release f471796',
+    'and keeps its history as %s beside the release 0.1.0+2',
     async (name) => {
-      const release = await loadRelease('f471796');
+      const release = await loadRelease('0.1.0+2');
       const startOld = () =>
         start(job('Billing.bill', Cron(EACH_MINUTE), release.WithLock('billing')), {
           module: release.DistributedLockModule,
@@ -39,8 +39,8 @@ describe('A job runs once', () => {
     },
   );
 
-  it('with `catchUp` beside the release cc0ad99, which records no runs', async () => {
-    const release = await loadRelease('cc0ad99');
+  it('with `catchUp` beside the release 0.1.0, which records no runs', async () => {
+    const release = await loadRelease('0.1.0');
     await start(job('Billing.bill', Cron(MONTHLY, UTC), release.WithLock('billing', { minHold: 20 })), {
       module: release.DistributedLockModule,
     });
@@ -53,7 +53,7 @@ describe('A job runs once', () => {
 /** Starts an instance with a job of 5 s, in a release or in today's code. */
 async function startBilling(name: Release | 'today', schedule: string, work: () => unknown = () => undefined) {
   const release = name === 'today' ? undefined : await loadRelease(name);
-  const lock = (release?.WithLock ?? WithLock)('billing', name === 'f471796' ? {} : { catchUp: '1h' });
+  const lock = (release?.WithLock ?? WithLock)('billing', name === '0.1.0+2' ? {} : { catchUp: '1h' });
   const Billing = jobClass('Billing.bill', [Cron(schedule, UTC), lock], async () => {
     runs.push(`${name} ${new Date().toISOString().slice(14, 16)}`);
     await sleep(5000);
@@ -65,7 +65,7 @@ async function startBilling(name: Release | 'today', schedule: string, work: () 
 
 const fail = () => Promise.reject(new RangeError());
 
-describe.each(['f471796', 'f16ca6f'] as const)('The history of %s', (release) => {
+describe.each(['0.1.0+2', '0.1.0+3'] as const)('The history of %s', (release) => {
   it.each(['done', 'failed', 'lost', 'missed'])('opens with a run that is %s', async (result) => {
     const old = await startBilling(release, MONTHLY, result === 'failed' ? fail : undefined);
     await pass(result === 'missed' ? 2000 : 12_000);
@@ -78,15 +78,15 @@ describe.each(['f471796', 'f16ca6f'] as const)('The history of %s', (release) =>
     runs = [];
     await startBilling('today', MONTHLY);
     await pass(120_000);
-    const isCaughtUp = release === 'f16ca6f' && (result === 'lost' || result === 'missed');
+    const isCaughtUp = release === '0.1.0+3' && (result === 'lost' || result === 'missed');
     expect([runs.length, (await rows())[0]![2]]).toEqual(isCaughtUp ? [1, undefined] : [0, expected[0]![2]]);
   });
 });
 
-describe('With the release f16ca6f', () => {
+describe('With the release 0.1.0+3', () => {
   const DIRECTIONS = [
-    ['f16ca6f', 'today'],
-    ['today', 'f16ca6f'],
+    ['0.1.0+3', 'today'],
+    ['today', '0.1.0+3'],
   ] as const;
 
   describe.each(DIRECTIONS)('from %s to %s', (from, to) => {
@@ -115,9 +115,9 @@ describe('With the release f16ca6f', () => {
   });
 
   it('no time runs twice or is reported during a deployment, a rollback and another deployment', async () => {
-    let last = await startBilling('f16ca6f', EACH_MINUTE);
+    let last = await startBilling('0.1.0+3', EACH_MINUTE);
     await pass(20_000);
-    for (const name of ['today', 'f16ca6f', 'today'] as const) {
+    for (const name of ['today', '0.1.0+3', 'today'] as const) {
       const next = await startBilling(name, EACH_MINUTE);
       await pass(117_000);
       await last.stop();
@@ -130,8 +130,8 @@ describe('With the release f16ca6f', () => {
   });
 });
 
-it('opens the history of a loop with `oncePerTick` from f16ca6f, and bills no tenant twice beside it', async () => {
-  const release = await loadRelease('f16ca6f');
+it('opens the history of a loop with `oncePerTick` from 0.1.0+3, and bills no tenant twice beside it', async () => {
+  const release = await loadRelease('0.1.0+3');
   const startLoop = (lock: typeof WithLock, module?: Parameters<typeof start>[1]) => {
     const Tenants = jobClass('Tenants.bill', [lock('tenant:{0}', { oncePerTick: true })], async (tenant: string) => {
       runs.push(`${tenant} ${new Date().getUTCHours()}`);

@@ -5,7 +5,7 @@ import { NAME, setUpTenants } from '../../unit/jobs/tenant-loop.js';
 
 const world = setUpApplications();
 const { tenants, startLoop } = setUpTenants(world);
-const startRelease = async () => startLoop(undefined, { release: await loadRelease('679b2ea') });
+const startRelease = async () => startLoop(undefined, { release: await loadRelease('0.3.0') });
 const incomplete = async () => (await world.operator.jobs())[0]!.incomplete;
 
 async function fixAndRetry(): Promise<void> {
@@ -14,9 +14,9 @@ async function fixAndRetry(): Promise<void> {
   await pass(80_000);
 }
 
-describe('A retry of a loop beside the release 679b2ea', () => {
+describe('A retry of a loop beside the release 0.3.0', () => {
   it('completes the calls that have failed in this one, and both agree about that', async () => {
-    const release = await loadRelease('679b2ea');
+    const release = await loadRelease('0.3.0');
     tenants.broken = new Set([0, 1, 2, 3, 4, 5, 6, 7]);
     await startLoop();
     await pass(11_000);

@@ -27,7 +27,7 @@ async function startLoop({ WithLock, DistributedLockModule: module }: Package, t
 }
 
 describe('An earlier release', () => {
-  it.each([LAST_RELEASE, '496572d', 'cde5270', '18894c3', '31cea94'] as const)(
+  it.each([LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
     'completes a loop that has thrown in this one: %s',
     async (name) => {
       const release = await loadRelease(name);
@@ -44,8 +44,8 @@ describe('An earlier release', () => {
     },
   );
 
-  it('leaves a request for an earlier time to an instance of this one, if it is 31cea94', async () => {
-    const release = await loadRelease('31cea94');
+  it('leaves a request for an earlier time to an instance of this one, if it is 0.2.0', async () => {
+    const release = await loadRelease('0.2.0');
     const startJob = ({ WithLock, ScheduledTime, DistributedLockModule: module }: Package) => {
       const decorators = [Cron(MONTHLY, UTC), WithLock('billing')];
       return world.start(
@@ -75,7 +75,7 @@ it("A loop with `times: 'all'` that was renamed under 0.6.0 reports no missed ru
     const instance = await world.start([Billing, Tasks], { module });
     return instance;
   }
-  const release = await loadRelease('496572d');
+  const release = await loadRelease('0.6.0');
   for (const cronJob of ['old', 'new']) {
     const instance = await start(release, cronJob);
     await pass(4 * 60_000);

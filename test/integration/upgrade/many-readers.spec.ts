@@ -20,7 +20,7 @@ let released: Store;
 let unversioned: Store;
 
 beforeAll(async () => {
-  const releases = [await loadRelease('f471796'), await loadRelease('cc0ad99')] as const;
+  const releases = [await loadRelease('0.1.0+2'), await loadRelease('0.1.0')] as const;
   server = await RedisServer.start();
   admin = new Redis(server.port, '127.0.0.1');
   await admin.call('ACL', 'SETUSER', 'least', 'on', '>secret', ...LEAST_RULES);

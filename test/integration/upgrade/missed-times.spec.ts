@@ -5,11 +5,11 @@ import { ArchivingStore } from '../../support/archiving-store.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
 
-const last = await loadRelease(LAST_RELEASE);
 const world = setUpApplications();
 const [HOURLY, HALF_PAST] = ['0 * * * *', '30 * * * *'];
 const ALL_TIMES = { catchUp: { within: '1d', times: 'all' } } as const;
 type Package = typeof today;
+let last: Package;
 let store: ArchivingStore;
 let billed: string[];
 
@@ -24,11 +24,15 @@ async function alarms(): Promise<boolean[]> {
   return reports.map(({ incompleteJobs = [], overdueJobs = [] }) => incompleteJobs.length + overdueJobs.length > 0);
 }
 
-describe.each([
+const JOBS = [
   { name: 'without `catchUp`', options: {}, caughtUp: [] },
   { name: "with `catchUp: '45m'`", options: { catchUp: '45m' } as const, caughtUp: ['07:00'] },
   { name: "with `times: 'all'`", options: ALL_TIMES, caughtUp: ['04:00', '05:00', '06:00', '07:00'] },
-])('Beside the last release, a job $name that has missed four times', ({ options, caughtUp }) => {
+];
+/** 0.7.3 is the last release without outcomes in its records. */
+const CASES = [LAST_RELEASE, '0.7.3'].flatMap((release) => JOBS.map((job) => ({ release, ...job })));
+
+describe.each(CASES)('Beside $release, a job $name that has missed four times', ({ release, options, caughtUp }) => {
   const needsEachRun = options === ALL_TIMES;
 
   async function start({ WithLock, ScheduledTime, DistributedLockModule: module }: Package, schedule = HOURLY) {
@@ -43,6 +47,7 @@ describe.each([
 
   /** The job runs at 03:00, and then has no instance until 07:25. */
   beforeEach(async () => {
+    last = await loadRelease(release);
     const instance = await start(last);
     await pass(2000);
     await instance.stop();
@@ -56,9 +61,10 @@ describe.each([
   }
 
   it.each([
-    ['a rolling deployment', last, today],
-    ['a rollback', today, last],
-  ])('starts or names each one once in %s', async (_, first, second) => {
+    ['a rolling deployment', false],
+    ['a rollback', true],
+  ])('starts or names each one once in %s', async (_, isRollback) => {
+    const [first, second] = isRollback ? [today, last] : [last, today];
     const old = await start(first);
     const next = await start(second);
     await pass(70_000);

@@ -6,7 +6,7 @@ import { loadRelease } from '../../support/releases.js';
 import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
 
 /** The last release that stores no outcomes. */
-const old = await loadRelease('9b1f4b1');
+const old = await loadRelease('0.7.3');
 const world = setUpApplications();
 const NAME = 'Billing.bill';
 let store: ArchivingStore;

@@ -33,7 +33,7 @@ const reach = (locks: LockManager, failoverState: string) =>
   eventually(async () => expect(await locks.health()).toMatchObject({ failoverState }), PATIENT);
 
 it('With a fallback, a deploy from 0.5.0 and its rollback keep each lock and minHold through a restart of Redis', async () => {
-  const released = await loadVersion('cde5270');
+  const released = await loadVersion('0.5.0');
   const takenKeys: string[] = [];
   const expectTaken = async (locks: LockManager) => {
     for (const key of takenKeys) expect([key, Boolean(await locks.tryAcquire(key))]).toEqual([key, false]);
@@ -75,7 +75,7 @@ it('With a fallback, a deploy from 0.5.0 and its rollback keep each lock and min
 });
 
 it('With a fallback, a holder learns of a restart that an instance of 0.4.0 misses', async () => {
-  await start(await loadVersion('18894c3'), 'unnoticed');
+  await start(await loadVersion('0.4.0'), 'unnoticed');
   const { locks } = await start(today, 'unnoticed');
   const lock = await locks.acquire('export', { ttl: '1h' });
   await redis.restart();

@@ -180,7 +180,7 @@ describe.each(COMPARED_RELEASES)("The release %s beside today's code", (release)
         running--;
       };
       // A release without the option takes the first slot.
-      const options = { old: release === 'cc0ad99' ? WAIT : { ...WAIT, slots: 3 }, new: { ...WAIT, slots: 3 } };
+      const options = { old: release === '0.1.0' ? WAIT : { ...WAIT, slots: 3 }, new: { ...WAIT, slots: 3 } };
       const calls = [...DIRECTIONS, ...DIRECTIONS].flat();
       await Promise.all(calls.map((version) => locks[version].withLock('slots', options[version], work)));
       expect(most).toBe(3);

@@ -4,7 +4,7 @@ import type { FailoverRecord } from '../../../lib/stores/fallback-store.js';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisServer } from '../../support/redis-server.js';
-import { loadRelease, RELEASE_NAMES } from '../../support/releases.js';
+import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, LEASE_MS, TTL_MS } from './instances.js';
 
@@ -97,7 +97,7 @@ describe('If the table with the failover state is dropped', () => {
 
   it('an instance of the last release does not return to Redis under a key on PostgreSQL', async () => {
     type Entry = typeof import('../../../lib/stores/postgres/index.js');
-    const { connectPostgres } = await loadRelease<Entry>(RELEASE_NAMES.at(-1)!, './postgres');
+    const { connectPostgres } = await loadRelease<Entry>(LAST_RELEASE, './postgres');
     const earlier = await connectPostgres({ connection: lab.server.url, timeout: '20s' });
     lab.onEnd(() => earlier.close());
     await changeTo('POSTGRES', a);

@@ -113,9 +113,9 @@ export function recordsCases(lab: KubernetesLab): void {
   });
 
   it(
-    'keeps f471796, which knows neither, from repeating a run and from deleting them',
+    'keeps 0.1.0+2, which knows neither, from repeating a run and from deleting them',
     async () => {
-      const release = await loadRelease<typeof kubernetes>('f471796', './kubernetes');
+      const release = await loadRelease<typeof kubernetes>('0.1.0+2', './kubernetes');
       const [locks, store] = [await lab.openManager(), await lab.open()];
       await store.appendToLog('log', 'entry', TTL_MS);
       await locks.withLock('k', { once: 'tick' }, () => undefined);

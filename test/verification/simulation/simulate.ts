@@ -3,7 +3,8 @@
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
- * `--compare <commit>` plays stories on that commit and on the working tree, or on `--commit <commit>`. The exit code is 1 if they differ.
+ * `--compare <version or commit>` plays stories on that build and on the working tree, or on `--commit <version or commit>`.
+ * The exit code is 1 if they differ.
  * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
  */
 import { parseArgs } from 'node:util';

@@ -15,7 +15,7 @@ const FILES = [
 
 /** The code that an instance runs. */
 export type Version = typeof TODAY;
-export type VersionName = 'today' | 'cde5270';
+export type VersionName = 'today' | '0.5.0';
 
 export async function loadVersion(name: VersionName): Promise<Version> {
   if (name === 'today') return TODAY;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { compare } from './compare.js';
 
-const [BEFORE, AFTER] = ['75a0c01', '9b1f4b1'];
+const [BEFORE, AFTER] = ['0.7.2', '0.7.3'];
 
 async function compareReleases(seeds: number[], trace = false): Promise<{ isSame: boolean; lines: string[] }> {
   const lines: string[] = [];

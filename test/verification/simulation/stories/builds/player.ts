@@ -26,7 +26,7 @@ export class Player {
   readonly #cache: string;
   #process: ChildProcess | undefined;
 
-  /** @param revision anything that names a commit for git, or `.` for the files in `lib`. */
+  /** @param revision a released version, anything that names a commit for git, or `.` for the files in `lib`. */
   constructor(revision = '.') {
     const isCommit = revision !== '.';
     const folder = isCommit ? commitFolder(revision) : root;
