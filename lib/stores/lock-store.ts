@@ -133,6 +133,9 @@ export interface LockStore {
    */
   appendToLog?(log: string, entry: string, keepForMs: number): Promise<void>;
 
+  /** @internal Appends in one write, so that a job with a long record causes no more writes than another. */
+  appendAllToLog?(log: string, entries: readonly string[], keepForMs: number): Promise<void>;
+
   /**
    * Required with `appendToLog`. Returns all logs, each with its oldest entry first unless a server has missed some. A
    * log that is left out counts as empty, so reject if the logs are unknown. No request of it takes longer than an attempt.

@@ -143,6 +143,7 @@ export class JobHistory {
   ): Promise<void> {
     if (this.#archive) return this.#archive.replace(log, superseded, entries, keepForMs).catch(throwHistoryError);
     const store = this.context.capabilities.require('logs');
+    if (store.appendAllToLog) return store.appendAllToLog(log, entries, keepForMs).catch(throwHistoryError);
     for (const entry of entries) await store.appendToLog(log, entry, keepForMs).catch(throwHistoryError);
   }
 

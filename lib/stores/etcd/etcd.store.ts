@@ -233,19 +233,24 @@ export class EtcdStore implements LockStore {
     return this.#recall(await this.#client.read(key, this.names.done(key) + work)) !== undefined;
   }
 
-  async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
+  appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
+    return this.appendAllToLog(log, [entry], keepForMs);
+  }
+
+  /** @internal */
+  async appendAllToLog(log: string, added: readonly string[], keepForMs: number): Promise<void> {
     const name = this.names.log(log);
     const lease = await this.leases.lasting(keepForMs, log);
     const conflicts = new Conflicts(log, 'etcd', this.runtime);
     for (let found = await this.#client.read(log, name); ;) {
-      const entries = [...(this.#recall<readonly string[]>(found) ?? []), entry].slice(-MAX_LOG_ENTRIES);
+      const entries = [...(this.#recall<readonly string[]>(found) ?? []), ...added].slice(-MAX_LOG_ENTRIES);
       const write = put(name, this.#remember(entries, keepForMs), lease);
       // Another instance can have changed the log in the meantime.
       const outcome = await this.leases.write(log, [isUnchanged(name, found?.revision ?? 0)], [write], [range(name)]);
       if (outcome.succeeded) return;
       found = outcome.ranges[0]![0];
       // An earlier try has succeeded, but its answer was lost.
-      if (outcome.isRepeated && this.#recall<readonly string[]>(found)?.includes(entry)) return;
+      if (outcome.isRepeated && added.every((entry) => this.#recall<readonly string[]>(found)?.includes(entry))) return;
       await conflicts.backOff();
     }
   }

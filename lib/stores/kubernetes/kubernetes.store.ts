@@ -163,7 +163,12 @@ export class KubernetesStore implements LockStore {
 
   /** @inheritDoc */
   appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    return this.#runFor(log, () => this.#logs.append(log, entry, keepForMs));
+    return this.appendAllToLog(log, [entry], keepForMs);
+  }
+
+  /** @internal */
+  appendAllToLog(log: string, added: readonly string[], keepForMs: number): Promise<void> {
+    return this.#runFor(log, () => this.#logs.append(log, added, keepForMs));
   }
 
   /** @inheritDoc */

@@ -20,12 +20,12 @@ export class Logs {
     this.#records = new RecordClient(api, 'log', namespace, isLog);
   }
 
-  async append(name: string, entry: string, keepForMs: number): Promise<void> {
+  async append(name: string, added: readonly string[], keepForMs: number): Promise<void> {
     let tries = 0;
     const isNew = await this.#records.update(name, (log, serverMs) => {
       const entries = log?.slice(1) ?? [];
       // A request that is repeated on a new connection can conflict with itself.
-      if (tries++ === 0 || !entries.includes(entry)) entries.push(entry);
+      if (tries++ === 0 || !added.every((entry) => entries.includes(entry))) entries.push(...added);
       return { value: [name, ...entries.slice(-MAX_LOG_ENTRIES)], expiresAt: serverMs + ROUNDING_MS + keepForMs };
     });
     // The entry is stored, and the hourly cleanup tries again.

@@ -284,12 +284,17 @@ export class ZooKeeperStore implements LockStore {
   }
 
   appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
+    return this.appendAllToLog(log, [entry], keepForMs);
+  }
+
+  /** @internal */
+  appendAllToLog(log: string, added: readonly string[], keepForMs: number): Promise<void> {
     const path = this.#pathOf('logs', log);
     return this.#runFor(log, async () => {
       const conflicts = new Conflicts(log, this.#session.name, this.runtime);
       for (;;) {
         const found = await this.#find(path);
-        const entries = [...(this.#recall<readonly string[]>(found) ?? []), entry].slice(-MAX_LOG_ENTRIES);
+        const entries = [...(this.#recall<readonly string[]>(found) ?? []), ...added].slice(-MAX_LOG_ENTRIES);
         const data = JSON.stringify({ content: entries, until: this.#session.time + keepForMs });
         if (await this.#run(found ? setData(path, data, found.status.version) : this.#createNode(path, data))) return;
         await conflicts.backOff();

@@ -3,6 +3,7 @@ import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
+import { expectWholeAppends } from '../whole-appends.js';
 
 describe.each(allIfThorough([3, 1]))('EtcdStore, %i node(s)', (count) => {
   let servers: EtcdServer[] | undefined;
@@ -10,8 +11,11 @@ describe.each(allIfThorough([3, 1]))('EtcdStore, %i node(s)', (count) => {
   afterAll(() => stopEtcd(servers));
 
   // A long timeout, because the contract does not test response times.
-  defineStoreContract({
-    test: it.concurrent,
-    createStore: () => connectEtcd({ endpoints: servers!.map(({ url }) => url), timeout: '20s' }),
+  const createStore = () => connectEtcd({ endpoints: servers!.map(({ url }) => url), timeout: '20s' });
+  defineStoreContract({ test: it.concurrent, createStore });
+
+  it('appends several entries in one write', async () => {
+    const store = await createStore();
+    await expectWholeAppends(store).finally(() => store.close());
   });
 });

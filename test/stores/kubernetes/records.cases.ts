@@ -1,4 +1,5 @@
 import { expect, it } from '@jest/globals';
+import { expectWholeAppends } from '../whole-appends.js';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -76,6 +77,8 @@ export function recordsCases(lab: KubernetesLab): void {
     expect((await stores[0]!.readLogs()).get('log')!.toSorted()).toEqual(['0', '1', '2', '3']);
   });
 
+  it('appends several entries in one write', async () => expectWholeAppends(await lab.open()));
+
   it('has at most 64 objects for marks, and deletes expired marks and logs', async () => {
     const store = await lab.open();
     await store.acquire('k', 'a', TTL_MS);
@@ -108,7 +111,7 @@ export function recordsCases(lab: KubernetesLab): void {
 
   it('deletes the log that expires first if there are too many', async () => {
     const logs = new Logs(lab.openClient(), undefined, 2);
-    for (const times of [2, 1, 3]) await logs.append(`${times}`, 'entry', times * TTL_MS);
+    for (const times of [2, 1, 3]) await logs.append(`${times}`, ['entry'], times * TTL_MS);
     expect([...(await logs.read()).keys()].sort()).toEqual(['2', '3']);
   });
 

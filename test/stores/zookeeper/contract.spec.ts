@@ -3,6 +3,7 @@ import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
+import { expectWholeAppends } from '../whole-appends.js';
 
 describe.each(allIfThorough([1, 3]))('ZooKeeperStore, %i node(s)', (count) => {
   let servers: ZooKeeperServer[] | undefined;
@@ -10,8 +11,12 @@ describe.each(allIfThorough([1, 3]))('ZooKeeperStore, %i node(s)', (count) => {
   afterAll(() => stopZooKeeper(servers));
 
   // A long session, because the contract does not test response times.
-  defineStoreContract({
-    test: it.concurrent,
-    createStore: () => connectZooKeeper({ endpoints: servers!.map(({ address }) => address), sessionTimeout: '10s' }),
+  const createStore = () =>
+    connectZooKeeper({ endpoints: servers!.map(({ address }) => address), sessionTimeout: '10s' });
+  defineStoreContract({ test: it.concurrent, createStore });
+
+  it('appends several entries in one write', async () => {
+    const store = await createStore();
+    await expectWholeAppends(store).finally(() => store.close());
   });
 });

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { LockManager } from 'nestjs-fenced-lock';
+import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { spanAt, type Ledger } from '../../../../lib/jobs/record/ledger.js';
 import { JobRecords } from '../../../../lib/jobs/storage/job-records.js';
@@ -80,6 +80,17 @@ describe('The stored record of a job', () => {
     await expect(save({ success: { at: T } })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     await records.save(label);
     expect((await storedRecord())?.success).toEqual({ at: T });
+  });
+
+  it('takes one write for all its entries on a store without an archive', async () => {
+    const appendAllToLog = jest.fn(async (_log: string, _entries: readonly string[]) => undefined);
+    const locks = new LockManager(Object.assign(new MemoryStore(), { appendAllToLog }));
+    records = new JobRecords(historyOf(locks), () => []);
+    const failure = { outcome: 'failed', schedule: scheduleIdOf(DAILY) } as const;
+    const spans = Array.from({ length: 20 }, (_, index) => ({ ...failure, ...spanAt(T - (20 - index) * DAY) }));
+    await save({ outcomes: { keptFrom: 0, spans } });
+    expect(appendAllToLog).toHaveBeenCalledTimes(1);
+    expect(appendAllToLog.mock.calls[0]![1].length).toBeGreaterThan(2);
   });
 
   it('replaces the earlier entries of its ledger', async () => {
