@@ -21,7 +21,7 @@ const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [18_000, 34_000];
 /** A lease ends within this time after a fault has begun. */
 const AROUND_FAULT_MS = 45_000;
 /** Shutdown hooks tell the package that a process is no script. */
-export const SHUTDOWN_SIGNAL = 'SIGUSR2';
+export const SHUTDOWN_SIGNAL = 'SIGTERM';
 
 type Instance = Life & TimerOwner;
 
