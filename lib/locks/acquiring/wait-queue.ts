@@ -1,0 +1,103 @@
+import { DeadlineTimer } from '../../common/deadline-timer.js';
+import { nextTick, queueMicrotask, runInBackground, type Runtime } from '../../common/runtime.js';
+import type { FailedAttempt } from './acquirer.js';
+
+/** What a queue needs from its calls. `Waiter` describes the members. */
+export interface QueuedCall {
+  readonly dueAt: number;
+  readonly isReader: boolean;
+  readonly isJoining: boolean;
+  advance(isHeldHere: boolean): void;
+  onDue(): void;
+  joinHolders(): Promise<void>;
+}
+
+/** The calls of this process that wait for one key, in the order of arrival. They share one timer. */
+export class WaitQueue<Waiter extends QueuedCall> {
+  /**
+   * The owner of the attempt that is in the queue of the store for these calls, as far as known. The next attempt takes
+   * its place.
+   */
+  queuedOwner: string | undefined = undefined;
+  /** The owner of the last exclusive attempt that was refused. The store may keep readers away for it. */
+  writer: string | undefined = undefined;
+  first: Waiter | undefined = undefined;
+  /** The last answer to the first call. The others send no requests, so they fail with the same reason. */
+  lastFailure: FailedAttempt | undefined = undefined;
+  /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
+  isAnswered = false;
+  readonly #waiters = new Set<Waiter>();
+  /** Calls whose wait ended before the first answer. They keep waiting while the first call awaits the store. */
+  readonly overdue: Waiter[] = [];
+  readonly #timer: DeadlineTimer;
+
+  constructor(
+    readonly key: string,
+    private readonly runtime: Pick<Runtime, 'clock' | 'timers'>,
+  ) {
+    this.#timer = new DeadlineTimer(runtime, () => this.#onTimer(), { keepAlive: true });
+  }
+
+  get waiters(): readonly Waiter[] {
+    return [...this.#waiters];
+  }
+
+  get size(): number {
+    return this.#waiters.size;
+  }
+
+  join(waiter: Waiter): void {
+    this.#waiters.add(waiter);
+    this.first ??= waiter;
+  }
+
+  leave(waiter: Waiter, hasKey: boolean): void {
+    this.#waiters.delete(waiter);
+    if (this.#waiters.size === 0) this.#timer.cancel();
+    if (this.first !== waiter) return;
+    const [next] = this.#waiters;
+    this.first = next;
+    if (!next) return;
+    const canShare = hasKey && waiter.isReader && next.isReader;
+    // If each reader that joins invited all others again, the work would be quadratic.
+    const readers = canShare && !next.isJoining ? this.#leadingReaders() : [];
+    const advance = (): void => {
+      next.advance(hasKey && !canShare);
+      if (this.first === next) this.#endOverdue();
+      for (const reader of readers) void reader.joinHolders();
+    };
+    // After all settled promises: a call that has just got the key may release it at once, and several calls may give
+    // up together.
+    queueMicrotask(() => nextTick(() => runInBackground(advance)));
+  }
+
+  recordAnswer(failure: FailedAttempt | undefined): void {
+    this.lastFailure = failure;
+    this.isAnswered = true;
+    this.#endOverdue();
+  }
+
+  #endOverdue(): void {
+    if (this.overdue.length > 0) for (const waiter of this.overdue.splice(0)) waiter.onDue();
+  }
+
+  /** Returns the calls with `mode: 'shared'` that wait before the first exclusive one. */
+  #leadingReaders(): readonly Waiter[] {
+    const { waiters } = this;
+    const end = waiters.findIndex(({ isReader }) => !isReader);
+    return end < 0 ? waiters : waiters.slice(0, end);
+  }
+
+  /** Must be called when the `dueAt` of a waiter has become earlier. */
+  schedule(dueAt: number): void {
+    this.#timer.schedule(dueAt);
+  }
+
+  #onTimer(): void {
+    const now = this.runtime.clock.monotonic();
+    for (const waiter of this.waiters) if (waiter.dueAt <= now) waiter.onDue();
+    let next = Number.POSITIVE_INFINITY;
+    for (const { dueAt } of this.#waiters) next = Math.min(next, dueAt);
+    this.#timer.schedule(next);
+  }
+}

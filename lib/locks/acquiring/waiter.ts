@@ -1,0 +1,292 @@
+import { LockBusyError } from '../../common/errors.js';
+import { hasFakeTimers, realTime, runInBackground } from '../../common/runtime.js';
+import type { HeldLock } from '../holding/held-lock.js';
+import type { LockSettings } from '../lock.options.js';
+import type { AbortListeners } from './abort-listeners.js';
+import { isFailedAttempt, type FailedAttempt, type WaitingCall } from './acquirer.js';
+import type { KeyCollector } from './key-collector.js';
+import type { NextCall } from './turns.js';
+import type { QueuedCall, WaitQueue } from './wait-queue.js';
+import { createStrategy, strategyKindOf, type StrategyContext, type WaitStrategy } from './wait-strategy.js';
+
+const SHORTEST_PAUSE_MS = 5;
+
+/** What the waiting calls of one manager share. `Waiters` describes the members. */
+export interface WaiterContext extends StrategyContext {
+  readonly signals: AbortListeners;
+  queueOf(key: string, hasPriority?: boolean): WaitQueue<Waiter>;
+  hasPriorityQueue(key: string): boolean;
+  onLeave(queue: WaitQueue<Waiter>): void;
+  withdrawWriter(key: string, owner: string): void;
+}
+
+/** One waiting call: first it waits behind the earlier calls of this process, then for the store. */
+export class Waiter implements WaitingCall, QueuedCall, NextCall {
+  /** When the wait or the pause is over, on the monotonic clock. */
+  dueAt: number;
+  owner: string | undefined = undefined;
+  previousOwner: string | undefined = undefined;
+  atFront = false;
+  /** Whether `joinHolders` makes an attempt. */
+  isJoining = false;
+  readonly #expiresAt: number;
+  #queue: WaitQueue<Waiter>;
+  #strategy: WaitStrategy;
+  #state: 'queued' | 'requesting' | 'pausing' | 'ended' = 'queued';
+  /** Notifications that arrived while an attempt was in progress. */
+  #wasWoken = false;
+  #wasReleasedLocally = false;
+  /** Only if a test uses fake timers: ends the pause in real time. */
+  #cancelRealTimer: (() => void) | undefined = undefined;
+
+  constructor(
+    private readonly waiters: WaiterContext,
+    key: string,
+    readonly settings: LockSettings,
+    private readonly collector: KeyCollector,
+    private onWait: (() => void) | undefined,
+    private readonly resolve: (lock: HeldLock) => void,
+    private readonly reject: (reason: unknown) => void,
+  ) {
+    this.#expiresAt = waiters.runtime.clock.monotonic() + settings.waitMs;
+    this.dueAt = this.#expiresAt;
+    this.#queue = waiters.queueOf(key);
+    this.#strategy = createStrategy(waiters, this);
+  }
+
+  get key(): string {
+    return this.#queue.key;
+  }
+
+  get joinsQueue(): boolean {
+    return this.#strategy.kind === 'queue';
+  }
+
+  get isReader(): boolean {
+    return this.settings.mode === 'shared';
+  }
+
+  get canTakeOver(): boolean {
+    const isIdle = (this.#state === 'pausing' || this.#state === 'queued') && !this.isJoining;
+    return isIdle && !this.isReader && this.collector.keys.length === 1 && !this.waiters.hasPriorityQueue(this.key);
+  }
+
+  takeOver(): void {
+    runInBackground(() => this.#attempt());
+  }
+
+  /** Joins the queue of its key, unless that is full, and makes an attempt if no other call waits. */
+  start(): void {
+    const queue = this.#queue;
+    // Calls with priority are few, and have already waited.
+    if (queue.size >= this.settings.maxWaiting && !this.atFront) {
+      return this.#fail(new LockBusyError(queue.key, undefined, 0, { waiting: queue.size }));
+    }
+    if (queue.size === 0) this.#strategy.waitBegan?.();
+    queue.join(this);
+    this.advance();
+  }
+
+  /**
+   * Makes an attempt if this call is the first in its queue.
+   * @param isHeldHere whether another call of this process has just got the key, so that an attempt can only join the
+   *   queue of the store
+   */
+  advance(isHeldHere = false): void {
+    if (this.#state !== 'queued' || this.isJoining) return;
+    if (this.#queue.first === this) {
+      const pauseMs = isHeldHere && !this.#wasReleasedLocally ? this.#strategy.pauseMsBehindLocalCall() : 0;
+      return pauseMs > 0 ? this.#pause(pauseMs) : this.#attempt();
+    }
+    this.#queue.schedule(this.dueAt);
+    this.#reportWait();
+  }
+
+  onDue(): void {
+    if (this.#state === 'pausing') return this.#attempt();
+    if (this.#state !== 'queued') return;
+    const { key, lastFailure, isAnswered, first, overdue } = this.#queue;
+    if (!isAnswered && first && first.#state === 'requesting') {
+      this.dueAt = Number.POSITIVE_INFINITY;
+      return void overdue.push(this);
+    }
+    const { waitMs } = this.settings;
+    this.#fail(lastFailure ? lastFailure.error(waitMs) : new LockBusyError(key, undefined, waitMs));
+  }
+
+  /** Called when another reader of this process has got the key. This one can have it as well, ahead of the queue. */
+  async joinHolders(): Promise<void> {
+    if (this.#state !== 'queued' || this.isJoining) return;
+    this.isJoining = true;
+    let outcome: HeldLock | FailedAttempt | undefined;
+    try {
+      outcome = await this.collector.attempt();
+    } catch {
+      // The call reports the error if it happens again when the call is first in its queue.
+    }
+    this.isJoining = false;
+    if (!outcome || isFailedAttempt(outcome)) return this.advance();
+    if (this.#hasEnded) return void outcome.release();
+    this.resolve(outcome);
+    this.#end(true);
+  }
+
+  get #hasEnded(): boolean {
+    return this.#state === 'ended';
+  }
+
+  /** Called by the store when the key may be free, or may have been handed over to this call. */
+  wake(): void {
+    if (this.#state === 'pausing') runInBackground(() => this.#attempt());
+    else this.#wasWoken = true;
+  }
+
+  /** Called when this process has released the key. If the call is in the queue of the store, the store wakes it. */
+  onLocalRelease(): void {
+    if (this.#state !== 'pausing') this.#wasReleasedLocally = true;
+    else if (!this.#strategy.awaitsHandOff) this.wake();
+  }
+
+  stop(reason: unknown): void {
+    if (this.#state !== 'ended') this.#fail(reason);
+  }
+
+  #attempt(): void {
+    const queue = this.#queue;
+    const { collector, waiters } = this;
+    const now = waiters.runtime.clock.monotonic();
+    const isLast = now >= this.#expiresAt;
+    this.#updateStrategy();
+    const delayMs = isLast ? 0 : this.#delayAttempt(now);
+    if (delayMs > 0) return this.#pause(delayMs);
+    this.#cancelRealTimer?.();
+    this.#state = 'requesting';
+    this.dueAt = Number.POSITIVE_INFINITY;
+    this.#wasWoken = false;
+    this.#wasReleasedLocally = false;
+    this.previousOwner = queue.queuedOwner;
+    try {
+      const attempt = collector.attempt(this);
+      // From now on the attempt may be in the queue of the store. Its answer may arrive after this call has ended.
+      if (this.joinsQueue) queue.queuedOwner = this.owner;
+      attempt.then(
+        (outcome) => this.#onOutcome(outcome, isLast),
+        (error: unknown) => this.stop(error),
+      );
+    } catch (error) {
+      this.stop(error);
+    }
+  }
+
+  /** Returns for how long other calls go first: those of this process with priority, and then other processes. */
+  #delayAttempt(now: number): number {
+    const followsPriorityCall = !this.atFront && this.waiters.hasPriorityQueue(this.key);
+    return followsPriorityCall ? this.#strategy.pauseMsBehindLocalCall() : (this.#strategy.standBack?.(now) ?? 0);
+  }
+
+  /** With a `fallback`, another store may decide by now. An attempt ends with the strategy that it has begun with. */
+  #updateStrategy(): void {
+    if (this.#strategy.kind === strategyKindOf(this.waiters)) return;
+    this.#strategy.end();
+    this.#strategy = createStrategy(this.waiters, this);
+  }
+
+  #onOutcome(outcome: HeldLock | FailedAttempt, wasLast: boolean): void {
+    const isRefused = isFailedAttempt(outcome);
+    if (isRefused) this.#strategy.refused?.(outcome);
+    if (this.#state === 'ended') {
+      if (!isRefused) void outcome.release();
+      else if (this.#mayBeInStoreQueue(outcome)) this.waiters.store.leaveQueue?.(this.key, this.owner!);
+      if (isRefused && !this.isReader) this.waiters.withdrawWriter(this.key, this.owner!);
+      return;
+    }
+    if (!isRefused) return this.#succeed(outcome);
+    this.#state = 'pausing';
+    if (!this.isReader) this.#queue.writer = this.owner;
+    if (!this.#mayBeInStoreQueue(outcome)) this.#queue.queuedOwner = undefined;
+    if (outcome.busyKey === this.key) this.#queue.recordAnswer(outcome);
+    // A last attempt would wait for the same outage again.
+    const isTooLate = outcome.kind === 'unavailable' && this.waiters.runtime.clock.monotonic() >= this.#expiresAt;
+    if (wasLast || isTooLate || outcome.kind === 'permanent') return this.#fail(outcome.error(this.settings.waitMs));
+    if (outcome.busyKey !== this.key) return this.#waitForOtherKey(outcome.busyKey);
+    this.#strategy.listenAfter(outcome);
+    if (this.#wasWoken || (this.#wasReleasedLocally && !this.#strategy.awaitsHandOff)) return this.#attempt();
+    this.#pause(this.#pauseMsAfter(outcome), outcome.retryAfterMs);
+  }
+
+  #succeed(lock: HeldLock): void {
+    this.#queue.queuedOwner = undefined;
+    this.resolve(lock);
+    this.#end(true);
+    this.#strategy.granted?.();
+  }
+
+  /** The call has got the key that it waited for, and lacks another one. */
+  #waitForOtherKey(key: string): void {
+    this.#reportWait();
+    this.#leaveQueue(true);
+    this.atFront = this.collector.hadKey(key);
+    this.#queue = this.waiters.queueOf(key, this.atFront);
+    this.#strategy = createStrategy(this.waiters, this);
+    this.#state = 'queued';
+    this.dueAt = this.#expiresAt;
+    this.start();
+  }
+
+  /** Also true if that is unknown, because the answer was lost. */
+  #mayBeInStoreQueue({ queued }: FailedAttempt): boolean {
+    return this.joinsQueue && queued !== false;
+  }
+
+  #reportWait(): void {
+    this.onWait?.();
+    this.onWait = undefined;
+  }
+
+  #pause(ms: number, retryAfterMs = Number.POSITIVE_INFINITY): void {
+    this.#reportWait();
+    this.#state = 'pausing';
+    const pauseMs = Math.max(SHORTEST_PAUSE_MS, Math.min(ms, retryAfterMs));
+    const { runtime } = this.waiters;
+    this.dueAt = Math.min(this.#expiresAt, runtime.clock.monotonic() + pauseMs);
+    this.#queue.schedule(this.dueAt);
+    // A test that doesn't advance its fake clock still gets the key when it is released. Only the end of the wait
+    // follows the fake clock.
+    if (hasFakeTimers(runtime)) {
+      this.#cancelRealTimer?.();
+      this.#cancelRealTimer = realTime(runtime).timers.start(() => this.wake(), pauseMs);
+    }
+  }
+
+  #pauseMsAfter(failure: FailedAttempt): number {
+    if (failure.backlogMs === undefined) return this.#strategy.pauseMsAfter(failure);
+    // Thousands of refused calls that try again sooner would take the CPU from those that were accepted.
+    return failure.backlogMs * (0.5 + this.waiters.runtime.random.fraction());
+  }
+
+  #fail(reason: unknown): void {
+    this.#end(false);
+    this.reject(reason);
+  }
+
+  #end(hasKey: boolean): void {
+    // No other attempt can take the place of one that may still get the lock. Its answer then either releases the lock
+    // or leaves the queue.
+    if (this.#state === 'requesting') this.#queue.queuedOwner = undefined;
+    this.#state = 'ended';
+    this.waiters.signals.remove(this.settings.signal, this);
+    this.#leaveQueue(hasKey);
+  }
+
+  #leaveQueue(hasKey: boolean): void {
+    const queue = this.#queue;
+    this.#cancelRealTimer?.();
+    if (hasKey) queue.recordAnswer(undefined);
+    const wasFirst = queue.first === this;
+    queue.leave(this, hasKey);
+    const next = wasFirst ? queue.first : undefined;
+    if (next) next.#updateStrategy();
+    this.#strategy.end(next && next.#strategy);
+    this.waiters.onLeave(queue);
+  }
+}
