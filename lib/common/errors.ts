@@ -1,5 +1,6 @@
 import { AVOID_BLOCKS, failureOf } from './failure.js';
 import { formatDuration } from './format-duration.js';
+import { adviseOnBusyKey, adviseOnReentry } from './lock-advice.js';
 import { describeValue, quote } from './redact.js';
 import { isFromFuture, timeOfToken } from './token-time.js';
 
@@ -101,9 +102,7 @@ export class LockBusyError extends LockError {
     details: BusyDetails = {},
   ) {
     const situation = describeBusy(quote(key), retryAfterMs, waitedMs, details);
-    const remedy =
-      details.waiting === undefined ? `${waitedMs > 0 ? 'raise' : 'set'} \`wait\` to queue for it` : 'raise the limit';
-    super(`${situation} Try again later, or ${remedy}.`);
+    super(`${situation} ${adviseOnBusyKey(waitedMs, details)}`);
     this.holder = details.holder;
     this.heldByThisProcess = details.heldByThisProcess ?? false;
     this.released = details.released ?? false;
@@ -294,13 +293,11 @@ export class LockReentryError extends LockError {
   override readonly name = 'LockReentryError';
   readonly code = 'LOCK_REENTRY';
 
-  constructor(readonly key: string) {
-    super(
-      `Lock ${quote(key)} is already held by the code that asks for it. ` +
-        'If the holder does not await this call, as after `emit()`, give the call a `wait` that is longer than the work of the holder. ' +
-        "If the holder awaits it, waiting can't help. Pass `reentrant: true` to this call to share the lock already held. " +
-        'The outer call must then take all keys of this one, and exclusively unless both have the same `mode` or `slots`.',
-    );
+  constructor(
+    readonly key: string,
+    advice: string = adviseOnReentry(),
+  ) {
+    super(`Lock ${quote(key)} is already held by the code that asks for it. ${advice}`);
   }
 }
 

@@ -48,7 +48,7 @@ export function parallelOption({ slots, mode }: ParallelOptions): string | undef
 
 /** @throws LockOptionsError for several keys with an option that allows parallel holders */
 export function refuseSeveralKeys(keys: readonly unknown[], { slots, mode }: ParallelOptions): void {
-  const remedy = 'it works only with a single key; remove it, or lock one key.';
+  const remedy = 'it works only with a single key; remove it, or lock one key, and the others in a nested call.';
   if (keys.length === 1) return;
   if (slots !== undefined) throw new LockOptionsError('slots', slots, remedy);
   if (mode === 'shared') throw new LockOptionsError('mode', mode, remedy);

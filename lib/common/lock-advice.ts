@@ -1,0 +1,37 @@
+/** Both are conditions, because only the caller knows which locks it has taken with `acquire` or in another service. */
+const NESTED_LOCKS =
+  'If this code holds another lock, two calls may wait for each other, and no `wait` is long enough. Take nested locks in the same order everywhere.';
+const OWN_LOCK = 'If this code has taken the same key with `acquire`, use that lock instead of a second one.';
+
+export function adviseOnBusyKey(
+  waitedMs: number,
+  details: {
+    readonly waiting?: number | undefined;
+    readonly released?: boolean | undefined;
+    readonly heldByThisProcess?: boolean | undefined;
+  },
+): string {
+  if (details.waiting !== undefined) return 'Try again later, or raise the limit.';
+  const advice = [`Try again later, or ${waitedMs > 0 ? 'raise' : 'set'} \`wait\` to queue for it.`];
+  if (waitedMs > 0 && !details.released) {
+    advice.push(NESTED_LOCKS);
+    if (details.heldByThisProcess) advice.push(OWN_LOCK);
+  }
+  return advice.join(' ');
+}
+
+export const AVOID_PARALLEL_REENTRY = 'await them one after the other, or call a method without a lock';
+
+const WAIT_FOR_HOLDER =
+  'If the holder does not await this call, as after `emit()`, give the call a `wait` that is longer than the work of the holder. ' +
+  "If the holder awaits it, waiting can't help.";
+const LEADER_KEEPS_KEY = "A leader keeps its key, so waiting can't help.";
+const SHARE_LOCK =
+  'Pass `reentrant: true` to this call to share the lock already held. ' +
+  `Calls that share a lock don't exclude each other, so they must not run in parallel: ${AVOID_PARALLEL_REENTRY}. ` +
+  'The outer call must take all keys of this one, and exclusively unless both have the same `mode` or `slots`.';
+const USE_OTHER_KEY = "A call with `once` can't share a lock, so give the outer call another key.";
+
+export function adviseOnReentry({ isLeader = false, hasOnce = false } = {}): string {
+  return `${isLeader ? LEADER_KEEPS_KEY : WAIT_FOR_HOLDER} ${hasOnce ? USE_OTHER_KEY : SHARE_LOCK}`;
+}
