@@ -2,6 +2,7 @@ import { openServerQueue } from './contenders/bare-handoff.js';
 import { openBareRedis, openBareScripts } from './contenders/bare-redis.js';
 import type { Contender } from './contenders/contender.js';
 import { openAcquire, openDecorated, openOnPostgres, openOtherBuild } from './contenders/fenced-lock.js';
+import { INSTANT_OTHER, INSTANT_OWN, INSTANT_PLAIN } from './contenders/instant-socket.js';
 import { MAIN_PEERS, PEERS } from './contenders/peers.js';
 
 /** The baseline of most scenarios. */
@@ -56,6 +57,9 @@ export function findContender(id: string): Contender {
     DECORATED,
     OTHER_BUILD,
     ON_POSTGRES,
+    INSTANT_PLAIN,
+    ...INSTANT_OWN,
+    ...INSTANT_OTHER,
     ...PEERS,
     ...HANDOFF_CONTENDERS,
   ];

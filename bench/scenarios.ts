@@ -14,6 +14,11 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATime(settings),
   },
   {
+    name: 'overhead',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/overhead.js')).measureOverhead(settings),
+  },
+  {
     name: 'lone-new-keys',
     nodes: 1,
     skipInSmoke: true,
@@ -113,6 +118,11 @@ export const BUILDS: readonly Scenario[] = [
     nodes: 1,
     run: async (settings) => (await import('./scenarios/builds.js')).compareBuilds(settings, concurrency),
   })),
+  {
+    name: 'builds-overhead',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/overhead.js')).measureOverhead(settings),
+  },
   {
     name: 'builds-handoff',
     nodes: 1,

@@ -22,9 +22,10 @@ interface BareNode {
 
 const RELEASE = `if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0`;
 
+export const openBareRedis: OpenClient = async ({ urls }) => plainCommands(await connectAll(urls));
+
 /** `SET NX PX`, and a script that deletes the key if its owner still has it. */
-export const openBareRedis: OpenClient = async ({ urls }) => {
-  const clients = await connectAll(urls);
+export async function plainCommands(clients: readonly Redis[]): Promise<LockClient> {
   const nodes = clients.map(async (client): Promise<BareNode> => {
     const [release] = await loadScripts(client, RELEASE);
     return {
@@ -34,7 +35,7 @@ export const openBareRedis: OpenClient = async ({ urls }) => {
     };
   });
   return bareLock('plain commands', await Promise.all(nodes));
-};
+}
 
 /** The scripts of this package, without its client. The difference from the plain commands is the cost of the token. */
 export const openBareScripts: OpenClient = async ({ urls }) => {

@@ -7,7 +7,7 @@ import { TTL_MS, type ClientOptions, type LockClient, type OpenClient } from './
 export type Build = typeof import('nestjs-fenced-lock');
 
 // Imported by path, because the TypeScript loader would resolve the package name to the sources.
-const thisBuild = (await import(new URL('../../dist/esm/index.js', import.meta.url).href)) as Build;
+export const thisBuild = (await import(new URL('../../dist/esm/index.js', import.meta.url).href)) as Build;
 const { WithLock } = thisBuild;
 
 const importStore = async <M>(name: string): Promise<M> =>
