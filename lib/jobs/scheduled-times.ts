@@ -3,6 +3,7 @@ export type TimeAfter = (time: number) => number;
 
 const SECOND_MS = 1000;
 const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
 /** No time zone moves its clocks further. */
 const LONGEST_SHIFT_MS = 3 * HOUR_MS;
 /** No time zone moves its clocks less than half an hour. */
@@ -17,6 +18,9 @@ export function latestTime(timeAfter: TimeAfter, time: number): number {
   return timeAfter(before);
 }
 
+/** A job that runs each second misses millions of times in a month. */
+export const MOST_COUNTED_TIMES = 1000;
+
 export interface CountedTimes {
   readonly first: number;
   readonly last: number;
@@ -29,15 +33,11 @@ export interface CountedTimes {
 export function countTimes(
   timeAfter: TimeAfter,
   limits: Pick<CountedTimes, 'first' | 'last'>,
-  most: number,
 ): CountedTimes | undefined {
   const first = timeAfter(limits.first - 1);
   let [last, count] = [first, 0];
   for (let time = first; time <= limits.last; time = timeAfter(time)) {
-    if (count === most) {
-      const endsOnTime = timeAfter(limits.last - 1) === limits.last;
-      return { first, last: endsOnTime ? limits.last : latestTime(timeAfter, limits.last), count, hasMore: true };
-    }
+    if (count === MOST_COUNTED_TIMES) return { first, last: latestTime(timeAfter, limits.last), count, hasMore: true };
     last = time;
     count++;
   }
@@ -46,7 +46,7 @@ export function countTimes(
 
 const REMEMBERED_SEARCHES = 4;
 
-/** Remembers the last results, because a search takes milliseconds, and all calls of a tick ask for the same times. */
+/** For the search of the scheduler, which takes milliseconds. All calls of a tick ask for the same times. */
 export function withMemory(timeAfter: TimeAfter): TimeAfter {
   let searches: readonly { readonly from: number; readonly next: number }[] = [];
   return (time) => {
@@ -71,47 +71,75 @@ export interface WallSchedule {
 
 /** The scheduled times of an expression in a time zone. A time of day that exists twice counts the first time. */
 export class ZonedSchedule {
-  readonly #format: Intl.DateTimeFormat;
+  readonly #zone: TimeZone;
 
   /** @throws RangeError for a time zone that Node.js does not know */
   constructor(
     private readonly schedule: WallSchedule,
     timeZone: string,
   ) {
-    this.#format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+    this.#zone = TimeZone.named(timeZone);
   }
 
   readonly timeAfter: TimeAfter = (time) => {
-    const offsetMs = this.#offsetMs(time);
+    const offsetMs = this.#zone.offsetMs(time);
     const next = this.#firstAfter(time, time + offsetMs);
     if (!this.schedule.isPeriodic) return next;
     // If the clocks go back before that, they show earlier wall times again.
-    const laterOffsetMs = this.#offsetMs(Math.min(next, time + LONGEST_SHIFT_MS));
+    const laterOffsetMs = this.#zone.offsetMs(Math.min(next, time + LONGEST_SHIFT_MS));
     return laterOffsetMs < offsetMs ? Math.min(next, this.#firstAfter(time, time + laterOffsetMs)) : next;
   };
 
   /** Whether a scheduler that starts the job at `startedAt`, so long after its last scheduled time, is not just late. */
   isFalseStart(scheduledAt: number, startedAt: number): boolean {
     if (startedAt - scheduledAt < LONGEST_DELAY_MS) return false;
-    return this.#offsetMs(startedAt - LONGEST_SHIFT_MS) !== this.#offsetMs(startedAt + LONGEST_SHIFT_MS);
+    return this.#zone.offsetMs(startedAt - LONGEST_SHIFT_MS) !== this.#zone.offsetMs(startedAt + LONGEST_SHIFT_MS);
   }
 
   #firstAfter(time: number, wallTime: number): number {
     const { wallTimeAfter, isPeriodic, timeAfterGap } = this.schedule;
     for (let wall = wallTimeAfter(wallTime); ; wall = wallTimeAfter(wall)) {
-      const offsets = new Set([this.#offsetMs(wall - 24 * HOUR_MS), this.#offsetMs(wall + 24 * HOUR_MS)]);
-      const times = [...offsets].map((offset) => wall - offset).filter((each) => each + this.#offsetMs(each) === wall);
+      const [before, after] = [this.#zone.offsetMs(wall - DAY_MS), this.#zone.offsetMs(wall + DAY_MS)];
+      if (before === after && wall - before > time) return wall - before;
+      const times = [wall - before, wall - after].filter((each) => each + this.#zone.offsetMs(each) === wall);
       if (times.length === 0) {
         const start = timeAfterGap(time);
         // The scheduler can also name a time before the gap.
-        return start + this.#offsetMs(start) > wall ? start : timeAfterGap(start);
+        return start + this.#zone.offsetMs(start) > wall ? start : timeAfterGap(start);
       }
       const next = (isPeriodic ? times : times.slice(0, 1)).find((each) => each > time);
       if (next !== undefined) return next;
     }
   }
+}
 
-  #offsetMs(time: number): number {
+/** Reading an offset takes longer than calculating a scheduled time, so all jobs of a zone share the offsets of its days. */
+class TimeZone {
+  static readonly #byName = new Map<string, TimeZone>();
+  readonly #format: Intl.DateTimeFormat;
+  readonly #offsetsByDay = new Map<number, number>();
+
+  private constructor(timeZone: string) {
+    this.#format = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+  }
+
+  static named(name: string): TimeZone {
+    if (!this.#byName.has(name)) this.#byName.set(name, new TimeZone(name));
+    return this.#byName.get(name)!;
+  }
+
+  offsetMs(time: number): number {
+    const day = Math.floor(time / DAY_MS);
+    const offsetMs = this.#offsetAtStartOf(day);
+    return offsetMs === this.#offsetAtStartOf(day + 1) ? offsetMs : this.#readOffset(time);
+  }
+
+  #offsetAtStartOf(day: number): number {
+    if (!this.#offsetsByDay.has(day)) this.#offsetsByDay.set(day, this.#readOffset(day * DAY_MS));
+    return this.#offsetsByDay.get(day)!;
+  }
+
+  #readOffset(time: number): number {
     const [, sign, hours = 0, minutes = 0] = /GMT(.)(\d+):(\d+)/.exec(this.#format.format(time)) ?? [];
     return (sign === '+' ? 1 : -1) * (Number(hours) * HOUR_MS + Number(minutes) * 60_000);
   }

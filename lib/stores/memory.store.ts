@@ -182,23 +182,29 @@ export class MemoryStore implements LockStore {
   }
 
   async appendToLog(log: string, entry: string, keepForMs: number): Promise<void> {
-    this.#deleteExpiredLogs();
-    const entries = [...(this.#logs.get(log)?.entries ?? []), entry].slice(-MAX_LOG_ENTRIES);
+    const entries = [...(this.#readLog(log) ?? []), entry].slice(-MAX_LOG_ENTRIES);
     this.#logs.set(log, { entries, lease: this.#lease(keepForMs) });
   }
 
   async readLogs(names?: readonly string[]): Promise<SharedLogs> {
-    this.#deleteExpiredLogs();
-    const logs = [...this.#logs].filter(([name]) => names?.includes(name) ?? true);
-    return new Map(logs.map(([name, { entries }]) => [name, entries]));
+    const logs = new Map<string, readonly string[]>();
+    for (const name of names ?? this.#logs.keys()) {
+      const entries = this.#readLog(name);
+      if (entries) logs.set(name, entries);
+    }
+    return logs;
   }
 
   onRelease(key: string, wake: () => void): () => void {
     return this.#listeners.add(key, wake);
   }
 
-  #deleteExpiredLogs(): void {
-    for (const [name, { lease }] of this.#logs) if (lease.remaining <= 0) this.#logs.delete(name);
+  /** Deletes the log if it has expired. The monitor of jobs reads all logs once a minute, so none is left behind. */
+  #readLog(name: string): readonly string[] | undefined {
+    const log = this.#logs.get(name);
+    if (log && log.lease.remaining > 0) return log.entries;
+    this.#logs.delete(name);
+    return undefined;
   }
 
   #free(key: string): void {

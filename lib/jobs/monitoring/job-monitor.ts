@@ -23,7 +23,7 @@ import type { JobEvents } from '../storage/job-events.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
 import { isSameLedger } from '../storage/record-format.js';
-import { inSlices } from '../storage/slices.js';
+import { inSlices, mapInSlices } from '../storage/slices.js';
 
 /** Several changes that follow each other, as at the start of an application, share one check. */
 const SOON_MS = 1000;
@@ -72,7 +72,7 @@ export class JobMonitor implements RunObserver {
   #pauseAfterErrorMs = URGENT_CHECK_MS;
 
   constructor(private readonly jobs: MonitorContext) {
-    this.#warnings = new JobWarnings(jobs.context);
+    this.#warnings = new JobWarnings(jobs.context, jobs.stopped);
     this.#starter = new JobStarter(jobs.context, jobs.records, jobs.ownJobs, jobs.stopped);
     // A repeated run must not inherit the request or the transaction of the code that has caused the check.
     const checkInOwnContext = AsyncResource.bind(() => void this.#check());
@@ -190,7 +190,8 @@ export class JobMonitor implements RunObserver {
     const toInspect = due.filter(
       ({ job, step, gone }) => step === 'inspect' || (step && this.#needsInspection(job, gone)),
     );
-    const unchanged = toRead.filter((each) => !toInspect.includes(each));
+    const inspected = new Set(toInspect);
+    const unchanged = toRead.filter((each) => !inspected.has(each));
     await Promise.all(unchanged.map(({ job }) => this.#act(job, this.#plan(job, inspector.view(job)))));
     const jobs = toInspect.map(({ job }) => job);
     if (jobs.length > 0)
@@ -225,11 +226,11 @@ export class JobMonitor implements RunObserver {
     if (stopped.aborted) return;
     for (const id of [...ids, ...listed.map((job) => job.id)])
       this.#agendaOf(id).scheduler = describeScheduler(ownJobs.find(id));
-    const planned = listed.flatMap((each) => {
+    const planned = await mapInSlices(listed, (each) => {
       const job = records.find(each.id);
-      return job ? { ...each, job, plan: this.#plan(job, each.record) } : [];
+      return job ? { ...each, job, plan: this.#plan({ ...job, readAt: each.now }, each.record) } : [];
     });
-    this.#warnings.report(
+    await this.#warnings.report(
       planned.map(({ id, status, attention, record, events, now, plan }) => ({
         id,
         job: { ...status, ...attention },
@@ -240,6 +241,8 @@ export class JobMonitor implements RunObserver {
       })),
       isComplete,
     );
+    // Without their warnings, the times must not be recorded as named.
+    if (stopped.aborted) return;
     const act = async ({ job, plan, ...listedJob }: (typeof planned)[number]): Promise<void> => {
       const { id } = job;
       const own = ownJobs.find(id);

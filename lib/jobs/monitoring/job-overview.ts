@@ -37,6 +37,7 @@ import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../repor
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import { mapInSlices } from '../storage/slices.js';
 
 const MAX_AGE_MS = 55_000;
 /** The text must fit into an entry of a log, even if JSON takes six characters for each of its own. */
@@ -46,6 +47,12 @@ export interface ListedJob extends JobState {
   readonly id: string;
   readonly status: JobStatus;
   readonly attention: Attention;
+}
+
+interface NamedJob {
+  readonly id: string;
+  readonly name: string;
+  readonly state: JobState;
 }
 
 /** Lists all jobs for operators, and records their decisions. Methods that wait for the store throw `LockUnavailableError`. */
@@ -66,16 +73,19 @@ export class JobOverview {
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */
   async readAll(validMs = MAX_AGE_MS): Promise<readonly ListedJob[]> {
-    this.#states = await this.inspector.inspect();
+    const states = await this.inspector.inspect();
+    const prepared = await this.#prepare(states);
+    this.#states = states;
     this.#validUntil = this.context.runtime.clock.monotonic() + validMs;
-    return this.#list();
+    return this.#list(prepared);
   }
 
   /** Reads only these jobs. */
   async read(jobs: readonly KnownJob[]): Promise<readonly ListedJob[]> {
     const states = await this.inspector.inspect(jobs);
+    const prepared = await this.#prepare(states);
     this.#states = new Map([...this.#states, ...states]);
-    return this.#list().filter(({ id }) => states.has(id));
+    return this.#list(prepared).filter(({ id }) => states.has(id));
   }
 
   /** Reads the matching jobs with their whole history. Of the others it needs only the records, which decide the names. */
@@ -253,22 +263,34 @@ export class JobOverview {
     return record;
   }
 
-  #list(): readonly ListedJob[] {
-    const registered = [...this.#states].filter(([, { record }]) => record.schedules.length > 0);
-    const records = registered.map(([, { record }]) => record);
-    const jobs = registered.filter(([, { record }]) => !isSuperseded(record, records));
-    const names = toUniqueNames(jobs.map(([, { record }]) => record));
-    const before = new Map(this.#listed.map((job) => [job.id, job]));
-    const listed = jobs.map(([id, state], index) => {
-      const last = before.get(id);
-      const isSame = last?.record === state.record && last.now === state.now && last.status.name === names[index];
-      if (isSame) return last;
-      const status = toStatus(names[index]!, state);
-      const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
-      return { id, ...state, status, attention: toAttention(state.record, status, hasJob, state.now) };
+  /** Does the slow part of `#list` in slices. It changes nothing, so other calls never see a list that is half new. */
+  #prepare(states: ReadonlyMap<string, JobState>): Promise<ListedJob[]> {
+    return mapInSlices(toNamedJobs(states), (job) => this.#toListed(job));
+  }
+
+  #list(prepared: readonly ListedJob[]): readonly ListedJob[] {
+    const known = new Map([...this.#listed, ...prepared].map((job) => [job.id, job]));
+    const listed = toNamedJobs(this.#states).map(({ id, name, state }) => {
+      const last = known.get(id);
+      const isSame = last?.record === state.record && last.now === state.now && last.status.name === name;
+      return isSame ? last : this.#toListed({ id, name, state });
     });
     return (this.#listed = listed.sort((one, other) => (one.status.name < other.status.name ? -1 : 1)));
   }
+
+  #toListed({ id, name, state }: NamedJob): ListedJob {
+    const status = toStatus(name, state);
+    const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
+    return { id, ...state, status, attention: toAttention(state.record, status, hasJob, state.now) };
+  }
+}
+
+function toNamedJobs(states: ReadonlyMap<string, JobState>): NamedJob[] {
+  const registered = [...states].filter(([, { record }]) => record.schedules.length > 0);
+  const records = registered.map(([, { record }]) => record);
+  const jobs = registered.filter(([, { record }]) => !isSuperseded(record, records));
+  const names = toUniqueNames(jobs.map(([, { record }]) => record));
+  return jobs.map(([id, state], index) => ({ id, name: names[index]!, state }));
 }
 
 function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {

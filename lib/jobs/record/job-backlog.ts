@@ -1,6 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../scheduled-times.js';
-import { isClosed, isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isClosed, isHandled, isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 
@@ -47,7 +47,12 @@ export function advanceBacklog(record: JobRecord, schedule: JobSchedule, now: nu
     let time = timeAfter(previous.time);
     while (time < last.time && isClosed(record, time)) time = timeAfter(time);
     if (time >= last.time) continue;
-    const catchUpUntil = last.catchUpUntil! - last.time + time;
+    const windowMs = last.catchUpUntil! - last.time;
+    // The first and the last of the times that are left out stand for all of them.
+    const isMiss = (each: number): boolean => each + Math.min(windowMs, catchUpMs) <= now && !isHandled(record, each);
+    if (previous.state === 'missed' && last.state === 'missed' && isMiss(previous.time))
+      while (isMiss(time) && isMiss(timeAfter(time))) time = timeAfter(time);
+    const catchUpUntil = time + windowMs;
     return merge(record, [{ times: [{ ...last, time, catchUpUntil, aliveUntil: undefined }] }], now);
   }
   return undefined;

@@ -10,8 +10,6 @@ import { findTimeAfter } from './schedule-states.js';
 export const MOST_OPEN_SPANS = 50;
 /** Runs that have started may each have done a part of their work, so a short series of them is not joined. */
 const MOST_SEPARATE_RUNS = 5;
-/** The search for each scheduled time blocks the process. */
-const MOST_COUNTED_TIMES = 1000;
 
 /**
  * The scheduled times in these spans are given up, except for those in a pause.
@@ -79,7 +77,7 @@ function withCount(record: JobRecord, span: OpenSpan, own: JobSchedule, now: num
 
 /** Returns nothing if the span has no scheduled time. */
 function toCounted(span: OpenSpan, timeAfter: TimeAfter): OpenSpan[] {
-  const times = countTimes(timeAfter, span, MOST_COUNTED_TIMES);
+  const times = countTimes(timeAfter, span);
   return times ? [{ ...span, ...times }] : [];
 }
 

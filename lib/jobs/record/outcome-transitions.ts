@@ -1,6 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobSchedule } from '../job.js';
-import { countTimes } from '../scheduled-times.js';
+import { countTimes, MOST_COUNTED_TIMES } from '../scheduled-times.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
 import { findOutcomes, keepsOutcomes, mayBeOfOtherKey } from './outcome-facts.js';
@@ -8,11 +8,6 @@ import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
 import { isWaiting } from './time-entry.js';
-
-/** The search for each scheduled time blocks the process, and after a downtime, all jobs have times to count. */
-const COUNTED_AT_ONCE = 10;
-/** A later step counts on to this number, for a few jobs at a time. */
-const COUNTED_LATER = 100;
 
 export function withOutcomes(record: JobRecord, spans: readonly OutcomeSpan[], now: number): JobRecord {
   const isNeeded = spans.length > 0 && keepsOutcomes(record);
@@ -113,7 +108,7 @@ export function withNamedTimes(record: JobRecord, named: readonly Span[], now: n
 
 /** Counts the times that are not done, and joins the spans that follow each other. Both need the schedule. */
 export function withTidyOutcomes(record: JobRecord, own: JobSchedule, now: number): JobRecord {
-  const uncounted = record.outcomes?.spans.filter((span) => isNotDone(span) && span.count === undefined) ?? [];
+  const uncounted = record.outcomes?.spans.filter(isNotDone).filter(needsCount) ?? [];
   const counted = withOutcomes(
     record,
     uncounted.flatMap((span) => withEmptyMargins(span, toCountedSpan(record, own, span))),
@@ -126,28 +121,19 @@ export function withTidyOutcomes(record: JobRecord, own: JobSchedule, now: numbe
   return withOutcomes(counted, [...ranges, ...closed], now);
 }
 
-/** Counts on in one range of which only the first times are counted. Returns undefined if the job has none. */
-export function withLongerCount(record: JobRecord, own: JobSchedule, now: number): JobRecord | undefined {
-  const span = record.outcomes?.spans.find(
-    ({ hasMore, count = 0, schedule }) => hasMore && count < COUNTED_LATER && findTimeAfter(record, own, schedule!),
-  );
-  const counted = span && toCountedSpan(record, own, span, COUNTED_LATER);
-  return counted && withOutcomes(record, [counted], now);
+/** 0.8.0 stops counting earlier. */
+function needsCount({ count, hasMore }: OutcomeSpan): boolean {
+  return count === undefined || (hasMore === true && count < MOST_COUNTED_TIMES);
 }
 
 /**
  * Moves both ends to scheduled times. Returns undefined if the span has none, and the span itself if this instance can't
  * read its schedule.
  */
-export function toCountedSpan<S extends OutcomeSpan>(
-  record: JobRecord,
-  own: JobSchedule,
-  span: S,
-  most = COUNTED_AT_ONCE,
-): S | undefined {
+export function toCountedSpan<S extends OutcomeSpan>(record: JobRecord, own: JobSchedule, span: S): S | undefined {
   const timeAfter = findTimeAfter(record, own, span.schedule!);
   if (!timeAfter) return span;
-  const times = countTimes(timeAfter, span, most);
+  const times = countTimes(timeAfter, span);
   return times && { ...span, hasMore: undefined, ...times };
 }
 

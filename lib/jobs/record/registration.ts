@@ -324,7 +324,8 @@ function withoutCoveredTimes(record: JobRecord, schedule: JobSchedule, now: numb
     isWaiting(entry) &&
     entry.schedule === scheduleIdOf(schedule) &&
     (entry.time < returnedAt || followsOtherRun(entry.time));
-  return merge(record, [{ times: record.times.filter(isCovered).map(leftOut) }], now);
+  const times = record.times.filter(isCovered).map(leftOut);
+  return times.length > 0 ? merge(record, [{ times }], now) : record;
 }
 
 /** Leaves out times that the record has, or that a later one has replaced. */

@@ -15,6 +15,7 @@ import { outcomeOf } from '../record/outcome-facts.js';
 import { MOST_OUTCOME_SPANS, type NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
 import { describeDifference } from '../record/schedule-states.js';
+import { mapInSlices } from '../storage/slices.js';
 import type { WatchedJob } from './job-attention.js';
 import {
   describeCloseRuns,
@@ -100,19 +101,27 @@ export class JobWarnings {
   /** Whether a check has left these times to the next check of all jobs. */
   #hasWaited = false;
 
-  constructor(private readonly context: JobContext) {}
+  constructor(
+    private readonly context: JobContext,
+    private readonly stopped: AbortSignal,
+  ) {}
 
-  /** @param isComplete whether the findings cover all jobs */
-  report(findings: readonly Finding[], isComplete: boolean): void {
+  /**
+   * Calls must not overlap.
+   * @param isComplete whether the findings cover all jobs
+   */
+  async report(findings: readonly Finding[], isComplete: boolean): Promise<void> {
     const { log, warnings } = this.context;
     const hasTurn = (isComplete || !this.#hasWaited) && this.#isTurnOfFrequentJobs(findings);
-    const news = findings.flatMap((finding) => {
+    const news = await mapInSlices(findings, (finding) => {
       const mayList = hasTurn || !finding.job.isFrequent;
       const earlier = this.#findEarlierNews(finding);
       const latest = [...this.#findLatestNews(finding, mayList), ...this.#findRequestNews(finding)];
       const ranges = mayList ? this.#findRangeNews(finding) : [];
       return [...earlier, ...ranges, ...latest, ...this.#findHangingNews(finding)];
     });
+    // The application may have closed its logger since the first slice.
+    if (this.stopped.aborted) return;
     const misses = news.filter(({ missed }) => missed);
     const isList = misses.some(({ job }) => job.isFrequent || job.name !== misses[0]!.job.name);
     for (const { text, missed } of news) if (!(isList && missed)) log.warn(text);

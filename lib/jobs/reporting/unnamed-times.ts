@@ -38,14 +38,7 @@ export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDo
     .flatMap((span) =>
       subtract(span, [...named, ...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
     )
-    .flatMap((span) =>
-      span.count === undefined ? (toCountedSpan(record, own, span, mostCountedOf(span)) ?? []) : span,
-    );
-}
-
-/** A warning about missed times needs only both ends, and after a downtime, all jobs have one at once. */
-function mostCountedOf({ outcome }: NotDoneSpan): number | undefined {
-  return outcome === 'missed' ? 1 : undefined;
+    .flatMap((span) => (span.count === undefined ? (toCountedSpan(record, own, span) ?? []) : span));
 }
 
 /** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */

@@ -10,7 +10,7 @@ import { findNeededScope } from './job-archive.js';
 import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
 import { encodeLedger, encodeRecord, ledgerLogOf, recordLogOf } from './record-format.js';
-import { inSlices } from './slices.js';
+import { inSlices, mapInSlices } from './slices.js';
 import { entriesOfRecord, readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
 
 /** An open dashboard asks again within this time, and then needs only the new events. */
@@ -156,8 +156,11 @@ export class JobRecords {
       this.#absorbJob(cached, job, logs, cached.writes === (writes.get(cached) ?? 0), readAt);
       return [cached];
     };
-    const found = await inSlices(await readJobs(logs, expected, this.history.now), (slice) => slice.flatMap(absorb));
-    const ownIds = new Set(expected.map(({ job }) => recordIdOf(job)));
+    const labels = wanted?.map(({ record }) => record.label);
+    const found = await mapInSlices(await readJobs(logs, expected, this.history.now, labels), absorb);
+    const foundIds = new Set(found.map(({ record }) => record.label.id));
+    const own = wanted ? expected.filter(({ job }) => foundIds.has(job.id)) : expected;
+    const ownIds = new Set(own.map(({ job }) => recordIdOf(job)));
     if (!skipsArchive) await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
     const foundJobs = new Set(found);

@@ -19,6 +19,11 @@ export async function inSlices<T, R>(
   return results;
 }
 
+/** Like `flatMap`, a few items at a time. */
+export function mapInSlices<T, R>(items: readonly T[], map: (item: T) => R | readonly R[]): Promise<R[]> {
+  return inSlices(items, (slice) => slice.flatMap((item) => map(item)));
+}
+
 function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(() => resolve()));
 }

@@ -45,11 +45,15 @@ export function readRecord(entries: readonly string[], now: number): JobRecord |
   return label && merge(emptyRecord(label), parts, now);
 }
 
-/** Returns each job of the logs, and each expected one. */
+/**
+ * Returns each job of the logs, and each expected one.
+ * @param wanted leaves out the expected jobs that have nothing to do with these jobs or with the logs
+ */
 export async function readJobs(
   logs: SharedLogs,
   expectedJobs: readonly ExpectedJob[],
   now: number,
+  wanted?: readonly JobLabel[],
 ): Promise<StoredJob[]> {
   const recordLogs = [...logs].filter(([log]) => isRecordLog(log));
   const copies = await inSlices(recordLogs, (slice) =>
@@ -66,14 +70,24 @@ export async function readJobs(
     schedule,
     mode: kind === 'cron' ? undefined : kind,
   });
-  const traces = [
-    ...expectedJobs.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
+  const stored = [
     ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
     ...events.sort(compareEvents).map((event) => ({ ...event, event })),
+  ];
+  const related = wanted ? findRelated(expectedJobs, [...wanted.map((job) => traceOf(job)), ...stored]) : expectedJobs;
+  const traces = [
+    ...related.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
+    ...stored,
   ];
   return inSlices(groupById(traces), (families) =>
     families.flatMap(splitByVariant).map((job) => toStoredJob(job, now)),
   );
+}
+
+/** Only a common id, name or key can make a trace part of a job. */
+function findRelated(jobs: readonly ExpectedJob[], traces: readonly Trace[]): ExpectedJob[] {
+  const traits = new Set(traces.flatMap((trace) => [trace.id, trace.name, keyOf(trace)]).filter(Boolean));
+  return jobs.filter(({ job }) => traits.has(job.id) || traits.has(job.name) || traits.has(job.key));
 }
 
 function toStoredJob(traces: readonly Trace[], now: number): StoredJob {

@@ -122,7 +122,7 @@ describe('The times that are not done', () => {
     expect(await command()).not.toMatch(/--retry|--resolve/);
   });
 
-  it('are counted for a few jobs at a time after a long downtime', async () => {
+  it('are counted at once after a long downtime', async () => {
     const start = () =>
       world.start(
         ['A', 'B', 'C', 'D'].map((name) =>
@@ -137,8 +137,6 @@ describe('The times that are not done', () => {
     jest.setSystemTime(at('03:30:10'));
     await start();
     await pass(1500);
-    expect(await counts()).toContainEqual([expect.any(Number), true]);
-    await pass(120_000);
     expect(await counts()).toEqual(Array.from({ length: 4 }, () => [30, undefined]));
   });
 

@@ -75,9 +75,7 @@ function expectedRuns({ wallAt }: Clock, pattern: RegExp, isPeriodic: boolean, f
  */
 function cronTimeOf({ timeZone, changes, wallAt }: Clock, expression: string): CronTime {
   const cronTime = new CronTime(expression, timeZone);
-  const search = cronTime.getNextDateFrom.bind(cronTime);
   const wallTimeAfter = (wall: number) => wallScheduleOf(expression)(Math.floor(wall / 1000));
-  cronTime.getNextDateFrom = (start, zone) => (zone === 'UTC' ? wallTimeAfter(Number(start)) : search(start, zone));
   const sendAt = cronTime.sendAt.bind(cronTime);
   const edges = [START, ...changes.map(([time]) => time)];
   return Object.assign(cronTime, {
