@@ -5,6 +5,8 @@ import type { Life, Observations } from './observations.js';
 
 type Method = (...args: unknown[]) => Promise<unknown>;
 
+const WRITES = ['acquire', 'release', 'raiseFence', 'markDone', 'appendToLog', 'replace', 'add'];
+
 export interface Network {
   readonly clock: GlobalClock;
   readonly faults: Faults;
@@ -37,7 +39,8 @@ export class Connection {
   }
 
   async #send(name: string, method: Method, args: unknown[]): Promise<unknown> {
-    const { clock, faults, latencyMs } = this.network;
+    const { clock, faults, latencyMs, seen } = this.network;
+    if (WRITES.includes(name)) seen.costs.writes++;
     const isWrite = name === 'replace' || name === 'appendToLog';
     const call = isWrite && String(args[0]).endsWith(' record') ? 'write record' : name;
     const apply = this.#noteEffects(call, () => method(...args));

@@ -63,6 +63,16 @@ export interface Health {
   readonly status: string;
 }
 
+/** The work that all instances have caused. */
+export interface Costs {
+  /** The requests that change the store, without the renewals of locks. */
+  writes: number;
+  /** How often `cron` has searched for a scheduled time, which takes about a millisecond. */
+  searches: number;
+  /** How often the package has calculated a scheduled time itself. Releases up to 0.8.0 never do. */
+  calculations: number;
+}
+
 /** Plain data, so that another process can send it. */
 export class Observations {
   readonly lives: Life[] = [];
@@ -75,6 +85,7 @@ export class Observations {
   readonly health: Health[] = [];
   readonly outages: Outage[] = [];
   readonly lists: List[] = [];
+  readonly costs: Costs = { writes: 0, searches: 0, calculations: 0 };
   end = Infinity;
 }
 

@@ -1,5 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
+import { Observations, type Costs } from '../observations.js';
 import { compare } from './compare.js';
+import { findDifferences } from './differences.js';
 
 const [BEFORE, AFTER] = ['0.7.2', '0.7.3'];
 
@@ -30,5 +32,19 @@ describe('The comparison of the stories of 0.7.2 and 0.7.3', () => {
     expect(isSame).toBe(true);
     expect(lines.filter((line) => line.includes(' #1 starts with '))).toHaveLength(2);
     expect(lines).toContain('runs: same');
+  });
+});
+
+describe('The comparison of the costs of a story', () => {
+  const storyWith = (costs: Partial<Costs>): Observations => {
+    const seen = new Observations();
+    Object.assign(seen.costs, costs);
+    return seen;
+  };
+
+  it.each(['writes', 'searches', 'calculations'])('marks it only if its %s have grown by half', (kind) => {
+    const growTo = (count: number) => findDifferences(storyWith({ [kind]: 100 }), storyWith({ [kind]: count }));
+    expect([growTo(10), growTo(149)]).toEqual([[], []]);
+    expect(growTo(150)).toMatchObject([{ kind, before: '100', after: '150' }]);
   });
 });

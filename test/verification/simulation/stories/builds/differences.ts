@@ -1,5 +1,5 @@
 import { namesTime } from '../facts.js';
-import type { Check, Observations } from '../observations.js';
+import type { Check, Costs, Observations } from '../observations.js';
 import { readWarning } from '../reports.js';
 import { START, timesOf } from '../story.js';
 import { format } from '../tell.js';
@@ -16,6 +16,8 @@ export interface Difference {
 
 /** A further request to the store can delay a start by this much. */
 const START_TOLERANCE_MS = 1000;
+/** A cost is a difference once it has grown by this factor. */
+const COST_GROWTH = 1.5;
 
 export const KINDS = [
   'runs',
@@ -25,6 +27,9 @@ export const KINDS = [
   'health',
   'times in warnings',
   'number of warnings',
+  'writes',
+  'searches',
+  'calculations',
 ] as const;
 export type Kind = (typeof KINDS)[number];
 
@@ -53,7 +58,14 @@ export function findDifferences(before: Observations, after: Observations): Diff
     ...compare('health', ({ health }) => new Map(health.map(({ at, status }) => [at, status])), 'no answer'),
     ...compare('times in warnings', viewNamedTimes, 'not named'),
     ...compare('number of warnings', ({ warnings, end }) => new Map([[end, String(warnings.length)]])),
+    ...findGrownCosts(before, after),
   ];
+}
+
+function findGrownCosts({ costs: before }: Observations, { costs: after, end }: Observations): Difference[] {
+  return (Object.keys(before) as (keyof Costs)[])
+    .filter((kind) => before[kind] > 0 && after[kind] >= COST_GROWTH * before[kind])
+    .map((kind) => ({ kind, time: end, before: String(before[kind]), after: String(after[kind]) }));
 }
 
 function viewRuns({ runs }: Observations): Map<number, string> {

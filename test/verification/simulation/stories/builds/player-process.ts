@@ -2,7 +2,7 @@
 // This must come before the import of the build.
 import '../global-clock.js';
 import type { Build } from '../build.js';
-import { play } from '../play.js';
+import { countCalculations, play } from '../play.js';
 import type { Scenario } from '../scenarios.js';
 
 export interface Request {
@@ -13,10 +13,10 @@ export interface Request {
 // The stack traces of refused locks are not used, and would take time.
 Error.stackTraceLimit = 0;
 
-const build = Promise.all(process.argv.slice(2).map((url) => import(url))).then(([api, runtime]): Build => ({
-  ...api,
-  ...runtime,
-}));
+const build = Promise.all(process.argv.slice(2).map((url) => import(url))).then(([api, runtime, fields]): Build => {
+  if (fields) countCalculations(fields.CronFields);
+  return { ...api, ...runtime };
+});
 
 process.on('message', ({ seed, scenario }: Request) => {
   void build.then((loaded) => play(loaded, seed, scenario)).then((seen) => process.send!(seen));

@@ -31,8 +31,11 @@ export class Player {
     const isCommit = revision !== '.';
     const folder = isCommit ? commitFolder(revision) : root;
     this.name = isCommit ? revision : 'the working tree';
-    const files = ['index', 'common/runtime'].map((name) => (isCommit ? `dist/esm/${name}.js` : `lib/${name}.ts`));
-    this.#modules = files.map((file) => pathToFileURL(join(folder, file)).href);
+    // Earlier releases lack the last module.
+    this.#modules = ['index', 'common/runtime', 'jobs/cron-fields']
+      .map((name) => join(folder, isCommit ? `dist/esm/${name}.js` : `lib/${name}.ts`))
+      .filter((file) => existsSync(file))
+      .map((file) => pathToFileURL(file).href);
     const inputs = [
       ...readSources(join(folder, 'lib')),
       ...readSources(stories, NOT_PLAYED),
