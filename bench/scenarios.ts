@@ -81,6 +81,10 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/jobs.js')).measureJobs(settings),
   },
   {
+    name: 'downtime',
+    run: async (settings) => (await import('./scenarios/downtime.js')).measureDowntimes(settings),
+  },
+  {
     name: 'election',
     nodes: 1,
     run: async (settings) => (await import('./scenarios/election.js')).measureElection(settings),
@@ -127,6 +131,10 @@ export const BUILDS: readonly Scenario[] = [
     name: 'builds-handoff',
     nodes: 1,
     run: async (settings) => (await import('./scenarios/builds.js')).compareHandOffs(settings),
+  },
+  {
+    name: 'builds-downtime',
+    run: async (settings) => (await import('./scenarios/downtime.js')).compareDowntimes(settings),
   },
 ];
 
