@@ -52,7 +52,9 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
       await pass(ms);
       expect(await statusIn('today')).toMatchObject({ runs: stored, missed: [], overdue: false });
     }
-    expect([runs.length, await sharedEntries()]).toEqual([12, [expect.stringContaining('["job",')]]);
+    // Only one copy of the record is left. With its outcomes, it can fill several entries.
+    const logs = [...(await store.readLogs()).values()];
+    expect([runs.length, logs.length, logs.join().match(/\["job",/g)?.length]).toEqual([12, 1, 1]);
   });
 
   it('leaves a failed run that stays visible after its events are moved', async () => {
