@@ -26,13 +26,18 @@ type WatchEvent =
   | { readonly type: 'BOOKMARK'; readonly object: LeaseObject }
   | { readonly type: 'ERROR'; readonly object: { readonly code: number; readonly message?: string } };
 
+/** A request that the server has accepted. */
+interface OpenWatch {
+  readonly connection: AbortController;
+  readonly response: IncomingMessage;
+}
+
 /** The server ends a watch after this time. If it doesn't, the connection is broken. */
 const WATCH_S = 300;
 const SPARE_MS = 10_000;
 const BACKOFF = new Backoff(100, 5000);
 /** The server also accepts a watch that it then fails, so only one that lasts this long counts as a success. */
 const STABLE_MS = 10_000;
-const SERVER_FAILED = new Error('another request has got no answer');
 
 /**
  * Reports all changes of the locks of an application, with one request that stays open. It always starts from the
@@ -42,6 +47,8 @@ export class LeaseWatch {
   /** The server knows all changes since this version. Undefined: all objects must be read first. */
   #version: string | undefined;
   #connection: AbortController | undefined;
+  /** The watch whose events count. */
+  #current: OpenWatch | undefined;
   /** Both count from the last stable watch. */
   #failures = 0;
   readonly #loggedStatuses = new Set<number | undefined>();
@@ -104,35 +111,75 @@ export class LeaseWatch {
     );
   }
 
-  /** Resolves when the server ends the watch, or has not answered another request. */
+  /** Resolves when the server ends the watch. */
   async #watch(version: string, onConnected: () => void): Promise<void> {
-    const connection = (this.#connection = new AbortController());
-    let stopTimer = this.api.startTimeout(connection);
-    let stableAt = Number.POSITIVE_INFINITY;
-    let stopObserving: (() => void) | undefined;
+    this.#connection = new AbortController();
+    this.#current = await this.#open(version, this.#connection);
+    const stableAt = this.runtime.clock.monotonic() + STABLE_MS;
+    onConnected();
     try {
-      const path = `${this.path}&watch=true&allowWatchBookmarks=true&timeoutSeconds=${WATCH_S}&resourceVersion=${version}`;
-      const response = await this.api.open({ path }, connection.signal);
-      if (response.statusCode !== 200) throw new ApiError(response.statusCode!);
-      stableAt = this.runtime.clock.monotonic() + STABLE_MS;
-      stopTimer();
-      stopTimer = this.runtime.timers.start(() => this.restart(), WATCH_S * 1000 + SPARE_MS);
-      // A server that hangs leaves the watch open, and reports nothing.
-      const nodeDown = (): void => connection.abort(SERVER_FAILED);
-      stopObserving = this.api.reachability.observe({ nodeDown, nodeUp: () => undefined });
-      onConnected();
-      for await (const line of linesOf(response)) this.#handle(JSON.parse(line) as WatchEvent);
-    } catch (error) {
-      // The next watch continues from the last version, because a list would add to the load of a slow server.
-      if (connection.signal.reason !== SERVER_FAILED) throw error;
+      while (!this.#current.connection.signal.aborted) await this.#read(this.#current);
     } finally {
-      stopObserving?.();
-      stopTimer();
-      connection.abort();
       if (this.runtime.clock.monotonic() >= stableAt) {
         this.#failures = 0;
         this.#loggedStatuses.clear();
       }
+    }
+  }
+
+  async #open(version: string, connection: AbortController): Promise<OpenWatch> {
+    const stopTimer = this.api.startTimeout(connection);
+    try {
+      const path = `${this.path}&watch=true&allowWatchBookmarks=true&timeoutSeconds=${WATCH_S}&resourceVersion=${version}`;
+      const response = await this.api.open({ path }, connection.signal);
+      if (response.statusCode !== 200) throw new ApiError(response.statusCode!);
+      return { connection, response };
+    } catch (error) {
+      connection.abort();
+      throw error;
+    } finally {
+      stopTimer();
+    }
+  }
+
+  /** Resolves when the server ends the watch, or when another one has replaced it. */
+  async #read(watch: OpenWatch): Promise<void> {
+    const stopTimer = this.runtime.timers.start(() => this.restart(), WATCH_S * 1000 + SPARE_MS);
+    let replacing: Promise<void> | undefined;
+    const nodeDown = (): void => {
+      replacing ??= this.#replaceIfSilent(watch).finally(() => (replacing = undefined));
+    };
+    const stopObserving = this.api.reachability.observe({ nodeDown, nodeUp: () => undefined });
+    try {
+      for await (const line of linesOf(watch.response)) {
+        if (watch === this.#current) this.#handle(JSON.parse(line) as WatchEvent);
+      }
+    } catch (error) {
+      if (watch === this.#current) throw error;
+    } finally {
+      stopObserving();
+      stopTimer();
+      watch.connection.abort();
+    }
+  }
+
+  /**
+   * A server that hangs leaves its watch open, and reports nothing. But a request without an answer may have gone to
+   * another server, so the watch stays in use until the next one is accepted. That one continues from the last version,
+   * because a list would add to the load of a slow server.
+   */
+  async #replaceIfSilent({ connection }: OpenWatch): Promise<void> {
+    for (let failures = 0; !connection.signal.aborted; failures++) {
+      await pause(this.runtime, BACKOFF.pauseMs(failures, this.runtime.random), connection.signal, true);
+      const version = this.#version;
+      if (connection.signal.aborted || version === undefined) return;
+      const next = await this.#open(version, new AbortController()).catch(() => undefined);
+      if (!next) continue;
+      // A watch that has reported a change in the meantime works, and the next one would repeat that change.
+      if (connection.signal.aborted || version !== this.#version) return next.connection.abort();
+      this.#current = next;
+      this.#connection = next.connection;
+      connection.abort();
     }
   }
 
