@@ -45,6 +45,7 @@ const REPLIES = {
   lock_release_keeping: [{ released: 't' }],
   lock_release_shared: [{ released: 't' }],
   lock_start_waiting: [{ locked: 't' }],
+  find_risks: [{}],
   read_pid: ownPid,
   write_token: GRANT,
 } satisfies Record<string, Reply | Responder>;
@@ -52,7 +53,7 @@ const REPLIES = {
 // prettier-ignore
 const WITHOUT_ROWS = [
   'read_product', 'pin', 'server_info', 'check_locks', 'configure', 'create_tables', 'read_settings',
-  'find_blocked_commits', 'find_promotion', 'find_read_only', 'find_risks', 'lock_find_obstacle', 'count_locks',
+  'find_blocked_commits', 'find_promotion', 'find_read_only', 'lock_find_obstacle', 'count_locks',
   'set_idle_limit', 'set_limits', 'commit_a_write', 'commit_a_message', 'keep',
   'commit', 'rollback_to_held', 'rollback_and_unlock',
   'listen_for_releases', 'listen_for_force_releases', 'listen_for_state_changes',
