@@ -83,7 +83,13 @@ function handleOfQuery(prepared: any, statement: unknown, gate: StatementGate): 
       gate.send(statement, () => prepared[name](...args));
   const handle = derive(prepared, {});
   for (const name of ['execute', 'run', 'all', 'get', 'values']) intercept(handle, { [name]: send(name) });
-  intercept(handle, { iterator: gate.synchronous });
+  intercept(handle, {
+    // Its argument has the values of the placeholders, which can look like a statement.
+    iterator(call, args) {
+      gate.check(statement);
+      return call(args);
+    },
+  });
   return handle;
 }
 

@@ -97,7 +97,6 @@ class PostgresJsGuard extends SqlGuard {
 }
 
 function handleOf(tx: any, gate: StatementGate): object {
-  const createQuery: Interceptor = (call, args) => checkAtStart(call(args), args[0], gate);
   const nest: Interceptor = async (call, args) => {
     gate.check();
     const withHandle =
@@ -107,7 +106,9 @@ function handleOf(tx: any, gate: StatementGate): object {
     return call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each)));
   };
   const methods = createHandle(tx, {
-    ...forMethods(['unsafe', 'file'], createQuery),
+    unsafe: (call, args) => checkAtStart(call(args), args[0], gate),
+    // The argument is a path, which can begin like a statement.
+    file: (call, args) => checkAtStart(call(args), undefined, gate),
     ...forMethods(['savepoint', 'begin'], nest),
     // After `prepare()`, the transaction would be prepared instead of committed.
     prepare: () => gate.check('COMMIT'),

@@ -297,6 +297,22 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
       expect(await total()).toBe(2);
     });
 
+    it("takes no value for a statement in Drizzle's iterator", async () => {
+      const { mysqlTable, int } = load('drizzle-orm/mysql-core');
+      const { sql } = load('drizzle-orm');
+      const counter = mysqlTable('counter', { total: int('total') });
+      const library = await LIBRARIES['Drizzle']!(load, family, database.url);
+      const rows: unknown[] = [];
+      await fencedTransaction(library.root, { resource, token: OLD }, async (tx: any) => {
+        const query = tx
+          .select()
+          .from(counter)
+          .where(sql`${sql.placeholder('text')} <> ''`);
+        for await (const row of query.prepare().iterator({ text: 'End of day' })) rows.push(row);
+      }).finally(() => library.close());
+      expect(rows).toEqual([{ total: 0 }]);
+    });
+
     it('fails if the server has ended the transaction early', async () => {
       await expect(fenced(OLD, (tx) => tx.query('CREATE TABLE other (id int)'))).rejects.toThrow('ended before');
     });

@@ -19,7 +19,8 @@ function createSql(adapter: string) {
     };
     return query;
   }
-  const members = { options: { adapter }, unsafe, json: JSON.stringify };
+  const file = (path: string) => unsafe(`the text of ${path}`);
+  const members = { options: { adapter }, unsafe, file, json: JSON.stringify };
   const tx = Object.assign((strings: TemplateStringsArray) => unsafe(strings.join('?')), members, { savepoint() {} });
   async function begin(mode: string, callback: (given: typeof tx) => unknown): Promise<void> {
     sent.push(`BEGIN ${mode}`.trim());
@@ -53,6 +54,20 @@ describe('A guarded write with Bun.SQL', () => {
     await expect(claimFence(tx, fence)).rejects.toThrow(remedy);
     expect(sent).toEqual([]);
   });
+
+  it.each(['end-of-day.sql', 'commit.sql', 'rollback/1.sql'])(
+    'runs the file %s, but only in its work',
+    async (path) => {
+      const { sql, sent } = createSql('postgres');
+      const { tx } = await fencedTransaction(sql, fence, async (given) => ({
+        tx: given,
+        rows: await given.file(path),
+      }));
+      await expect(tx.file(path)).rejects.toThrow(LockOptionsError);
+      expect(sent).toContain(`the text of ${path}`);
+      expect(sent.at(-1)).toBe('COMMIT');
+    },
+  );
 
   it('sends neither a ROLLBACK of the callback nor the statements after it', async () => {
     const { sql, sent } = createSql('postgres');
