@@ -86,14 +86,16 @@ const REAL_TIME = [
   'verification/history/history',
 ];
 /**
- * These files wait for the release run, so that `.ci/run` takes at most six times as long as `npm test`.
+ * These files wait for the release run, so that `.ci/run` takes at most seven times as long as `npm test`.
  * `npm run jest -- <part of a path>` runs them at any time.
  */
 const WAITING = [
   'stores/{bursts,failover,etcd,zookeeper}/!(*contract|docs)',
   'stores/postgres/{overload,replaced-primary}',
   'stores/redis/{replicas/*,pubsub/{many-waiters,queue-model,replaced-primary},valkey}',
-  'integration/{dashboard,hosted,messages,process,site}/*',
+  'integration/{hosted,process,site}/*',
+  'integration/dashboard/!(actions)',
+  'integration/messages/!(stopped-consumers)',
   'integration/{bull,instruments,restart,sample-billing,sample-line-endings,sample-page}',
   'integration/libraries/{differential,rollout,types}',
   'integration/packed-package/!(nest12-esm)',
