@@ -7,6 +7,7 @@ import type { HeldLock } from '../holding/held-lock.js';
 import { KeyCollector } from './key-collector.js';
 import { comparerOf, type LockSettings } from '../lock.options.js';
 import { allTaken, isUnknown, type SlotContext } from './slot-finder.js';
+import { strategyKindOf } from './wait-strategy.js';
 import type { Wait, Waiters } from './waiters.js';
 
 export interface SlotCaller {
@@ -176,9 +177,9 @@ export class SlotQueue {
   }
 
   #waitFor(key: string, settings: LockSettings): void {
-    const { acquirer, runtime, waiters, store } = this.context;
+    const { acquirer, runtime, waiters } = this.context;
     const collector = new KeyCollector([key], settings, acquirer, runtime, () => undefined);
-    const lastCall = store.leaveQueue ? this.#arrivals : Number.POSITIVE_INFINITY;
+    const lastCall = strategyKindOf(waiters) === 'queue' ? this.#arrivals : Number.POSITIVE_INFINITY;
     const wait = { ...waiters.wait(key, settings, collector, () => undefined), collector, lastCall };
     this.#waits.set(key, wait);
     const end = (): SlotCall | undefined =>

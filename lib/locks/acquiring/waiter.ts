@@ -168,7 +168,7 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
     try {
       const attempt = collector.attempt(this);
       // From now on the attempt may be in the queue of the store. Its answer may arrive after this call has ended.
-      if (this.joinsQueue) queue.queuedOwner = this.owner;
+      queue.queuedOwner = this.joinsQueue ? this.owner : undefined;
       attempt.then(
         (outcome) => this.#onOutcome(outcome, isLast),
         (error: unknown) => this.stop(error),

@@ -192,13 +192,10 @@ export class FailoverCoordinator {
     }
   }
 
-  /** The last known state is enough if PostgreSQL checks it again, or if this instance has a lease to use Redis. */
+  /** Like `readState`, and also throws if the other instances would not wait for a lock with this ttl. */
   async readStateForGrant(key: string, ttlMs: number): Promise<FailoverState> {
-    const { lease } = this;
-    const known = lease.record?.state;
-    if (known && (known === 'REDIS' ? lease.mayGrantOnRedis(ttlMs) : lease.covers(ttlMs))) return known;
     const state = await this.readState(key);
-    if (lease.covers(ttlMs) || this.context.settings.available) return state;
+    if (this.lease.covers(ttlMs) || this.context.settings.available) return state;
     const { failure } = this.#gracePeriod;
     throw failoverError(key, failureOf(failure, `the ttl can't be registered in PostgreSQL: ${messageOf(failure)}`));
   }

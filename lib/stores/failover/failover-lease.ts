@@ -2,6 +2,7 @@ import { Deadline, withClockDrift, validityMs, type Timestamp } from '../../comm
 import type { Clock } from '../../common/runtime.js';
 import { isFromFuture, timeOfToken } from '../../common/token-time.js';
 import type { FailoverRecord } from '../fallback-store.js';
+import type { FailoverState } from '../lock-store.js';
 import type { FailoverSettings } from './failover.options.js';
 
 /** The failover state as this instance knows it, and its lease: until that ends, this instance may use Redis. */
@@ -51,6 +52,16 @@ export class FailoverLease {
   /** Whether this instance may request a lock with this ttl on Redis without another read. */
   mayGrantOnRedis(ttlMs: number): boolean {
     return this.record?.state === 'REDIS' && this.covers(ttlMs) && this.mayRenewOnRedis;
+  }
+
+  /**
+   * Returns the last known state if that is enough for an attempt: if PostgreSQL checks it again, or if this instance
+   * has a lease to use Redis.
+   */
+  stateForGrant(ttlMs: number): FailoverState | undefined {
+    const state = this.record?.state;
+    const isEnough = state === 'REDIS' ? this.mayGrantOnRedis(ttlMs) : this.covers(ttlMs);
+    return isEnough ? state : undefined;
   }
 
   /** Whether this instance may renew a lock on Redis. In DRAINING it may, until its lease ends. */

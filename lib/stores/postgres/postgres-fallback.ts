@@ -9,6 +9,7 @@ import {
   MARK_POSTGRES_ONLY,
   MIGRATE,
   MIGRATE_HELD,
+  PASS_ON_IN_STATE,
   RECORD_FUTURE_TOKEN,
 } from './sql/failover-statements.js';
 import { REMEMBER_DONE } from './sql/mark-statements.js';
@@ -16,6 +17,7 @@ import { readableKey } from './sql/schema.js';
 
 const attemptIn = (state: 'POSTGRES' | 'BOTH'): Attempt => ({
   send: (session, values, options) => session.query(ACQUIRE_IN_STATE, { ...values, expected_state: state }, options),
+  sendWithRelease: (session, values) => session.query(PASS_ON_IN_STATE, { ...values, expected_state: state }),
   postgresOnly: state === 'POSTGRES',
 });
 const ATTEMPT_IN_STATE = { POSTGRES: attemptIn('POSTGRES'), BOTH: attemptIn('BOTH') };

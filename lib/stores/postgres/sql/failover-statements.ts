@@ -34,6 +34,9 @@ from mark`;
 
 const TOKEN_ABOVE_CEILING = `greatest(${CLOCK_US}, (select token_ceiling + 1 from failover))`;
 
+const grantInState = (names: SqlNames): string => `${checkState(names, 'state = expected_state')}, ${ATTEMPT},
+${grant(names, `select id, key, owner, ${TOKEN_ABOVE_CEILING} from attempt where locked`)}`;
+
 /** Like `ACQUIRE`, in the expected failover state. In POSTGRES, also marks the lock as held by Postgres only. */
 export const ACQUIRE_IN_STATE = batched({
   name: 'lock_acquire_in_state',
@@ -42,9 +45,26 @@ export const ACQUIRE_IN_STATE = batched({
   parameters: { ...ATTEMPT_PARAMETERS, expected_state: 'text' },
   key: 'id',
   text: (requested, names) => `
-with ${requested}, ${checkState(names, 'state = expected_state')}, ${ATTEMPT},
-${grant(names, `select id, key, owner, ${TOKEN_ABOVE_CEILING} from attempt where locked`)},
+with ${requested}, ${grantInState(names)},
 ${markAndLock(names, "expected_state = 'POSTGRES'")}`,
+});
+
+/**
+ * Like `PASS_ON`, and grants the key only in the expected failover state. It changes no mark: the new lock inherits that
+ * of the released one.
+ */
+export const PASS_ON_IN_STATE = batched({
+  name: 'lock_pass_on_in_state',
+  parameters: { ...ATTEMPT_PARAMETERS, expected_state: 'text' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested}, ${grantInState(names)},
+release as materialized (
+  select place, id, permitted, pg_advisory_unlock(id) as released from attempt where ${after('granted')}
+)
+select place, permitted, true as marked, released,
+  case when token is null or not released then null when pg_try_advisory_lock(id) then token end as token
+from release left join granted using (id)`,
 });
 
 const MIGRATION_PARAMETERS = {
