@@ -20,6 +20,18 @@ describe('Turns at a hot key on three nodes, in simulated time', () => {
     },
   );
 
+  it.each([6, 10, 30])('keep their order with short work and round trips of %i ms', async (roundTripMs) => {
+    const processes = [1, 1.02, 1.05, 1.15].flatMap((factor) => several(1, 1, factor * roundTripMs));
+    const { shares, longestWaitsMs } = await competeForHotKey({
+      processes,
+      workMs: 1,
+      durationMs: 150 * roundTripMs,
+    });
+    const turnMs = 1 + 2 * roundTripMs;
+    expect(Math.max(...longestWaitsMs)).toBeLessThan(7 * turnMs);
+    expect(Math.min(...shares)).toBeGreaterThan(0.2);
+  });
+
   it('hand the key on in at most one and a half round trips', async () => {
     const { handOffMs, shares } = await competeForHotKey({
       processes: several(4, 16, 10),
