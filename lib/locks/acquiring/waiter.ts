@@ -71,6 +71,10 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
     return isIdle && !this.isReader && this.collector.keys.length === 1 && !this.waiters.hasPriorityQueue(this.key);
   }
 
+  get awaitsHandOff(): boolean {
+    return this.#strategy.awaitsHandOff === true;
+  }
+
   takeOver(): void {
     runInBackground(() => this.#attempt());
   }
@@ -144,7 +148,7 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
   /** Called when this process has released the key. If the call is in the queue of the store, the store wakes it. */
   onLocalRelease(): void {
     if (this.#state !== 'pausing') this.#wasReleasedLocally = true;
-    else if (!this.#strategy.awaitsHandOff) this.wake();
+    else if (!this.awaitsHandOff) this.wake();
   }
 
   stop(reason: unknown): void {
@@ -210,7 +214,7 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
     if (wasLast || isTooLate || outcome.kind === 'permanent') return this.#fail(outcome.error(this.settings.waitMs));
     if (outcome.busyKey !== this.key) return this.#waitForOtherKey(outcome.busyKey);
     this.#strategy.listenAfter(outcome);
-    if (this.#wasWoken || (this.#wasReleasedLocally && !this.#strategy.awaitsHandOff)) return this.#attempt();
+    if (this.#wasWoken || (this.#wasReleasedLocally && !this.awaitsHandOff)) return this.#attempt();
     this.#pause(this.#pauseMsAfter(outcome), outcome.retryAfterMs);
   }
 

@@ -10,6 +10,11 @@ interface QueuedAttempt {
   readonly key: string;
   readonly secret: string;
   readonly entry: QueueEntry;
+  /** The attempt whose place this one takes. */
+  readonly previousOwner: string | undefined;
+  /** The attempt that takes the place of this one, and claims the key if it is reserved for this one. */
+  nextOwner?: string;
+  hasReservation?: true;
 }
 
 /** `<owner> <token> <hash>`. Only scripts of earlier releases send a token, and it is ignored. */
@@ -54,16 +59,19 @@ export class HandOffs implements HandOffListener {
   }
 
   expect(key: string, owner: string, ttlMs: number, entry: QueueEntry, secretPrefix = ''): string | undefined {
-    if (entry.previousOwner !== undefined) this.abandon(entry.previousOwner);
+    const { previousOwner } = entry;
+    if (previousOwner !== undefined) this.abandon(previousOwner);
     if (!this.subscriptions.isConfirmed(this.#channelOf(owner))) return undefined;
     // Instances without a protocol version read the lease from the end of an entry.
     const secret = `${secretPrefix}${randomUUID()}/${Math.min(ttlMs, HAND_OFF_MS)}`;
-    this.#queued.set(owner, { key, secret, entry });
+    this.#queued.set(owner, { key, secret, entry, previousOwner });
+    const previous = this.#abandoned.get(previousOwner ?? '');
+    if (previous) previous.nextOwner = owner;
     return secret;
   }
 
   attemptAnswered(owner: string): void {
-    const previousOwner = this.#queued.get(owner)?.entry.previousOwner;
+    const previousOwner = this.#queued.get(owner)?.previousOwner;
     if (previousOwner !== undefined) this.#abandoned.delete(previousOwner);
   }
 
@@ -73,6 +81,9 @@ export class HandOffs implements HandOffListener {
     this.#queued.delete(owner);
     this.#abandoned.set(owner, attempt);
     if (this.#abandoned.size > MAX_ABANDONED) this.#abandoned.delete(this.#abandoned.keys().next().value!);
+    // The claim may not have arrived.
+    const { key, previousOwner = '' } = attempt;
+    if (this.#abandoned.get(previousOwner)?.hasReservation) this.onUnwanted?.(key, previousOwner);
   }
 
   forget(owner: string): void {
@@ -107,7 +118,10 @@ export class HandOffs implements HandOffListener {
     const [, signedPart, owner = '', signature] = MESSAGE.exec(message) ?? [];
     const attempt = this.#queued.get(owner) ?? this.#abandoned.get(owner);
     if (!attempt || hash('sha1', signedPart + attempt.secret) !== signature) return;
-    if (this.#abandoned.has(owner)) return this.onUnwanted?.(attempt.key, owner);
-    attempt.entry.wake?.();
+    if (!this.#abandoned.has(owner)) return attempt.entry.wake?.();
+    // The message can arrive before the answer to a claim that went with the release.
+    const isBeingClaimed = this.#queued.has(attempt.nextOwner ?? '');
+    if (isBeingClaimed) attempt.hasReservation = true;
+    else this.onUnwanted?.(attempt.key, owner);
   }
 }

@@ -111,18 +111,29 @@ describe('HandOffs', () => {
     expect(woken).toEqual(['waiting']);
   });
 
-  it('reports a hand-off to the previous attempt as unwanted until the server has answered the next one', () => {
-    const unwanted: string[] = [];
-    handOffs.onUnwanted = (_key, owner) => void unwanted.push(owner);
-    expects('first');
-    expects('second', TTL_MS, 'first');
-    publish(message('first'));
-    expect(unwanted).toEqual(['p/first']);
-    handOffs.attemptAnswered('p/second');
-    publish(message('first'));
-    expect(unwanted).toHaveLength(1);
-    expect(woken).toEqual([]);
-  });
+  it.each([
+    [['message', 'answer', 'abandon'], []],
+    [['answer', 'message', 'abandon'], []],
+    [['abandon'], []],
+    [['message', 'abandon'], ['p/first']],
+    [['abandon', 'message'], ['p/first']],
+  ] as const)(
+    'reports a hand-off to the previous attempt as unwanted only if the next one fails: %j',
+    (order, expected) => {
+      const unwanted: string[] = [];
+      handOffs.onUnwanted = (_key, owner) => void unwanted.push(owner);
+      expects('first');
+      expects('second', TTL_MS, 'first');
+      const steps = {
+        message: () => publish(message('first')),
+        answer: () => handOffs.attemptAnswered('p/second'),
+        abandon: () => handOffs.abandon('p/second'),
+      };
+      for (const step of order) steps[step]();
+      expect(unwanted).toEqual(expected);
+      expect(woken).toEqual([]);
+    },
+  );
 
   it('wakes all attempts when the subscription starts to work, because messages may have been lost', () => {
     const stop = handOffs.listen('p/b', wakes('b').wake);
