@@ -52,6 +52,8 @@ export class SimulatedPostgres {
   /** How often all instances confirmed that no lock was only on Redis. */
   quickChanges = 0;
   readonly stateListeners = new Set<() => void>();
+  /** Each instance listens for releases, and returns whether it waits for the key. */
+  readonly releaseListeners = new Set<(key: string, releasedBy: Session) => boolean>();
   readonly #record = { state: 'REDIS' as FailoverState, epoch: 1, reason: 'start', leaseMs: 0, ttlMs: 0 };
   protected tokenFloor = 0;
   protected tokenLead = 0;
@@ -150,6 +152,11 @@ export class SimulatedPostgres {
     this.#locks.delete(key);
     if (keepForMs > 0) Object.assign(this.#fences.get(key)!, { keptUntil: this.nowMs + keepForMs, keptBy: owner });
     return true;
+  }
+
+  /** Returns how many other instances wait for the key. */
+  notifyWaiters(session: Session, key: string): number {
+    return [...this.releaseListeners].filter((notify) => notify(key, session)).length;
   }
 
   inspect(key: string): LockState {

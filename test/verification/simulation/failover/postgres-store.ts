@@ -7,6 +7,7 @@ import type {
   RedisIdentity,
 } from '../../../../lib/stores/fallback-store.js';
 import type { AcquireResult, FailoverState, LockState, StoreHealth } from '../../../../lib/stores/lock-store.js';
+import type { TurnRelease } from '../../../../lib/stores/support/turn-taking.js';
 import type { NetworkLink } from '../network-link.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { Timeline } from '../timeline.js';
@@ -35,6 +36,7 @@ export class SimulatedPostgresStore implements FallbackStore {
     record: (epoch, key, token) => this.#query(() => this.server.recordFutureToken(epoch, key, token)),
     list: () => this.#query(() => this.server.listFutureTokens()),
   };
+  readonly takesTurns = true;
   /** Rises when a query can't be sent, or the session is lost. */
   failures = 0;
   /** When each successful report was sent. */
@@ -43,6 +45,7 @@ export class SimulatedPostgresStore implements FallbackStore {
   readonly connected: Promise<void>;
   readonly #locks = new Map<string, HeldLock>();
   readonly #queries: Query[] = [];
+  readonly #waiters = new Set<{ readonly key: string; readonly notify: () => void }>();
   #session: Session | undefined;
   #isBusy = false;
   #registrations = 0;
@@ -55,6 +58,7 @@ export class SimulatedPostgresStore implements FallbackStore {
   ) {
     this.connected = new Promise((resolve) => this.#connect(resolve));
     this.#sendHeartbeat();
+    server.releaseListeners.add((key, releasedBy) => releasedBy !== this.#session && this.#notify(key));
   }
 
   /** A fallback calls this only to keep the key after a release. */
@@ -124,11 +128,37 @@ export class SimulatedPostgresStore implements FallbackStore {
     return this.#renew(key, owner, ttlMs, (session) => this.server.setPostgresOnly(session, key, postgresOnly));
   }
 
-  async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
+  async release(key: string, owner: string, keepForMs = 0, turn: TurnRelease = {}): Promise<boolean> {
     const lock = this.#lockOf(key, owner);
     if (!lock) return false;
     this.#removeLock(lock);
-    return this.#query((session) => this.server.release(session, key, owner, keepForMs));
+    const answer = this.#query((session) => ({
+      isReleased: this.server.release(session, key, owner, keepForMs),
+      waiting: turn.acquireNext || keepForMs > 0 ? 0 : this.server.notifyWaiters(session, key),
+    }));
+    // The real store needs one statement for both. Here, anything can happen between them.
+    turn.acquireNext?.();
+    const { isReleased, waiting } = await answer;
+    if (waiting > 0) turn.othersWait?.(turn.needsCount ? waiting : undefined);
+    return isReleased;
+  }
+
+  onRelease(key: string, wake: () => void, _owner?: string, onReported?: (releasedBy: string) => void): () => void {
+    const notify = (): void => {
+      onReported?.('');
+      wake();
+    };
+    const waiter = { key, notify };
+    this.#waiters.add(waiter);
+    return () => void this.#waiters.delete(waiter);
+  }
+
+  /** Runs on the server. Returns whether this instance waits for the key. */
+  #notify(key: string): boolean {
+    const findWaiters = () => [...this.#waiters].filter((waiter) => waiter.key === key);
+    if (!this.process.alive || !this.#session || findWaiters().length === 0) return false;
+    this.link.push(() => findWaiters().forEach(({ notify }) => notify()));
+    return true;
   }
 
   async raiseFence(key: string, owner: string, token: number): Promise<boolean> {

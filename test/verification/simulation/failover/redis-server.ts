@@ -1,5 +1,8 @@
 import type { IdentitySource, RedisIdentity } from '../../../../lib/stores/fallback-store.js';
 import type { LockNode } from '../../../../lib/stores/redis/node/lock-node.js';
+import { HandOffs } from '../../../../lib/stores/redis/pubsub/hand-offs.js';
+import { ReleaseNotifications } from '../../../../lib/stores/redis/pubsub/release-notifications.js';
+import type { MessageListener, Subscriptions } from '../../../../lib/stores/redis/pubsub/subscriptions.js';
 import { promisedNode } from '../../../unit/stores/redis/promised.js';
 import type { NetworkLink, Server } from '../network-link.js';
 import type { SimulatedProcess } from '../simulated-process.js';
@@ -74,6 +77,56 @@ class SimulatedIdentity implements IdentitySource {
     this.present = identity;
     this.#onChange?.();
   }
+}
+
+/** The subscriptions of one instance. They outlast each fault, but the link loses and delays their messages. */
+class SimulatedSubscriptions {
+  readonly prefix = '';
+  readonly #listeners = new Map<string, MessageListener>();
+
+  constructor(
+    server: SimulatedRedis,
+    private readonly link: NetworkLink,
+    process: SimulatedProcess,
+  ) {
+    server.node.subscribe((channel, message) => {
+      if (!process.alive || !this.isConfirmed(channel)) return false;
+      this.#deliver(channel, message);
+      return true;
+    });
+  }
+
+  subscribe(channel: string, listener: MessageListener): void {
+    this.#listeners.set(channel, listener);
+    this.#deliver(channel, undefined);
+  }
+
+  unsubscribe(channels: readonly string[]): void {
+    for (const channel of channels) this.#listeners.delete(channel);
+  }
+
+  hasSubscription(channel: string): boolean {
+    return this.#listeners.has(channel);
+  }
+
+  isConfirmed(channel: string): boolean {
+    return this.hasSubscription(channel) && !this.link.isDisconnected;
+  }
+
+  #deliver(channel: string, message: string | undefined): void {
+    this.link.push(() => this.#listeners.get(channel)?.(message));
+  }
+}
+
+/** Returns the members of a node for hand-offs and for the messages of releases, with today's production code. */
+export function listenToRedis(server: SimulatedRedis, link: NetworkLink, process: SimulatedProcess): Partial<LockNode> {
+  const subscriptions = new SimulatedSubscriptions(server, link, process);
+  const releases = new ReleaseNotifications(subscriptions as unknown as Subscriptions, process.timers);
+  return {
+    handOffs: new HandOffs(subscriptions),
+    onRelease: (key, listener) => releases.listen(key, listener),
+    isSubscribed: (key) => releases.isSubscribed(key),
+  };
 }
 
 export function connectToRedis(

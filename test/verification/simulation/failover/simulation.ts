@@ -101,6 +101,7 @@ class Simulation {
       alwaysRenews: missesRestarts,
       noticesRestarts,
       isRoutine,
+      hasBusyKey: scenario.hasBusyKey === true,
     };
     const nodeSettings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: settings.quarantineMs };
     this.#nodes = Array.from({ length: nodes }, (_, index) => {

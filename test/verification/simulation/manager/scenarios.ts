@@ -69,6 +69,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on three nodes', nodes: 3, runs: 100 },
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
   { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
+  { name: 'manager with claims at a hot key on one Redis', nodes: 1, runs: 100, hotKey: true },
   { name: 'manager with a long ttl and a longer minHold', runs: 100, longTtl: true },
   { name: 'manager with several keys beside other locks on one Redis', nodes: 1, runs: 100, severalKeys: true },
   { name: 'manager with several keys beside other locks on three nodes', nodes: 3, runs: 50, severalKeys: true },
