@@ -1,7 +1,13 @@
 import { openServerQueue } from './contenders/bare-handoff.js';
 import { openBareRedis, openBareScripts } from './contenders/bare-redis.js';
 import type { Contender } from './contenders/contender.js';
-import { openAcquire, openDecorated, openOnPostgres, openOtherBuild } from './contenders/fenced-lock.js';
+import {
+  openAcquire,
+  openDecorated,
+  openOnPostgres,
+  openOtherBuild,
+  openWithFallback,
+} from './contenders/fenced-lock.js';
 import { INSTANT_OTHER, INSTANT_OWN, INSTANT_PLAIN } from './contenders/instant-socket.js';
 import { MAIN_PEERS, PEERS } from './contenders/peers.js';
 
@@ -18,6 +24,9 @@ export const OTHER_BUILD: Contender = { id: 'other build', open: openOtherBuild 
 
 /** Its only URL is that of the database. */
 export const ON_POSTGRES: Contender = { id: 'fenced-lock: PostgreSQL', open: openOnPostgres };
+
+/** Its first URL is that of the database. */
+export const WITH_FALLBACK: Contender = { id: 'fenced-lock: fallback', open: openWithFallback };
 
 const FAST_POLL_MS = 5;
 
@@ -60,6 +69,7 @@ export function findContender(id: string): Contender {
     INSTANT_PLAIN,
     ...INSTANT_OWN,
     ...INSTANT_OTHER,
+    WITH_FALLBACK,
     ...PEERS,
     ...HANDOFF_CONTENDERS,
   ];

@@ -27,7 +27,7 @@ export interface WorkerTasks {
   /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
   readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
   /** Lets callers compete for their keys again and again, for a time. */
-  readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Grant[]>;
+  readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Competition>;
 }
 
 type TaskSettings<Task extends keyof WorkerTasks> = Parameters<WorkerTasks[Task]>[1];
@@ -47,6 +47,12 @@ export interface TimedCompetition {
   readonly endsAt: number;
   /** Whether callers hold the key for about 1 ms, the shortest timer. Otherwise they release it at once. */
   readonly holds: boolean;
+}
+
+export interface Competition {
+  readonly grants: readonly Grant[];
+  /** The wait of each call. One that has no lock at the end counts with its wait until then. */
+  readonly waitsMs: readonly number[];
 }
 
 /** One lock of a caller. Times are in ms on the clock of `machineTime`. */

@@ -6,6 +6,7 @@ import { findContender } from './contenders.js';
 import { lockNewKeys, lockOwnKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
 import { sampler, type Sample, type Sampler } from './measure.js';
 import type {
+  Competition,
   Grant,
   KeyWorkload,
   TimedCompetition,
@@ -28,15 +29,20 @@ async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sa
   return take();
 }
 
-async function competeForTime(client: LockClient, settings: TimedCompetition): Promise<Grant[]> {
+async function competeForTime(client: LockClient, settings: TimedCompetition): Promise<Competition> {
   const { keys, callers, startsAt, endsAt, holds } = settings;
   const grants: Grant[] = [];
+  const waitsMs: number[] = [];
   const runCaller = async (caller: number): Promise<void> => {
     const key = keys[caller % keys.length]!;
     while (machineTime() < endsAt) {
       const grant: Grant = { caller, acquiredAt: 0, releasedAt: 0 };
+      const askedAt = machineTime();
+      const call = waitsMs.length;
+      waitsMs.push(endsAt - askedAt);
       await client.lock(key, async () => {
         grant.acquiredAt = machineTime();
+        waitsMs[call] = grant.acquiredAt - askedAt;
         grants.push(grant);
         if (holds) await holdBriefly();
         grant.releasedAt = machineTime();
@@ -46,7 +52,7 @@ async function competeForTime(client: LockClient, settings: TimedCompetition): P
   await sleepUntil(startsAt);
   const allCallers = Promise.all(Array.from({ length: callers }, (_, caller) => runCaller(caller)));
   await Promise.race([sleepUntil(endsAt + 1), allCallers]);
-  return grants.filter(({ acquiredAt }) => acquiredAt < endsAt);
+  return { grants: grants.filter(({ acquiredAt }) => acquiredAt < endsAt), waitsMs };
 }
 
 /** The shortest timer, so that the hand-off takes most of the time. */

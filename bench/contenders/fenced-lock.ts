@@ -79,6 +79,11 @@ export const openAcquire: OpenClient = async (options) =>
 export const openOnPostgres: OpenClient = async (options) =>
   acquireClient(await startApplication({ store: postgres(options.urls[0]!) }), options);
 
+export const openWithFallback: OpenClient = async (options) => {
+  const [database, ...urls] = options.urls;
+  return acquireClient(await startApplication({ ...redisOptions({ urls }), fallback: postgres(database!) }), options);
+};
+
 export const openOtherBuild: OpenClient = async (options) => {
   const build = (await import(options.otherBuild!)) as Build;
   return acquireClient(await startApplication(redisOptions(options), build), options, 'other build');

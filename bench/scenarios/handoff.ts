@@ -5,7 +5,7 @@ import type { ClientOptions, Contender } from '../contenders/contender.js';
 import { median } from '../measure.js';
 import { scaleContenders, scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';
-import { WorkerGroup, type Grant, type OpenContender } from '../worker-group.js';
+import { WorkerGroup, type Competition, type Grant, type OpenContender } from '../worker-group.js';
 
 export const PROCESSES = 4;
 export const CALLERS = 64;
@@ -49,7 +49,8 @@ export async function handOff(settings: ScenarioSettings, comparison: Comparison
     const sampleMs = scaled(SAMPLE_MS);
     for (let round = 0; round < scaleRounds(comparison.rounds, settings); round++) {
       for (const { contender, samples } of all) {
-        samples.push(summarize(contender.name, await compete(group, contender, sampleMs), sampleMs));
+        const { grants } = await compete(group, contender, sampleMs);
+        samples.push(summarize(contender.name, grants, sampleMs));
       }
       // Callers that still poll for the last key would slow down the baseline of the next round.
       await sleep(sampleMs);
@@ -60,22 +61,25 @@ export async function handOff(settings: ScenarioSettings, comparison: Comparison
   }
 }
 
-/** Returns all grants in their order. */
+/** Returns the waits of all processes, and their grants in order. */
 export async function compete(
   group: WorkerGroup,
   contender: OpenContender,
   durationMs: number,
   { holds = true, keys = 1 } = {},
-): Promise<Grant[]> {
+): Promise<Competition> {
   const callersPerProcess = CALLERS / group.size;
   const startsAt = machineTime() + START_DELAY_MS;
   // New keys each time, because callers of the previous run may still wait for theirs.
   const names = Array.from({ length: keys }, (_, index) => `bench:handoff:${contender.name}:${startsAt}:${index}`);
   const settings = { keys: names, callers: callersPerProcess, startsAt, endsAt: startsAt + durationMs, holds };
   const results = await group.run('competeForTime', contender, settings);
-  return results
-    .flatMap((grants, index) => grants.map((grant) => ({ ...grant, caller: index * callersPerProcess + grant.caller })))
+  const grants = results
+    .flatMap((result, index) =>
+      result.grants.map((grant) => ({ ...grant, caller: index * callersPerProcess + grant.caller })),
+    )
     .sort((a, b) => a.acquiredAt - b.acquiredAt);
+  return { grants, waitsMs: results.flatMap(({ waitsMs }) => waitsMs) };
 }
 
 export function summarize(name: string, grants: readonly Grant[], durationMs: number): HandoffSample {

@@ -1,4 +1,6 @@
-import type { ScenarioSettings } from '../scenario.js';
+import { POLLING_CONTENDERS, WITH_FALLBACK } from '../contenders.js';
+import { quantile } from '../measure.js';
+import { scaleContenders, type ScenarioSettings } from '../scenario.js';
 import type { Table } from '../table.js';
 import {
   DISTANT_ROUND_TRIP_MS,
@@ -6,23 +8,41 @@ import {
   ROUND_TRIP_MS,
   SAMPLE_MS,
   smallestShareOf,
+  type Setup,
 } from './behind-network.js';
 import { PROCESSES, summarize } from './handoff.js';
 
 /** Like the scenario `handoff`, on each kind of store, with a network between the processes and the servers. */
 export async function competeBehindDelay(settings: ScenarioSettings): Promise<Table> {
-  const results = await measureBehindNetwork(settings, 1, (name, grants, durationMs) => ({
-    perSecond: summarize(name, grants, durationMs).perSecond,
-    smallestShare: smallestShareOf(grants),
-  }));
+  const { urls, serverUrl } = settings;
+  const furtherSetups: Setup[] = [
+    { name: 'three nodes with a fallback', urls: [serverUrl, ...urls], contenders: [WITH_FALLBACK] },
+    {
+      name: 'one Redis, one process',
+      urls: urls.slice(0, 1),
+      contenders: scaleContenders(POLLING_CONTENDERS, settings),
+      processes: 1,
+    },
+  ];
+  const results = await measureBehindNetwork(
+    settings,
+    1,
+    (name, { grants, waitsMs }, durationMs, processes) => ({
+      perSecond: summarize(name, grants, durationMs).perSecond,
+      smallestShare: smallestShareOf(grants, processes),
+      longWaitMs: quantile(waitsMs, 0.99),
+    }),
+    furtherSetups,
+  );
   return {
     title: 'One key behind a network',
     about:
       `The same callers, for ${SAMPLE_MS / 1000} s. A round trip takes ${ROUND_TRIP_MS} ms, and ${DISTANT_ROUND_TRIP_MS} ms for one process. ` +
-      `An equal share of the grants is ${100 / PROCESSES} %.`,
+      `An equal share of the grants is ${100 / PROCESSES} %. A call that has no lock at the end counts with its wait until then.`,
     columns: [
       { key: 'perSecond', head: 'hand-offs/s', digits: 0 },
       { key: 'smallestShare', head: 'smallest share of a process, %', digits: 0 },
+      { key: 'longWaitMs', head: '99th percentile of the wait, ms', digits: 0 },
     ],
     chart: { column: 'perSecond', better: 'higher' },
     ...results,

@@ -8,7 +8,7 @@ const KEYS = CALLERS / PROCESSES;
 
 /** The most common load: many accounts or orders, each of which a few callers want at the same time. */
 export async function competeForManyKeys(settings: ScenarioSettings): Promise<Table> {
-  const results = await measureBehindNetwork(settings, KEYS, (name, grants, durationMs) => {
+  const results = await measureBehindNetwork(settings, KEYS, (name, { grants }, durationMs) => {
     let handOffs = 0;
     for (let key = 0; key < KEYS; key++) {
       const grantsOfKey = grants.filter(({ caller }) => caller % KEYS === key);
