@@ -1,0 +1,156 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { randomUUID } from 'node:crypto';
+import type { LockOptions } from '../../../../lib/locks/lock.options.js';
+import { LockManager } from '../../../../lib/manager/lock-manager.js';
+import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
+import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
+import { eventually } from '../../../support/eventually.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
+import { RedisCluster } from '../../../support/redis-cluster.js';
+import { RedisReplicas } from '../../../support/redis-replicas.js';
+import { RedisSentinel } from '../../../support/redis-sentinel.js';
+import { RedisServer } from '../../../support/redis-server.js';
+import { IS_THOROUGH } from '../../../support/thorough.mjs';
+
+interface Topology {
+  readonly node: RedisNodeEntry;
+  readonly replicas?: number;
+  stop(): Promise<void>;
+}
+
+const TOPOLOGIES = Object.entries<() => Promise<Topology>>({
+  'one Redis': async () => {
+    const server = await RedisServer.start();
+    return { node: server.url, stop: () => server.stop() };
+  },
+  'a primary with the option replicas': async () => {
+    const group = await RedisReplicas.start();
+    return { node: group.url, replicas: 1, stop: () => group.stop() };
+  },
+  Sentinel: async () => {
+    const sentinel = await RedisSentinel.start();
+    return { node: sentinel.options, stop: () => sentinel.stop() };
+  },
+  'a Cluster': async () => {
+    const cluster = await RedisCluster.start();
+    const client = await cluster.connect();
+    const stop = (): Promise<void> => {
+      client.disconnect();
+      return cluster.stop();
+    };
+    return { node: client, stop };
+  },
+});
+
+describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the next call of a process', (_, start) => {
+  let topology: Topology;
+  beforeAll(async () => void (topology = await start()), 120_000);
+  afterAll(() => topology.stop());
+
+  async function open(key = randomUUID()) {
+    const { node, replicas = 0 } = topology;
+    const store = await connectRedis({
+      nodes: [node],
+      replicas,
+      ttlMs: 30_000,
+      nodeTimeout: '10s',
+      log: () => undefined,
+    });
+    const locks = new LockManager(store);
+    onTestFinished(() => locks.shutdown(0));
+    const attempts = { exclusive: jest.spyOn(store, 'acquire'), shared: jest.spyOn(store.shared, 'acquire') };
+    const countAttempts = (): number => attempts.exclusive.mock.calls.length + attempts.shared.mock.calls.length;
+
+    /** Resolves when the call pauses in the queue of the server. */
+    const queue = async (options: LockOptions = {}, keys: string | string[] = key) => {
+      const spy = attempts[options.mode ?? 'exclusive'].mockClear();
+      const lock = locks.acquire(keys, { wait: '2m', ...options });
+      await eventually(async () => {
+        const last = spy.mock.results.at(-1);
+        expect(await last?.value).toMatchObject({ queued: true });
+        await new Promise(setImmediate);
+        // A call that was woken during an attempt repeats it at once.
+        expect(spy.mock.results.at(-1)).toBe(last);
+      });
+      spy.mockClear();
+      return { lock };
+    };
+    return { key, store, locks, queue, countAttempts };
+  }
+
+  it('claims the key before the release is answered, and needs no further request', async () => {
+    const { key, store, locks, queue, countAttempts } = await open();
+    // In a Cluster, the claim would overtake a release whose script has to be loaded first.
+    await (await locks.acquire(key)).release();
+    const held = await locks.acquire(key);
+    const next = await queue({ ttl: '1h' });
+    const events: string[] = [];
+    for (const name of ['released', 'granted'] as const) locks.on(name, () => void events.push(name));
+    const leaveQueue = jest.spyOn(store, 'leaveQueue');
+    const released = held.release();
+    expect(countAttempts()).toBe(1);
+    expect(await released).toBe(true);
+    expect((await next.lock).fencingToken).toBeGreaterThan(held.fencingToken);
+    expect((await store.inspect(key)).remainingMs).toBeGreaterThan(3_000_000);
+    expect([countAttempts(), leaveQueue.mock.calls.length]).toEqual([1, 0]);
+    expect(events).toEqual(['released', 'granted']);
+  });
+
+  it.each(['exclusive', 'shared'] as const)('keeps its place between %s calls of other processes', async (mode) => {
+    const here = await open();
+    const [before, after] = [await open(here.key), await open(here.key)];
+    const held = await here.locks.acquire(here.key);
+    const calls = [await before.queue({ mode }), await here.queue(), await after.queue()];
+    const order: number[] = [];
+    const served = calls.map(async (call, index) => {
+      const lock = await call.lock;
+      order.push(index);
+      await lock.release();
+    });
+    await Promise.all([held.release(), ...served]);
+    expect(order).toEqual([0, 1, 2]);
+  });
+
+  it.each(['gives up', 'is shut down'])('passes the key on if it %s during its claim', async (reason) => {
+    const { key, locks, queue, countAttempts } = await open();
+    const other = await open(key);
+    const controller = new AbortController();
+    const held = await locks.acquire(key);
+    // A grant that stayed behind would outlast the test.
+    const next = await queue({ signal: controller.signal, ttl: '1h' });
+    const last = await other.queue();
+    const outcome = next.lock.then((lock) => lock.release()).catch((error: Error) => error.name);
+    const released = held.release();
+    expect(countAttempts()).toBeGreaterThan(0);
+    if (reason === 'gives up') controller.abort();
+    else await locks.shutdown(20_000);
+    expect(await outcome).toMatch(/Error$/);
+    expect(await released).toBe(true);
+    expect((await last.lock).held).toBe(true);
+  });
+
+  it.each(['a reader', 'several keys', 'minHold'])('sends no claim for %s, and still gets the key', async (kind) => {
+    const { key, locks, queue, countAttempts } = await open();
+    const held = await locks.acquire(key, { minHold: kind === 'minHold' ? '1h' : 0 });
+    const next = await queue(
+      kind === 'a reader' ? { mode: 'shared' } : {},
+      kind === 'several keys' ? [key, `${key}:b`] : key,
+    );
+    const attemptsBefore = countAttempts();
+    const released = held.release();
+    expect(countAttempts()).toBe(attemptsBefore);
+    await released;
+    if (kind === 'minHold') await locks.forceRelease(key);
+    expect((await next.lock).held).toBe(true);
+  });
+
+  it('does not repeat the work that the holder has completed', async () => {
+    const { key, locks, queue } = await open();
+    const held = await locks.acquire(key, { once: 'paid' });
+    const outcome = (await queue({ once: 'paid' })).lock.catch((error: unknown) => error);
+    await held.complete();
+    await held.release();
+    expect(await outcome).toMatchObject({ name: expect.stringMatching(/Done/) });
+    await eventually(async () => expect(await locks.inspect(key)).toMatchObject({ locked: false }));
+  });
+});
