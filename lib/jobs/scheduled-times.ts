@@ -2,6 +2,7 @@
 export type TimeAfter = (time: number) => number;
 
 const SECOND_MS = 1000;
+const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** No time zone moves its clocks further. */
@@ -65,8 +66,30 @@ export interface WallSchedule {
   readonly wallTimeAfter: TimeAfter;
   /** Whether it means "every hour" or "every few minutes", and so also applies in an hour that repeats. */
   readonly isPeriodic: boolean;
-  /** Returns when the scheduler starts the job instead, if the next wall time after `time` does not exist. */
-  readonly timeAfterGap: TimeAfter;
+  /** Returns when the scheduler starts the job instead, if the next wall time after `time` does not exist. Default: not at all. */
+  readonly timeAfterGap?: TimeAfter;
+}
+
+/** Returns undefined for a zone that Node.js does not know. `zoned` is set unless the zone is a fixed offset. */
+export function inTimeZone(
+  schedule: WallSchedule,
+  zone: string,
+): { timeAfter: TimeAfter; zoned?: ZonedSchedule } | undefined {
+  const offsetMs = findFixedOffset(zone);
+  if (offsetMs !== undefined) return { timeAfter: (time) => schedule.wallTimeAfter(time + offsetMs) - offsetMs };
+  try {
+    const zoned = new ZonedSchedule(schedule, zone);
+    return { timeAfter: zoned.timeAfter, zoned };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the offset in ms of a zone that is a number of minutes, or a name such as `UTC` or `UTC+5:30`. */
+function findFixedOffset(zone: string): number | undefined {
+  if (Number.isFinite(Number(zone))) return Number(zone) * MINUTE_MS;
+  const [isFixed, sign, hours = 0, minutes = 0] = /^UTC(?:([+-])(\d\d?)(?::(\d\d))?)?$/i.exec(zone) ?? [];
+  return isFixed ? (sign === '-' ? -1 : 1) * (60 * Number(hours) + Number(minutes)) * MINUTE_MS : undefined;
 }
 
 /** The scheduled times of an expression in a time zone. A time of day that exists twice counts the first time. */
@@ -102,7 +125,7 @@ export class ZonedSchedule {
       const [before, after] = [this.#zone.offsetMs(wall - DAY_MS), this.#zone.offsetMs(wall + DAY_MS)];
       if (before === after && wall - before > time) return wall - before;
       const times = [wall - before, wall - after].filter((each) => each + this.#zone.offsetMs(each) === wall);
-      if (times.length === 0) {
+      if (times.length === 0 && timeAfterGap) {
         const start = timeAfterGap(time);
         // The scheduler can also name a time before the gap.
         return start + this.#zone.offsetMs(start) > wall ? start : timeAfterGap(start);
@@ -141,6 +164,6 @@ class TimeZone {
 
   #readOffset(time: number): number {
     const [, sign, hours = 0, minutes = 0] = /GMT(.)(\d+):(\d+)/.exec(this.#format.format(time)) ?? [];
-    return (sign === '+' ? 1 : -1) * (Number(hours) * HOUR_MS + Number(minutes) * 60_000);
+    return (sign === '+' ? 1 : -1) * (Number(hours) * HOUR_MS + Number(minutes) * MINUTE_MS);
   }
 }

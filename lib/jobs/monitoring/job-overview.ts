@@ -160,12 +160,12 @@ export class JobOverview {
     if (Number.isNaN(time))
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
     if (job && ifIncomplete && isClosedForRetry(job.record, time)) return undefined;
-    const record = job && (await this.#retryLatest(job, time));
+    const isUnknown = job && ifIncomplete && canRetry(job.record) && outcomeOf(job.record, time) === 'unknown';
+    const record = job && !isUnknown && (await this.#retryLatest(job, time));
     if (record) return record;
     if (time <= 0 || time + START_GRACE_MS > this.history.now)
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
-    if (job && ifIncomplete && canRetry(job.record) && outcomeOf(job.record, time) === 'unknown')
-      throw new LockOptionsError('time of the retry', scheduledAt, UNKNOWN_RETRY);
+    if (isUnknown) throw new LockOptionsError('time of the retry', scheduledAt, UNKNOWN_RETRY);
     return job && this.#requestEarlier(job, scheduledAt, ifIncomplete);
   }
 
@@ -316,7 +316,7 @@ function isClosedForRetry(record: JobRecord, time: number): boolean {
   const request = findRequest(record, time);
   const isReopened =
     (request && isOpenRequest(request)) || (record.decision?.kind === 'retry' && record.decision.time === time);
-  return outcome === 'done' || (outcome === 'resolved' && !isReopened);
+  return outcome === 'done' || outcome === 'empty' || (outcome === 'resolved' && !isReopened);
 }
 
 function withoutDecisions(record: JobRecord): JobRecord {

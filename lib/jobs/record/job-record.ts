@@ -17,6 +17,9 @@ import type { RunEntry, TimeEntry } from './time-entry.js';
 export const START_GRACE_MS = 3000;
 /** A fact from further in the future comes from a wrong clock, and must not replace present ones. */
 export const CLOCK_TOLERANCE_MS = 60_000;
+/** A record keeps the schedule that has had the last run, and the three that were confirmed last. */
+export const MOST_SCHEDULES = 4;
+
 export interface RecordedSchedule {
   readonly text: string;
   readonly zone?: string | undefined;

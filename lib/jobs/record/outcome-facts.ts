@@ -1,9 +1,19 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { findTimeWithSeveralKeys } from './changing-keys.js';
-import { hasCommonTimes, isInPause, MOST_REQUESTS, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import {
+  hasCommonTimes,
+  isInPause,
+  MOST_REQUESTS,
+  MOST_SCHEDULES,
+  pausedSpansOf,
+  scheduleIdOf,
+  type JobRecord,
+} from './job-record.js';
 import { contains, overlaps, spanAt } from './ledger.js';
-import { isNotDone, mergeOutcomes, overlay, type NotDoneSpan } from './outcomes.js';
+import { mergeOutcomes, overlay } from './outcome-merge.js';
+import { Scopes } from './outcome-scopes.js';
+import { isNotDone, type NotDoneSpan } from './outcomes.js';
 import type { Outcome, Outcomes, OutcomeSpan } from './outcomes.js';
 import { hasFailure, type TimeEntry } from './time-entry.js';
 
@@ -29,7 +39,11 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   // Earlier releases record requests, decisions and pauses too.
   const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
   const severalKeysUntil = findTimeWithSeveralKeys(record);
-  return mergeOutcomes([...copies, { keptFrom: 0, spans, severalKeysUntil }], record.forgottenAt);
+  return mergeOutcomes(
+    [...copies, { keptFrom: 0, spans, severalKeysUntil }],
+    record.forgottenAt,
+    new Scopes(record.schedules),
+  );
 }
 
 /** Returns all outcomes that are known, including those that only an entry or the ledger has. */
@@ -38,24 +52,33 @@ export function findOutcomes(record: JobRecord): OutcomeSpan[] {
   const stored = record.outcomes?.spans ?? [];
   // The ledger reaches further back, and also has the times that an earlier release has given up.
   const givenUp = findGivenUpSpans(record).filter((span) => !stored.some((other) => overlaps(span, other)));
-  return overlay([...stored, ...toEntrySpans(record, record.times, 0), ...givenUp]);
+  return overlay([...stored, ...toEntrySpans(record, record.times, 0), ...givenUp], new Scopes(record.schedules));
 }
 
 /** Returns the ranges of scheduled times that are neither completed nor resolved, oldest first. */
 export function findNotDoneSpans(record: JobRecord): NotDoneSpan[] {
-  return overlay(findOutcomes(record).map((span) => ({ ...span, isNamed: undefined }))).filter(isNotDone);
+  const spans = findOutcomes(record).map((span) => ({ ...span, isNamed: undefined }));
+  return overlay(spans, new Scopes(record.schedules)).filter(isNotDone);
 }
 
-/** Returns the outcome of one time. It is `unknown` whenever a run may have completed the time without a trace. */
+/**
+ * Returns the outcome of one time. It is `unknown` whenever a run may have completed the time without a trace, and `empty`
+ * for a moment between known times that no schedule of the job has.
+ */
 export function outcomeOf(record: JobRecord, time: number): Outcome {
   const entries = record.times.filter((entry) => entry.time === time);
   // A request and the ledger can outlast the stored outcome of their time.
   const spans = [...findOutcomes(record), ...findRequestSpans(record), ...findGivenUpSpans(record)];
-  const found = spans.find((span) => contains(span, spanAt(time)));
+  const scopes = new Scopes(record.schedules);
+  const found = spans.find((span) => scopes.speaksFor(span, time));
   // One call of a loop, or the run with one of several keys, can fail after the others are done.
   const isPartlyDone = entries.length > 1 && entries.some(({ state }) => state !== 'done');
   if (found?.outcome === 'done' && isPartlyDone && !hasCompletedRequest(record, time)) return 'failed';
   if (found) return found.outcome;
+  if (entries.length === 0 && spans.some((span) => contains(span, spanAt(time)))) {
+    const mayHaveDroppedSchedule = record.schedules.length >= MOST_SCHEDULES - 1;
+    return scopes.isUnscheduled(time) && !mayHaveDroppedSchedule ? 'empty' : 'unknown';
+  }
   const { nextAt = Infinity } = record.schedules[0] ?? {};
   // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);

@@ -1,9 +1,10 @@
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobSchedule } from '../job.js';
 import { countTimes, MOST_COUNTED_TIMES } from '../scheduled-times.js';
-import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isSameSchedule, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
 import { findOutcomes, keepsOutcomes, mayBeOfOtherKey } from './outcome-facts.js';
+import { Scopes } from './outcome-scopes.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findSchedule, findTimeAfter, standingOf } from './schedule-states.js';
@@ -116,9 +117,8 @@ export function withTidyOutcomes(record: JobRecord, own: JobSchedule, now: numbe
   );
   // A range that is not done can continue in an entry. A success waits for the next run, so that it costs no write.
   const stored = counted.outcomes?.spans ?? [];
-  const ranges = stored.some(isNotDone) ? findEmptyGaps(counted, own, findOutcomes(counted), isNotDone) : [];
-  const closed = findEmptyGaps(counted, own, stored, ({ outcome }) => outcome === 'done' || outcome === 'resolved');
-  return withOutcomes(counted, [...ranges, ...closed], now);
+  const gaps = stored.some(isNotDone) ? findEmptyGaps(counted, own) : [];
+  return withOutcomes(counted, [...gaps, ...findJoinedSpans(counted, own, stored)], now);
 }
 
 /** 0.8.0 stops counting earlier. */
@@ -142,27 +142,51 @@ function withEmptyMargins(span: OutcomeSpan, counted: OutcomeSpan | undefined): 
   return counted ? [counted, ...subtract(span, [counted]).map(toEmptySpan)] : [toEmptySpan(span)];
 }
 
-/** Returns the gaps without a scheduled time between spans with the same outcome. */
-function findEmptyGaps(
-  record: JobRecord,
-  own: JobSchedule,
-  all: readonly OutcomeSpan[],
-  mayJoin: (span: OutcomeSpan) => boolean,
-): OutcomeSpan[] {
-  const spans = all.filter(({ outcome }) => outcome !== 'empty');
+/** Returns the gaps without a scheduled time between ranges that are not done, and have the same result. */
+function findEmptyGaps(record: JobRecord, own: JobSchedule): OutcomeSpan[] {
+  const spans = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
   return spans.flatMap((span, index) => {
     const next = spans[index + 1];
-    if (!mayJoin(span) || next?.outcome !== span.outcome || next.schedule !== span.schedule) return [];
-    const gap = { first: span.last + 1, last: next.first - 1 };
-    // These times can belong to another schedule.
-    const hasOtherTime =
-      record.times.some(({ time }) => contains(gap, spanAt(time))) ||
-      record.ledger?.open.some((open) => overlaps(open, gap));
-    if (gap.first > gap.last || hasOtherTime) return [];
-    const schedule = span.schedule ?? scheduleIdOf(own);
-    const timeAfter = findTimeAfter(record, own, schedule);
-    return timeAfter && timeAfter(span.last) > gap.last ? [toEmptySpan({ ...gap, schedule })] : [];
+    if (!isNotDone(span) || !next || !mayJoin(record, span, next)) return [];
+    const gap = { first: span.last + 1, last: next.first - 1, schedule: span.schedule };
+    const timeAfter = gap.first <= gap.last && findTimeAfter(record, own, span.schedule!);
+    return timeAfter && timeAfter(span.last) > gap.last ? [toEmptySpan(gap)] : [];
   });
+}
+
+/** Returns one span for each sequence of spans that are done, or that are resolved. */
+function findJoinedSpans(record: JobRecord, own: JobSchedule, stored: readonly OutcomeSpan[]): OutcomeSpan[] {
+  const scopes = new Scopes(record.schedules);
+  const join = (span: OutcomeSpan, next: OutcomeSpan): OutcomeSpan | undefined => {
+    if ((span.outcome !== 'done' && span.outcome !== 'resolved') || !mayJoin(record, span, next)) return undefined;
+    const scope = scopes.findCommonScope(span, next);
+    if (scope !== undefined) return { ...span, last: next.last, scope };
+    // If only `cron` can read the schedule, each run would otherwise take a span, and push the ranges out of the list.
+    const hasNoScope =
+      !span.scope &&
+      !next.scope &&
+      own.timeAfter?.(span.last) === next.first &&
+      !scopes.hasTime(scheduleIdOf(own), next.first);
+    return hasNoScope && isAloneSince(record, own, span.last) ? { ...span, last: next.last } : undefined;
+  };
+  const spans: OutcomeSpan[] = [];
+  for (const next of stored.filter(({ outcome }) => outcome !== 'empty')) {
+    const joined = spans.length > 0 && join(spans.at(-1)!, next);
+    if (joined) spans.splice(-1, 1, joined);
+    else spans.push(next);
+  }
+  return spans.filter((span) => !stored.includes(span));
+}
+
+function isAloneSince({ schedules }: JobRecord, own: JobSchedule, time: number): boolean {
+  return schedules.every((each) => (isSameSchedule(each, own) ? each.since : each.seenAt) <= time);
+}
+
+function mayJoin({ times, ledger }: JobRecord, span: OutcomeSpan, next: OutcomeSpan): boolean {
+  if (span.outcome !== next.outcome || span.schedule !== next.schedule) return false;
+  const gap = { first: span.last + 1, last: next.first - 1 };
+  // These times can belong to another schedule.
+  return !times.some(({ time }) => contains(gap, spanAt(time))) && !ledger?.open.some((open) => overlaps(open, gap));
 }
 
 function toEmptySpan({ first, last, schedule }: Omit<OutcomeSpan, 'outcome'>): OutcomeSpan {

@@ -12,6 +12,7 @@ import {
   isDoneOrResolved,
   isHandled,
   MOST_REQUESTS,
+  MOST_SCHEDULES,
   REQUEST_STATES,
   type JobRecord,
   type RecordedSchedule,
@@ -21,10 +22,10 @@ import {
 import { toLedger } from './ledger-facts.js';
 import { contains, spanAt, type Ledger } from './ledger.js';
 import { mayBeOfOtherKey, toOutcomes } from './outcome-facts.js';
+import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
-const MOST_SCHEDULES = 4;
 const MOST_PAST_TIMES = 5;
 /** A backlog also needs the first and the last of its waiting times, and of those that it has given up. */
 const MOST_PAST_TIMES_WITH_BACKLOG = 12;
@@ -98,6 +99,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
       requests.filter(({ requestedAt }) => requestedAt >= forgottenAt),
       times,
       outcomes,
+      new Scopes(current),
     ),
     obstacle: latestFact('obstacle'),
     outcomes: record.outcomes,
@@ -150,6 +152,7 @@ function mergeRequests(
   copies: readonly RequestedRun[],
   times: readonly TimeEntry[],
   outcomes: readonly Outcomes[],
+  scopes: Scopes,
 ): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
   // An earlier release drops `ifIncomplete` from its copy.
@@ -160,18 +163,23 @@ function mergeRequests(
   ];
   return groupBy(copies, ({ time }) => String(time))
     .map((same) => highest(same, rankOf)!)
-    .map((request) => (isAnswered(request, times, outcomes) ? { ...request, state: 'done' as const } : request))
+    .map((request) => (isAnswered(request, times, outcomes, scopes) ? { ...request, state: 'done' as const } : request))
     .sort((one, other) => one.requestedAt - other.requestedAt || one.time - other.time)
     .slice(-MOST_REQUESTS);
 }
 
 /** An operator can ask for a time that `catchUp` has yet to start. The run that completes it first is the only one. */
-function isAnswered(request: RequestedRun, times: readonly TimeEntry[], outcomes: readonly Outcomes[]): boolean {
+function isAnswered(
+  request: RequestedRun,
+  times: readonly TimeEntry[],
+  outcomes: readonly Outcomes[],
+  scopes: Scopes,
+): boolean {
   const { time, state, requestedAt, ifIncomplete } = request;
   if (state !== 'waiting') return false;
   const isLaterSuccess = (entry: TimeEntry): boolean =>
     entry.time === time && entry.state === 'done' && entry.at > requestedAt;
-  const isCompletion = (span: OutcomeSpan): boolean => span.outcome === 'done' && contains(span, spanAt(time));
+  const isCompletion = (span: OutcomeSpan): boolean => span.outcome === 'done' && scopes.speaksFor(span, time);
   return (
     times.some(isLaterSuccess) || (ifIncomplete === true && outcomes.some(({ spans }) => spans.some(isCompletion)))
   );

@@ -149,6 +149,7 @@ const ITEMS = {
     count: optional(Number.isInteger),
     isNamed: isFlag,
     hasMore: isFlag,
+    scope: optional(isText),
   } satisfies Fields<OutcomeSpan>,
   kept: { keptFrom: isTime, severalKeysUntil: optional(isTime) },
   limits: { settledBefore: isTime, forgottenAt: isTime },

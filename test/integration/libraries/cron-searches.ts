@@ -1,4 +1,5 @@
 import { createRequire } from 'node:module';
+import { readStoredSchedule } from '../../../lib/jobs/stored-schedule.js';
 import { enforceSchedule, type CronTime } from '../../../lib/nest/internals/cron-job.js';
 import { readFields } from '../../../lib/nest/internals/parsed-fields.js';
 import { Prng } from '../../verification/simulation/prng.js';
@@ -40,8 +41,11 @@ function compareSchedule(Time: CronTimeClass, random: Prng): string[] {
     const next = calculated(time);
     const results = [searched(time)];
     // Near a change of the clocks, the package corrects the search of `cron`.
-    if (keepsOffset(zone, time - DAY_MS, next + DAY_MS))
+    if (keepsOffset(zone, time - DAY_MS, next + DAY_MS)) {
       results.push(known.getNextDateFrom(new Date(time), zone as string).toMillis());
+      // Version 2 has no classes, and other numbers for months and weekdays.
+      if (known.constructor !== Object) results.push(readStoredSchedule(expression, String(zone))!(time));
+    }
     const times = [time, next, ...results].map((each) => new Date(each).toISOString());
     return results.every((each) => each === next) ? [] : `${expression} in ${zone}: ${times.join(', ')}`;
   });

@@ -80,6 +80,8 @@ export class Observations {
   readonly pauses: Period[] = [];
   readonly resolved: (Times & { readonly at: number })[] = [];
   readonly requests: { readonly at: number; readonly time: number; readonly isAdvised: boolean }[] = [];
+  /** The times for which `ifIncomplete` has answered that they need no run. */
+  readonly needless: { readonly at: number; readonly time: number }[] = [];
   readonly warnings: Warning[] = [];
   readonly checks: Check[] = [];
   readonly health: Health[] = [];

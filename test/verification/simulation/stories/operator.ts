@@ -3,7 +3,7 @@ import type { Build } from './build.js';
 import type { GlobalClock } from './global-clock.js';
 import { includesTime, isDuring, type Observations, type Times, type Warning } from './observations.js';
 import { readWarning } from './reports.js';
-import { hasTime, MINUTE, timesOf } from './story.js';
+import { hasTime, MINUTE, START, timesOf } from './story.js';
 
 const ADVISED_TIME = /--retry --at (\d[\w:.-]+)/;
 /** The operator repeats an advised command for so many times of a range. */
@@ -105,7 +105,25 @@ export class Operator {
     return this.#act(async (locks, { name }) => {
       if (await locks.retryJob(name, { at: new Date(time), ifIncomplete }))
         this.seen.requests.push({ at: this.clock.now, time, isAdvised: true });
+      else this.seen.needless.push({ at: this.clock.now, time });
     });
+  }
+
+  /** Asks for times without a completed run, to see whether any is called completed. The story must have ended. */
+  async askForUndoneTimes(): Promise<void> {
+    const { lives, runs, needless } = this.seen;
+    const done = runs.filter(({ result }) => result === 'done').map(({ time }) => time);
+    const times = [...new Set(lives.flatMap(({ schedule }) => timesOf(schedule, START, this.clock.now - MINUTE)))];
+    times.sort((one, other) => one - other);
+    // A span that says too much reaches from a completed time over its neighbor.
+    const hasDoneNeighbor = (index: number): boolean =>
+      done.some((time) => time === times[index - 1] || time === times[index + 1]);
+    for (const time of times.filter((each, index) => !done.includes(each) && hasDoneNeighbor(index))) {
+      await this.#act(async (locks, { name }) => {
+        if (!(await locks.retryJob(name, { at: new Date(time), ifIncomplete: true })))
+          needless.push({ at: this.clock.now, time });
+      });
+    }
   }
 
   #timesOf({ first, last }: Times): number[] {

@@ -34,7 +34,7 @@ export function judge(seen: Observations): Verdict {
     repeats: seen.runs
       .filter((run) => isRepeatedByAdvice(run, seen, facts))
       .flatMap(({ time }) => listBroken(time, { 'advice repeats a completed time': true })),
-    losses: findLosses(reports, seen, facts),
+    losses: [...findLosses(reports, seen, facts), ...findFalseCompletions(seen, facts)],
     wrongStarts: [...new Set(seen.runs.flatMap((run) => judgeStart(run, seen, facts)))],
     wrongReports: [...new Set(wrongReports)],
   };
@@ -111,6 +111,19 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
       'a time is lost without a report': !isNamed && !requestedAt && told.length === 0,
       'a promised run never starts': !isNamed && !requestedAt && told.length > 0,
       "times: 'all' does not list an open time": isNamed && !isListed && facts.needsEachRun(time, end),
+    });
+  });
+}
+
+/** The answer is the same for a resolved time, and for one of a schedule that the store has never seen. */
+function findFalseCompletions({ needless, resolved, lives }: Observations, facts: Facts): string[] {
+  return needless.flatMap(({ at, time }) => {
+    const isResolved = resolved.some((times) => includesTime(times, time));
+    const isScheduled = lives.some(
+      ({ schedule, registeredAt = Infinity }) => registeredAt < at && hasTime(schedule, time),
+    );
+    return listBroken(time, {
+      'a time without a completed run is called completed': isScheduled && !isResolved && !facts.isDone(time, at),
     });
   });
 }

@@ -90,6 +90,7 @@ export class World {
       if (action !== this.#check) this.#lastActivityAt = clock.now;
       await action();
     }
+    if (!this.scenario.ignoresAdvice) await this.#operator.askForUndoneTimes();
     return this.#seen;
   }
 
