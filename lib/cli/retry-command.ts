@@ -1,9 +1,11 @@
 import { formatTime } from '../common/errors.js';
+import { quote } from '../common/redact.js';
 import { outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
 import { describeKeyCondition } from '../jobs/reporting/job-messages.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import { describeRange } from '../jobs/reporting/not-done.js';
+import { describeOmissions } from '../jobs/reporting/series-messages.js';
 import { resolveCommand } from '../jobs/reporting/stop-messages.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
@@ -25,6 +27,24 @@ export async function retryRun(
   if (!ifIncomplete) return toDecision(ok, describeRequest(job, at) + warnOfRepeat(job, at, flags));
   // A script that follows a warning has nothing left to do in either case.
   return { ok: true, message: ok ? describeRequest(job, at) : describeNeedlessRetry(job, at) };
+}
+
+export async function retryRange(locks: LockManager, job: WatchedJob, at: Date, until: Date): Promise<Outcome> {
+  const isRequested = await locks.retryJob(job.name, { at, until, ifIncomplete: true });
+  const answer = isRequested
+    ? `Requested. ${describeStartOfSeries(job)} They run one after the other, oldest first, until one fails. \`jobs\` shows the progress.`
+    : 'Nothing was requested, because this range has no run that can be retried.';
+  return { ok: true, message: answer + describeOmissions(job.record, { first: Number(at), last: Number(until) }) };
+}
+
+function describeStartOfSeries(job: WatchedJob): string {
+  const subject = 'The runs of this range that are not done start';
+  if (job.paused) return `${subject} after --resume.`;
+  if (isUnattended(job) || !hasNextRun(job))
+    return `${subject} when an instance runs this job. None does at the moment.`;
+  return job.keyResult === undefined
+    ? `${subject} within a minute.`
+    : `${subject} on an instance whose key function returns ${quote(job.keyResult)}.`;
 }
 
 function describeRequest(job: WatchedJob, at: Date | undefined): string {

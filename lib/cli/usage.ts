@@ -37,6 +37,7 @@ export const USAGE = `List, inspect and release locks, show scheduled jobs and s
   nestjs-fenced-lock jobs [<name>] [--json]
   nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
   nestjs-fenced-lock jobs <name> [--json] --retry [--at <time> [--if-incomplete]]
+  nestjs-fenced-lock jobs <name> [--json] --retry --at <first>/<last> --if-incomplete
   nestjs-fenced-lock jobs <name> [--json] --resolve [--at <time>]
   nestjs-fenced-lock run <key> [options] -- <command> [arguments]
   nestjs-fenced-lock --version
@@ -70,6 +71,7 @@ Options of jobs:
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
                          With --resolve: resolve only this time, or those in <first>/<last>.
   --if-incomplete        with --retry --at: never start a time that is completed or resolved.
+                         With <first>/<last>, the runs that are not done start one after the other.
   --resolve              mark that run as resolved, so that it is neither reported nor repeated.
                          If the report names a range of runs, this resolves all of them.
   --forget               remove this job from the list until it runs again.
@@ -171,7 +173,7 @@ export const OPTIONS = {
   check: { ...FLAG, commands: ['jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
   'if-incomplete': { ...FLAG, commands: ['jobs'] },
-  at: { ...STRING, commands: ['jobs'] },
+  at: { ...STRING, multiple: true, commands: ['jobs'] },
   resolve: { ...FLAG, commands: ['jobs'] },
   forget: { ...FLAG, commands: ['jobs'] },
   pause: { ...FLAG, commands: ['jobs'] },
@@ -217,8 +219,10 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     throw new UsageError('--at requires --retry or --resolve');
   if (values['if-incomplete'] && !(values.retry && values.at !== undefined))
     throw new UsageError('--if-incomplete requires --retry --at <time>');
-  const [at, until, ...further] = values.at?.split('/').map(parseTime) ?? [];
-  if (until && values.retry) throw new UsageError('--retry starts one run, so give --at one time');
+  if (new Set(values.at).size > 1) throw new UsageError('give --at once; for a range, use --at <first>/<last>');
+  const [at, until, ...further] = values.at?.[0]!.split('/').map(parseTime) ?? [];
+  if (until && values.retry && !values['if-incomplete'])
+    throw new UsageError('add --if-incomplete to retry a range, or give --at one time');
   if (further.length > 0 || (until && until < at!)) throw new UsageError('give a range as --at <first>/<last>');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');

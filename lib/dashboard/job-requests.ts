@@ -9,6 +9,8 @@ import type { JobRequest } from './protocol.js';
 export function recordRequest(locks: LockManager, request: JobRequest, client: string): Promise<boolean> {
   const { name } = request;
   if ('at' in request) return locks.retryJob(name, { at: new Date(request.at), ifIncomplete: true });
+  if ('first' in request && request.action === 'retry')
+    return locks.retryJob(name, { at: new Date(request.first), until: new Date(request.last), ifIncomplete: true });
   if ('first' in request) return locks.scheduledJobs.resolve(name, { first: request.first, last: request.last });
   switch (request.action) {
     case 'retry':

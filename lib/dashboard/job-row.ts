@@ -5,6 +5,8 @@ import {
   describeOtherGivenUpRuns,
   explainIncomplete,
   explainOverdue,
+  isOfCurrentSchedule,
+  isRetriedInSeries,
 } from '../jobs/reporting/job-messages.js';
 import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
 import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
@@ -62,8 +64,11 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   };
 }
 
-function toNotDoneRow(range: NotDoneRange, { canRetry }: ReportedJob): NotDoneRow {
+function toNotDoneRow(range: NotDoneRange, job: ReportedJob): NotDoneRow {
+  const { canRetry, retrying = [] } = job;
   const { first, last, count, result } = range;
+  const fitsSeries = canRetry && isOfCurrentSchedule(job, { first: Number(first), last: Number(last) });
+  const isRetrying = fitsSeries && retrying.some((series) => series.first <= first && last <= series.last);
   return {
     ...range,
     first: first.getTime(),
@@ -71,6 +76,8 @@ function toNotDoneRow(range: NotDoneRange, { canRetry }: ReportedJob): NotDoneRo
     description: describeRange(range),
     // Until a range is counted, its first time need not be a scheduled one.
     ...(canRetry && count !== undefined && result !== 'unknown' && { canRetry }),
+    ...(fitsSeries && first < last && { canRetryAll: true }),
+    ...(isRetrying && { isRetrying }),
   };
 }
 
@@ -90,6 +97,7 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   if (incomplete.retry === 'delayed' || (incomplete.harmless && !overdue)) return undefined;
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
+  if (isRetriedInSeries(job)) return undefined;
   if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
   // An instance counts the range at its next check, and a retry is possible from then on.
   if (incomplete.range && !incomplete.range.count && !incomplete.resolveOnly) return undefined;

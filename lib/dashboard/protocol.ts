@@ -167,7 +167,7 @@ export type JobRequest =
   | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly scheduledAt: number }
   /** For any scheduled time that is not completed. An instance with a release before 0.8.0 reads only `scheduledAt`. */
   | { readonly action: 'retry'; readonly name: string; readonly at: number; readonly scheduledAt?: number }
-  | { readonly action: 'resolve'; readonly name: string; readonly first: number; readonly last: number }
+  | { readonly action: 'retry' | 'resolve'; readonly name: string; readonly first: number; readonly last: number }
   | { readonly action: 'forget' | 'pause' | 'resume'; readonly name: string };
 
 /** The response to a request that changes something. */
@@ -184,6 +184,10 @@ export interface NotDoneRow extends Pick<NotDoneRange, 'result' | 'count' | 'has
   readonly description: string;
   /** An operator can ask for a run for the first of these times. */
   readonly canRetry?: true;
+  /** An operator can ask for all of these runs with one request. */
+  readonly canRetryAll?: true;
+  /** Such a request is under way. */
+  readonly isRetrying?: true;
 }
 
 export interface JobRunRow extends Pick<JobRun, 'result' | 'pod' | 'pid' | 'durationMs' | 'error' | 'key'> {

@@ -116,10 +116,11 @@ export function parseJobRequest(request: Pick<DashboardRequest, 'headers' | 'bod
     if (action === 'forget' || action === 'pause' || action === 'resume') return { action, name };
     if (action === 'retry' && isTime(at)) return { action, name, at };
     if ((action === 'retry' || action === 'resolve') && isTime(scheduledAt)) return { action, name, scheduledAt };
-    if (action === 'resolve' && isTime(first) && isTime(last) && first <= last) return { action, name, first, last };
+    if ((action === 'retry' || action === 'resolve') && isTime(first) && isTime(last) && first <= last)
+      return { action, name, first, last };
   }
   throw new BadRequestException(
-    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "pause" or "resume", "name": "…"}. In place of "scheduledAt", "retry" also takes "at", and "resolve" takes "first" and "last".',
+    'Send {"action": "retry" or "resolve", "name": "…", "scheduledAt": ms since 1970}, or {"action": "forget", "pause" or "resume", "name": "…"}. In place of "scheduledAt", "retry" also takes "at", and both take "first" and "last".',
   );
 }
 

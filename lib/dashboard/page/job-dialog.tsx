@@ -8,6 +8,12 @@ const TEXTS = {
       'starts from the beginning, unless it is completed by then. A loop with oncePerTick skips its completed calls. Any other job must itself skip what is done already',
     outcome: 'is requested. It starts when an instance has the job, its key is free, and it is not paused',
   },
+  retryAll: {
+    action: 'Run all',
+    effect:
+      'start one after the other, oldest first, until one fails. A run that is completed by then is left out. Each run starts from the beginning, so the job must itself skip what is done already',
+    outcome: 'are requested. They start when an instance has the job, its key is free, and it is not paused',
+  },
   resolve: {
     action: 'Mark as resolved',
     effect: 'will be neither reported nor repeated any more',
@@ -42,10 +48,11 @@ export interface JobDialogProps extends JobChange {
 /** Repeats or resolves runs of a job, or pauses, resumes or forgets the job, after a confirmation. */
 export function JobDialog({ request, runs, url, onClose }: JobDialogProps) {
   const { name } = request;
-  const { action, effect, outcome } = TEXTS[request.action];
+  const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
+  const { action, effect, outcome } = TEXTS[kind];
   const describe = (result: string): string => {
     if (result === 'recorded') return runs ? `${name}: ${runs} ${outcome}.` : `${name} ${outcome}.`;
-    return request.action === 'retry'
+    return kind === 'retry'
       ? `${name}: nothing was requested, because ${runs} is completed or resolved, or the job is forgotten.`
       : `${name} has changed meanwhile, so nothing was done.`;
   };

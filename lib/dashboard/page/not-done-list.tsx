@@ -22,6 +22,7 @@ export function NotDoneList({ name, ranges, onRequest }: NotDoneListProps) {
             <p>
               <b>{range.result}:</b> {range.description}
               {range.count === undefined && ', not counted yet'}
+              {range.isRetrying && '. The retry is under way.'}
             </p>
             {onRequest && <RangeActions name={name} range={range} onRequest={onRequest} />}
           </li>
@@ -29,7 +30,7 @@ export function NotDoneList({ name, ranges, onRequest }: NotDoneListProps) {
       </ul>
       {ranges.some(({ result }) => result === 'unknown') && (
         <p class="dim">
-          The lock store has lost data, so only your own data shows whether the unknown times are completed.
+          The result of the unknown runs was not saved, so only your own data shows whether they are completed.
         </p>
       )}
     </div>
@@ -43,11 +44,12 @@ interface RangeActionsProps {
 }
 
 function RangeActions({ name, range, onRequest }: RangeActionsProps) {
-  const { first, last, description, canRetry } = range;
+  const { first, last, description, canRetry, canRetryAll } = range;
   const retry: JobChange = {
     request: { action: 'retry', name, at: first },
     runs: `the run for ${formatDateTime(first)}`,
   };
+  const retryAll: JobChange = { request: { action: 'retry', name, first, last }, runs: description };
   const resolve: JobChange = { request: { action: 'resolve', name, first, last }, runs: description };
   const button = (title: string, change: JobChange) => (
     <button type="button" aria-label={`${title}: ${change.runs}`} onClick={() => onRequest(change)}>
@@ -57,6 +59,7 @@ function RangeActions({ name, range, onRequest }: RangeActionsProps) {
   return (
     <div class="range-actions">
       {canRetry && button(first === last ? 'Run' : 'Run the first', retry)}
+      {canRetryAll && button('Run all', retryAll)}
       {button(first === last ? 'Resolve' : 'Resolve all', resolve)}
     </div>
   );

@@ -9,13 +9,16 @@ import type { JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { CHECK_ROUND_MS, IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
 import { planJob, WATCH_MS, type Holding, type Plan } from '../planning/job-planner.js';
+import { findSeriesEnd } from '../planning/series-progress.js';
 import { withAbandonedRun } from '../record/abandoned-run.js';
 import { recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
 import { withNamedTimes, withTidyOutcomes } from '../record/outcome-transitions.js';
+import { findOpenSeries, findSeriesUnderWay, withSeries } from '../record/retry-series.js';
 import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
 import { findRecentProblem } from '../reporting/job-status.js';
 import { JobWarnings } from '../reporting/job-warnings.js';
+import { describeSeriesEnd, describeSeriesHandover } from '../reporting/series-messages.js';
 import type { CheckedJob } from '../reporting/unnamed-times.js';
 import type { RunObserver } from '../running/run-observer.js';
 import { toAnnouncement } from '../storage/compatibility.js';
@@ -77,7 +80,7 @@ export class JobMonitor implements RunObserver {
     // A repeated run must not inherit the request or the transaction of the code that has caused the check.
     const checkInOwnContext = AsyncResource.bind(() => void this.#check());
     this.#timer = new DeadlineTimer(jobs.context.runtime, checkInOwnContext);
-    jobs.stopped.addEventListener('abort', () => this.#timer.cancel());
+    jobs.stopped.addEventListener('abort', () => this.#stop());
   }
 
   get isRunning(): boolean {
@@ -117,6 +120,17 @@ export class JobMonitor implements RunObserver {
 
   get #now(): number {
     return this.jobs.context.runtime.clock.monotonic();
+  }
+
+  #stop(): void {
+    const { context, records, ownJobs, overview } = this.jobs;
+    this.#timer.cancel();
+    // After a rollback, no instance knows of a series, so this is its last report.
+    for (const { id, record } of records.all) {
+      if (!ownJobs.find(id)?.switch?.isOn) continue;
+      for (const series of findSeriesUnderWay(record))
+        context.log.warn(describeSeriesHandover(overview.nameOf(record), series, context.warnings.commandFlags));
+    }
   }
 
   #wakeAt(at: number): void {
@@ -269,6 +283,7 @@ export class JobMonitor implements RunObserver {
       records.change(own.job, (current, now) =>
         withTidyOutcomes(withNamedTimes(current, this.#warnings.findNamedTimes(id), now), own.schedule, now),
       );
+    if (own.switch?.isOn && ownJobs.host!.isReady()) this.#endSeries(own, listed.status.name);
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
     if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
     await Promise.all([
@@ -276,6 +291,18 @@ export class JobMonitor implements RunObserver {
       own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, listed.events),
     ]);
     if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
+  }
+
+  /** The log comes before the record, so that no series ends in silence. */
+  #endSeries({ job, schedule }: OwnJob, name: string): void {
+    const { context, records } = this.jobs;
+    const { record } = records.of(job);
+    for (const series of findOpenSeries(record)) {
+      const end = findSeriesEnd(record, series, schedule);
+      if (!end) continue;
+      context.log.warn(describeSeriesEnd({ name, record }, series, end, context.warnings.commandFlags));
+      records.change(job, (current, now) => withSeries(current, { ...series, endedAt: now }, now));
+    }
   }
 
   async #announce(own: OwnJob, record: JobRecord, events: JobEvents): Promise<void> {

@@ -16,7 +16,7 @@ import {
   type IncompleteRun,
 } from '../planning/incomplete-run.js';
 import { findWaitingSpans } from '../planning/waiting-runs.js';
-import { findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
+import { findTime, recordIdOf, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from '../record/ledger.js';
@@ -24,6 +24,14 @@ import { findNotDoneSpans, outcomeOf } from '../record/outcome-facts.js';
 import { withOutcomes } from '../record/outcome-transitions.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
+import {
+  findDisplacedSeries,
+  findRemainingSpans,
+  findRetriedSpans,
+  findSeriesUnderWay,
+  newSeries,
+  withSeries,
+} from '../record/retry-series.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
 import {
   describeFullRequests,
@@ -34,6 +42,7 @@ import {
   UNKNOWN_RETRY,
 } from '../reporting/job-messages.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
+import { describeFullSeries } from '../reporting/series-messages.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
@@ -110,6 +119,11 @@ export class JobOverview {
     return this.#listed.map(({ status, attention }) => ({ ...status, ...attention }));
   }
 
+  /** Returns the name under which operators know the job. */
+  nameOf({ label }: JobRecord): string {
+    return this.#listed.find(({ id }) => id === recordIdOf(label))?.status.name ?? label.name;
+  }
+
   /** Removes a job until it runs again. Returns false if there is no job with this name. */
   async forget(name: string): Promise<boolean> {
     const job = await this.#find(name);
@@ -167,6 +181,30 @@ export class JobOverview {
       throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed.');
     if (isUnknown) throw new LockOptionsError('time of the retry', scheduledAt, UNKNOWN_RETRY);
     return job && this.#requestEarlier(job, scheduledAt, ifIncomplete);
+  }
+
+  /** Records that an operator asks for each run in this range that is not done. Returns undefined if it has none. */
+  async requestRange(name: string, at: Date, until: Date): Promise<JobRecord | undefined> {
+    if (!isDate(at) || !isDate(until) || !(Number(at) >= 0 && at <= until))
+      throw new LockOptionsError('range of the retry', until, 'give `at` and `until` as Dates, with `at` first.');
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const { record, now } = job;
+    if (!canRetry(record)) throw toRefusedRetry(job);
+    // The operator can't have checked a run that fails after the request.
+    const series = newSeries(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
+    if (series.first > series.last)
+      throw new LockOptionsError('range of the retry', at, 'let it begin at a time that has passed.');
+    // The times of a downtime or a pause are recorded only after its end.
+    const hasUnrecordedTimes = (record.schedules[0]!.nextAt ?? Infinity) <= series.last;
+    if (!hasUnrecordedTimes && findRemainingSpans(record, series).length === 0) return undefined;
+    const isRepeated = findSeriesUnderWay(record).some(
+      ({ first, last, schedule }) => first === series.first && last === series.last && schedule === series.schedule,
+    );
+    if (isRepeated) return record;
+    const displaced = findDisplacedSeries(record);
+    if (displaced) throw new LockOptionsError('retry of job', name, describeFullSeries(displaced));
+    return this.#change(job, (current, changedAt) => withSeries(current, series, changedAt));
   }
 
   /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */
@@ -229,7 +267,8 @@ export class JobOverview {
 
   async #retryLatest(job: ListedJob, time: number): Promise<JobRecord | undefined> {
     const isLatest = time === latestEntry(withoutDecisions(job.record), job.now)?.time;
-    return isLatest ? this.#decideOnTime(job, 'retry', time) : undefined;
+    // Only another request replaces the request of a series.
+    return isLatest && !findRequest(job.record, time) ? this.#decideOnTime(job, 'retry', time) : undefined;
   }
 
   /** The record must have an entry for this time. */
@@ -307,7 +346,9 @@ function findResolvableParts(run: IncompleteRun, span: Span): Span[] {
 function findResolvableTimes(record: JobRecord, span: Span): Span[] {
   const running = [...record.times, ...(record.requests ?? [])].filter(({ state }) => state === 'running');
   const runningSpans = running.map(({ time }) => spanAt(time));
-  return within(findNotDoneSpans(record), span).flatMap((part) => subtract(part, runningSpans));
+  return within([...findNotDoneSpans(record), ...findRetriedSpans(record)], span).flatMap((part) =>
+    subtract(part, runningSpans),
+  );
 }
 
 /** A resolved time is open again once an operator has retried it without a condition. */

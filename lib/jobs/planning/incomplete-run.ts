@@ -16,6 +16,7 @@ import {
 import type { Span } from '../record/ledger.js';
 import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
+import { findObstacleOfSeries, isMissedDuringSeries } from '../record/retry-series.js';
 import {
   handoversOf,
   hasFailure,
@@ -63,7 +64,7 @@ export interface IncompleteRun {
   /**
    * Why an instance will start an attempt. Undefined if none will.
    * - `catchUp`: the option asks for it.
-   * - `requested`: an operator has asked for it with `retryJob()`.
+   * - `requested`: an operator has asked for it with `retryJob()`, or it became due during the retry of a range.
    * - `delayed`: an instance still tries to start the run, or has not recorded its start yet.
    */
   readonly retry?: 'catchUp' | 'requested' | 'delayed';
@@ -175,6 +176,7 @@ export function findRetry(record: JobRecord, entry: TimeEntry, now: number): Inc
   if (isCatchingUp && entry.backlog !== undefined && now >= (retryTimeOf(entry) ?? 0)) return 'catchUp';
   if (isRequested(record, entry) && (canRetry(record) || canRetryLoop(record, entry.time, now))) return 'requested';
   if (isCatchingUp) return 'catchUp';
+  if (isMissedDuringSeries(record, entry)) return 'requested';
   return now < (entry.aliveUntil ?? 0) ? 'delayed' : undefined;
 }
 
@@ -210,12 +212,24 @@ export function findObstacle(
 export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
   const open = record.requests?.filter((each) => isOpenRequest(each) && each.state !== 'running') ?? [];
   const request = open.find(({ state }) => state !== 'waiting') ?? open[0];
-  if (!request) return undefined;
+  if (!request) return findBlockedSeriesRun(record);
   const { time, state } = request;
   const run = { scheduledAt: new Date(time), requested: true } as const;
   if (state === 'failed' || state === 'lost') return { ...run, result: state, attempts: 1 };
   const outlook = state === 'waiting' ? toOutlook(record, request, 'requested') : { blockedBy: 'unscheduled' as const };
   return { ...run, result: 'missed', attempts: 0, ...outlook };
+}
+
+function findBlockedSeriesRun(record: JobRecord): IncompleteRun | undefined {
+  const obstacle = findObstacleOfSeries(record);
+  if (!obstacle) return undefined;
+  return {
+    scheduledAt: new Date(obstacle.time),
+    requested: true,
+    result: 'missed',
+    attempts: 0,
+    blockedBy: obstacle.reason,
+  };
 }
 
 function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean {

@@ -14,6 +14,7 @@ import {
 } from '../record/job-record.js';
 import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
 import { findRequests } from '../record/requested-runs.js';
+import { findFailedRun, findOpenSeries } from '../record/retry-series.js';
 import {
   asLost,
   handoversOf,
@@ -34,6 +35,7 @@ import {
   toIncompleteRun,
   type IncompleteRun,
 } from './incomplete-run.js';
+import { findSeriesRun } from './series-progress.js';
 
 /** How often an instance asks for a key that another instance holds for a job. */
 export const WATCH_MS = 2000;
@@ -92,9 +94,11 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     active && !isPaused(record) && (next || request || mayBeRetried) ? now + URGENT_CHECK_MS : Infinity,
     (next && retryTimeOf(next)) ?? Infinity,
   ];
+  const start = active && !isPaused(record) ? findStart(record, active, now) : undefined;
+  const dueInSeries = start?.repeat?.isInSeries && { time: start.time, at: start.repeat.requestedAt! };
   return {
-    start: active && !isPaused(record) ? findStart(record, active, now) : undefined,
-    due: isPaused(record) ? undefined : findDue(record, now),
+    start,
+    due: isPaused(record) ? undefined : (findDue(record, now) ?? dueInSeries),
     incomplete,
     earlier: earlierEntries.map((entry) => toIncompleteRun(record, entry, now)!),
     earlierEntries,
@@ -161,17 +165,23 @@ export function findNextCatchUp(record: JobRecord, now: number): TimeEntry | und
 }
 
 /** The times that the job owes come before the earlier ones that an operator has asked for. */
-function findStart(record: JobRecord, { key, schedule }: ActiveJob, now: number): TimedTick | undefined {
+export function findStart(
+  record: JobRecord,
+  { key, schedule }: Pick<ActiveJob, 'key' | 'schedule'>,
+  now: number,
+): TimedTick | undefined {
   const entry = findOwnRepeat(record, key, now);
   const repeat = entry && toRepeat(record, entry, schedule, now);
+  if (repeat || !schedule.timeAfter) return repeat;
   const [request] = findRequests(record, 'waiting');
-  if (repeat || !request || !schedule.timeAfter) return repeat;
-  const { time, requestedAt } = request;
+  const run = request ?? findSeriesRun(record, schedule, now);
+  if (!run) return undefined;
+  const { time, requestedAt } = run;
   return {
     time,
     nextTime: schedule.timeAfter(time),
     schedule,
-    repeat: { reason: 'requested', afterToken: 0, requestedAt },
+    repeat: { reason: 'requested', afterToken: 0, requestedAt, ...(!request && { isInSeries: true }) },
   };
 }
 
@@ -248,9 +258,12 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
   return runsBetweenChecks ? Infinity : current.nextAt + START_GRACE_MS;
 }
 
-/** An operator who has retried one of several runs that were given up is likely to act on the next one. */
-function isBeingRepaired({ ledger, requests = [] }: JobRecord, now: number): boolean {
-  return ledger !== undefined && ledger.open.length > 0 && requests.some(({ at }) => now - at < RECONSIDER_MS);
+/** An operator who has retried a range, or one of several runs that were given up, is likely to act on the rest. */
+function isBeingRepaired(record: JobRecord, now: number): boolean {
+  const { ledger, series = [], requests = [] } = record;
+  if (findOpenSeries(record).length > 0) return true;
+  const hasRest = (ledger?.open.length ?? 0) > 0 || series.some((each) => findFailedRun(record, each));
+  return hasRest && requests.some(({ at }) => now - at < RECONSIDER_MS);
 }
 
 /** Whether an operator is likely to ask for another execution. */

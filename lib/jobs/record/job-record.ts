@@ -97,6 +97,17 @@ export interface RequestedRun {
   readonly ifIncomplete?: boolean | undefined;
 }
 
+export const MOST_SERIES = 10;
+
+/** The retry of a range: an operator has asked for each run in this span that is not done. */
+export interface RetrySeries extends Span {
+  /** The id of the schedule that was current at the request. The times of other schedules are left out. */
+  readonly schedule: string;
+  readonly requestedAt: number;
+  /** When an instance has logged its end. */
+  readonly endedAt?: number | undefined;
+}
+
 export const OBSTACLE_REASONS = ['hanging', 'unknown'] as const;
 
 /** An instance has found that a run does not start again, although it should. A later entry for that time clears it. */
@@ -139,6 +150,8 @@ export interface JobRecord {
   readonly abandoned?: AbandonedRun | undefined;
   /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
   readonly requests?: readonly RequestedRun[] | undefined;
+  /** The last retries of ranges, oldest first. Those that have ended stay, so that no old copy opens them again. */
+  readonly series?: readonly RetrySeries[] | undefined;
   readonly obstacle?: Obstacle | undefined;
   /** Which scheduled times are done, and which are not. */
   readonly outcomes?: Outcomes | undefined;

@@ -13,11 +13,13 @@ import {
   isHandled,
   MOST_REQUESTS,
   MOST_SCHEDULES,
+  MOST_SERIES,
   REQUEST_STATES,
   type JobRecord,
   type RecordedSchedule,
   type RecordPart,
   type RequestedRun,
+  type RetrySeries,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import { contains, spanAt, type Ledger } from './ledger.js';
@@ -101,6 +103,9 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
       outcomes,
       new Scopes(current),
     ),
+    series: mergeSeries(
+      all.flatMap((part) => part.series ?? []).filter(({ requestedAt }) => requestedAt >= forgottenAt),
+    ),
     obstacle: latestFact('obstacle'),
     outcomes: record.outcomes,
     // `compact` merges the ledgers last, but must know before that which entries are resolved.
@@ -183,6 +188,14 @@ function isAnswered(
   return (
     times.some(isLaterSuccess) || (ifIncomplete === true && outcomes.some(({ spans }) => spans.some(isCompletion)))
   );
+}
+
+function mergeSeries(copies: readonly RetrySeries[]): RetrySeries[] | undefined {
+  if (copies.length === 0) return undefined;
+  return groupBy(copies, ({ requestedAt, first, last }) => `${requestedAt} ${first} ${last}`)
+    .map((same) => highest(same, ({ endedAt = 0 }) => [endedAt])!)
+    .sort((one, other) => one.requestedAt - other.requestedAt || one.first - other.first || one.last - other.last)
+    .slice(-MOST_SERIES);
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {

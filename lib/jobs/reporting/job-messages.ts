@@ -5,9 +5,11 @@ import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../job-periods.js';
-import type { IncompleteRun } from '../planning/incomplete-run.js';
+import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, MOST_REQUESTS } from '../record/job-record.js';
+import { contains, within, type Span } from '../record/ledger.js';
 import { outcomeOf } from '../record/outcome-facts.js';
+import { findRemainingSpans, findSeriesUnderWay, newSeries } from '../record/retry-series.js';
 import { hasNextRun, type Attention } from './job-attention.js';
 import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
@@ -140,6 +142,7 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (blockedBy) return ` To give this run up, run \`${command} ${resolveFlags}\`.`;
   if (isUnattended(job))
     return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
+  if (isRetriedInSeries(job)) return ' The retry of its range is under way.';
   if (retry && job.hasJob) return '';
   // The command line can't tell whether an instance is about to repeat the run, which `--forget` would drop.
   if (retry)
@@ -149,6 +152,8 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
   if (requested && job.record && outcomeOf(job.record, Number(scheduledAt)) === 'done')
     return ` An earlier run has completed this time. Check what this one has done, and then run \`${command} ${resolveFlags}\`.`;
   const isOff = !hasNextRun(job) && !job.paused;
+  if (range && !resolveOnly && !isOff && isOfCurrentSchedule(job, spanOf(job.incomplete!)))
+    return ` Check what was done. Then run \`${command} ${toRangeFlags(spanOf(job.incomplete!))}\` to start them one after the other, or \`${resolveFlags}\` to mark all of them as resolved.`;
   if (range && !resolveOnly && !isOff)
     return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
@@ -164,6 +169,20 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
       ? ` A retry can't start before the present run has ended. ${HANGING_ADVICE}`
       : '';
   return `${lateStart}${wait} Check what was done. Then ${action}.`;
+}
+
+/** Whether the retry of a range is going to start the incomplete run. */
+export function isRetriedInSeries({ record, incomplete }: ReportedJob): boolean {
+  if (!record || !incomplete) return false;
+  return findSeriesUnderWay(record).some(
+    (series) =>
+      contains(series, spanOf(incomplete)) && within(findRemainingSpans(record, series), spanOf(incomplete)).length > 0,
+  );
+}
+
+/** The retry of a range leaves out the runs of a replaced schedule, so they need other advice. */
+export function isOfCurrentSchedule({ record }: ReportedJob, span: Span): boolean {
+  return record !== undefined && findRemainingSpans(record, newSeries(record, span, 0)).length > 0;
 }
 
 /** A miss without a cause means that an instance had the job at that time, and its scheduler has not called it yet. */
@@ -307,6 +326,17 @@ export function adviseOnEarlierTime(name: string, time: number | undefined, canR
   return `run \`${commandFor(name, flags)} ${toRetryFlags(time)}\``;
 }
 
+/** Like `adviseOnEarlierTime`, for each time of the current schedule in this span. */
+export function adviseOnTimes(name: string, span: Span, canRetry: boolean, flags: string): string {
+  if (span.first === span.last) return adviseOnEarlierTime(name, span.first, canRetry, flags);
+  if (!canRetry) return 'call the method yourself with each of these times';
+  return `run \`${commandFor(name, flags)} ${toRangeFlags(span)}\``;
+}
+
+function toRangeFlags({ first, last }: Span): string {
+  return `--retry --at ${new Date(first).toISOString()}/${new Date(last).toISOString()} --if-incomplete`;
+}
+
 /** With `--if-incomplete`, the command is safe however late somebody runs it. */
 function toRetryFlags(time: number | undefined): string {
   return `--retry --at ${time === undefined ? '<time>' : new Date(time).toISOString()} --if-incomplete`;
@@ -315,7 +345,7 @@ function toRetryFlags(time: number | undefined): string {
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
 export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, flags: string): string {
   const { name } = job;
-  const { scheduledAt, retry, result, attempts, resolveOnly } = incomplete;
+  const { scheduledAt, retry, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
   const needsEachRun = job.record?.schedules[0]?.catchesUpAll === true;
@@ -323,13 +353,19 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
   const advice = `${check}${condition}, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
   if (retry === 'requested')
     return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
+  return `${explainEarlierRun(job, incomplete)} ${advice}`;
+}
+
+export function explainEarlierRun(job: ReportedJob, incomplete: IncompleteRun): string {
+  const { name, record } = job;
+  const { scheduledAt, result } = incomplete;
   const run = findRun(job, incomplete);
   const cause =
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) got its lock at ${formatTime(run.startedAt)}, and then has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
-  const reason = needsEachRun ? '`catchUp` has given it up' : 'a later scheduled time has come';
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}. ${advice}`;
+  const reason = record?.schedules[0]?.catchesUpAll ? '`catchUp` has given it up' : 'a later scheduled time has come';
+  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
 }
 
 export function describeFullRequests(oldestTime: number): string {
@@ -342,12 +378,12 @@ export function describePause({ name, paused }: JobStatus): string {
 
 /** Must get the job as it was before the end of its pause. Only an instance with the job can list each time. */
 export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flags: string): string {
-  const { name, schedule, droppedFrom, paused, canRetry } = job;
+  const { name, schedule, droppedFrom, canRetry } = job;
   if (!droppedFrom) return 'No scheduled time was dropped.';
-  const first = droppedFrom > paused!.since ? Number(droppedFrom) : undefined;
+  const dropped = { first: Number(droppedFrom), last: Math.max(Number(droppedFrom), Number(now) - 1) };
   return (
     `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for each other scheduled time of that period.`
+    `If their work is needed, ${adviseOnTimes(name, dropped, canRetry, flags)}.`
   );
 }
 

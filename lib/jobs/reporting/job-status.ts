@@ -15,6 +15,8 @@ import {
 } from '../record/job-record.js';
 import { overlaps, subtract } from '../record/ledger.js';
 import { findOutcomes } from '../record/outcome-facts.js';
+import { findRequest } from '../record/requested-runs.js';
+import { findObstacleOfSeries, findSeriesUnderWay } from '../record/retry-series.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
 import { findNotDoneRanges, type NotDoneRange } from './not-done.js';
@@ -94,6 +96,8 @@ export interface JobStatus {
    * about ten later ones have replaced it. Most of them cause no alert. Undefined if there are none.
    */
   readonly notDone?: readonly NotDoneRange[];
+  /** The ranges whose retry with `until` is under way, oldest first. Undefined if there are none. */
+  readonly retrying?: readonly { readonly first: Date; readonly last: Date }[];
   /** Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. */
   readonly hanging?: HangingRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
@@ -144,7 +148,12 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const notDone = findNotDoneRanges(record);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
-  const isResolved = latest !== undefined && latest.state !== 'done' && isDoneOrResolved(record, latest);
+  const retrying = findSeriesUnderWay(record).map(({ first, last }) => ({
+    first: new Date(first),
+    last: new Date(last),
+  }));
+  const isCompleted = latest !== undefined && [latest.state, findRequest(record, latest.time)?.state].includes('done');
+  const isResolved = latest !== undefined && !isCompleted && isDoneOrResolved(record, latest);
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';
@@ -161,6 +170,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(incomplete ? { incomplete } : {}),
     ...(givenUp.length > 0 ? { givenUp } : {}),
     ...(notDone.length > 0 ? { notDone } : {}),
+    ...(retrying.length > 0 ? { retrying } : {}),
     ...(hanging ? { hanging } : {}),
     ...(isResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
@@ -175,7 +185,12 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
 
 /** Returns the problem of the latest scheduled time, or else that of a time that an operator has asked for. */
 export function findRecentProblem({ record, events, now }: JobState, runs = runsOf(events)): IncompleteRun | undefined {
-  return withLostCall(findIncompleteRun(record, now), runs) ?? findRequestedRun(record);
+  const latest = withLostCall(findIncompleteRun(record, now), runs);
+  const requested = findRequestedRun(record);
+  // The entry of the latest time does not show the run that a series has made for it.
+  const isSameTime = !latest?.retry && Number(latest?.scheduledAt) === Number(requested?.scheduledAt);
+  const isBehindBlockedRun = requested?.blockedBy !== undefined && findObstacleOfSeries(record) !== undefined;
+  return latest && !isSameTime && !isBehindBlockedRun ? latest : requested;
 }
 
 /** Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. */

@@ -4,9 +4,18 @@ import { isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-
 import { contains, spanAt, type Span } from '../record/ledger.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
+import { findSeriesUnderWay } from '../record/retry-series.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
-import { adviseOnEarlierTime, COMMAND, commandFor, describeEarlierRun } from './job-messages.js';
+import {
+  adviseOnEarlierTime,
+  adviseOnTimes,
+  COMMAND,
+  commandFor,
+  describeEarlierRun,
+  explainEarlierRun,
+  isOfCurrentSchedule,
+} from './job-messages.js';
 import { describeRange, toNotDoneRange, type NotDoneRange } from './not-done.js';
 
 /* The reports about ranges of scheduled times that are not done. */
@@ -53,21 +62,31 @@ function withBacklog(miss: Miss): Miss {
 }
 
 function spansOf({ notDone = [] }: WatchedJob): Span[] {
-  return notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
+  return notDone.map(toSpan);
+}
+
+function toSpan({ first, last }: NotDoneRange): Span {
+  return { first: Number(first), last: Number(last) };
 }
 
 /** For missed times before the latest one. */
 export function describeMissedTimes(job: WatchedJob, span: Span, flags: string): string {
   const entry = job.record.times.find(({ time }) => contains(span, spanAt(time)));
   const cause = entry?.type === 'unstarted' ? entry.cause : undefined;
-  const run = { scheduledAt: new Date(span.first), result: 'missed', attempts: 0 } as const;
-  const text = describeEarlierRun(
-    job,
-    { ...run, ...(cause && { cause }), ...(!job.canRetry && { resolveOnly: true }) },
-    flags,
+  const run = { scheduledAt: new Date(span.first), result: 'missed', attempts: 0, ...(cause && { cause }) } as const;
+  if (span.first === span.last)
+    return describeEarlierRun(job, { ...run, ...(!job.canRetry && { resolveOnly: true }) }, flags);
+  // One command also completes the latest time, if that continues the range.
+  const { last } = spansOf(job).find((listed) => contains(listed, span)) ?? span;
+  return (
+    `${explainEarlierRun(job, run)} The same applies to each scheduled time from ${formatRange(span)}. ` +
+    `${adviseOnSpan(job, { first: span.first, last }, flags)} ${pointToList(job, flags)}`
   );
-  if (span.first === span.last) return text;
-  return `${text} The same applies to each scheduled time from ${formatRange(span)}. ${pointToList(job, flags)}`;
+}
+
+function adviseOnSpan({ name, canRetry, record }: WatchedJob, span: Span, flags: string): string {
+  const condition = record.schedules[0]!.catchesUpAll ? 'To complete them' : 'If later runs do not cover their work';
+  return `${condition}, ${adviseOnTimes(name, span, canRetry, flags)}.`;
 }
 
 export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpan[], flags: string): string {
@@ -83,7 +102,11 @@ function describeResult(range: NotDoneRange): string {
 
 /** For an operator who looks at all times of a job that are not done. */
 export function adviseOnList(job: WatchedJob, now: number, flags: string): string {
-  const { name, notDone = [], nextAt, incomplete, record } = job;
+  const { name, nextAt, incomplete, record } = job;
+  // The retry of a range has its own report.
+  const isRetried = (span: Span): boolean =>
+    findSeriesUnderWay(record).some((series) => contains(series, span)) && isOfCurrentSchedule(job, span);
+  const notDone = (job.notDone ?? []).filter((range) => !isRetried(toSpan(range)));
   const underWay = findTimesUnderWay(record, now);
   const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));
   // If the incomplete run is the only one, its own report has said all.
@@ -116,20 +139,22 @@ function findTimesUnderWay(record: JobRecord, now: number): Span[] {
   return [...[...running, ...requested].map(({ time }) => spanAt(time)), ...findWaitingSpans(record, now)];
 }
 
-/** Returns what to do about the times that are not done. The command is for the first one that is known to be so. */
+/** Returns what to do about the times that are not done. */
 function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags: string): string {
-  const { name, canRetry, record } = job;
+  const { name, canRetry } = job;
   const known = ranges.filter(({ result }) => result !== 'unknown');
   const sentences: string[] = [];
   if (known.some(({ result }) => result === 'failed' || result === 'lost'))
     sentences.push('Check what the failed and lost runs have done.');
-  if (known.length > 0) {
-    const condition = record.schedules[0]!.catchesUpAll ? 'To complete them' : 'If later runs do not cover their work';
-    const { first, count } = known[0]!;
-    const retry = adviseOnEarlierTime(name, count === undefined ? undefined : Number(first), canRetry, flags);
-    const others = known.length > 1 || count !== 1 ? ', and do the same for the other times' : '';
-    sentences.push(`${condition}, ${retry}${others}.`);
-  }
+  const current = known.map(toSpan).filter((span) => isOfCurrentSchedule(job, span));
+  if (current.length > 0)
+    sentences.push(adviseOnSpan(job, { first: current[0]!.first, last: current.at(-1)!.last }, flags));
+  const replaced = known.filter((range) => !isOfCurrentSchedule(job, toSpan(range)));
+  if (replaced.length > 0)
+    sentences.push(
+      `Another schedule has had ${replaced.map(describeRange).join(' and ')}. A run of the current schedule may have done the same work, and a retry would then do it twice. ` +
+        `Only if your own data shows that the work is missing, ${adviseOnEarlierTime(name, undefined, canRetry, flags)} for each of them.`,
+    );
   if (known.length < ranges.length)
     sentences.push(
       'Only your own data shows whether the unknown ones are completed, because the lock store has no end of their runs.',
@@ -139,9 +164,12 @@ function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags:
 
 export function describeGivenUpTimes(job: WatchedJob, span: Span, flags: string): string {
   const { name, canRetry } = job;
+  const advice = isOfCurrentSchedule(job, span)
+    ? adviseOnTimes(name, span, canRetry, flags)
+    : `${adviseOnEarlierTime(name, span.first, canRetry, flags)}, and do the same for the other times`;
   return (
     `\`catchUp\` has given up scheduled times of ${name} without a run: ${formatRange(span)}. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, span.first, canRetry, flags)}, and do the same for the other times. ` +
+    `If their work is needed, ${advice}. ` +
     `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
   );
 }

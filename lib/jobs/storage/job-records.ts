@@ -4,12 +4,15 @@ import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
 import { withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
+import { isNotDone } from '../record/outcomes.js';
 import { merge } from '../record/record-merge.js';
+import { isOpenRequest } from '../record/requested-runs.js';
+import { findOpenSeries } from '../record/retry-series.js';
 import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
 import { findNeededScope } from './job-archive.js';
 import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
-import { encodeLedger, encodeRecord, ledgerLogOf, recordLogOf } from './record-format.js';
+import { encodeLedger, encodeRecord, encodeSeries, ledgerLogOf, recordLogOf, seriesLogOf } from './record-format.js';
 import { inSlices, mapInSlices } from './slices.js';
 import { entriesOfRecord, readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
 
@@ -43,6 +46,8 @@ interface CachedJob {
   merged: readonly string[];
   /** The same for the log of its ledger. */
   ledgerEntries: readonly string[];
+  /** The same for the log of its series. */
+  seriesEntries: readonly string[];
   /** Counts the writes that have ended. A read can miss a write that ends after the read was sent. */
   writes: number;
   saving: Promise<void>;
@@ -110,7 +115,8 @@ export class JobRecords {
   isUnsaved(label: JobLabel): boolean {
     const cached = this.#cachedOf(label);
     return (
-      !isEmpty(cached.record) && (encodeRecord(cached.record).join('\n') !== cached.stored || hasUnsavedLedger(cached))
+      !isEmpty(cached.record) &&
+      (encodeRecord(cached.record).join('\n') !== cached.stored || hasUnsavedLedger(cached) || hasUnsavedSeries(cached))
     );
   }
 
@@ -177,6 +183,7 @@ export class JobRecords {
       const { at } = cached.record.label;
       // The ledger comes first, because the record may have dropped the entries of its times.
       if (hasUnsavedLedger(cached)) await this.#writeLedger(cached);
+      if (hasUnsavedSeries(cached)) await this.#writeSeries(cached);
       await this.history.write(
         recordLogOf(cached.id),
         superseded,
@@ -198,6 +205,14 @@ export class JobRecords {
     const keepForMs = record.ledger!.open.length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
     await this.history.write(ledgerLogOf(recordLogOf(id)), superseded, entries, keepForMs);
     cached.ledgerEntries = [...cached.ledgerEntries.filter((entry) => !superseded.includes(entry)), ...entries];
+  }
+
+  async #writeSeries(cached: CachedJob): Promise<void> {
+    const { id, record, seriesEntries: superseded } = cached;
+    const entries = encodeSeries(record);
+    const keepForMs = findOpenSeries(record).length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
+    await this.history.write(seriesLogOf(recordLogOf(id)), superseded, entries, keepForMs);
+    cached.seriesEntries = [...cached.seriesEntries.filter((entry) => !superseded.includes(entry)), ...entries];
   }
 
   #toNeededLogs(logs: SharedLogs, isComplete: boolean, isForPerson: boolean): SharedLogs {
@@ -313,6 +328,10 @@ export class JobRecords {
     };
     cached.merged = toMerged(recordLogOf(cached.id), cached.merged);
     cached.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(cached.id)), cached.ledgerEntries);
+    const seriesLog = seriesLogOf(recordLogOf(cached.id));
+    // Most reads leave this log out, and only an open series has to be restored if the store has lost it.
+    if (logs.has(seriesLog) || findOpenSeries(cached.record).length > 0)
+      cached.seriesEntries = toMerged(seriesLog, cached.seriesEntries);
     if (isLost && cached.lastEnd) {
       const { name, type, ...event } = cached.lastEnd;
       // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
@@ -329,7 +348,7 @@ export class JobRecords {
     for (const cached of this.#cache.values()) {
       const { label } = cached.record;
       if (label.id === id && label.variant !== undefined)
-        Object.assign(cached, { record: emptyRecord(label), merged: [], ledgerEntries: [] });
+        Object.assign(cached, { record: emptyRecord(label), merged: [], ledgerEntries: [], seriesEntries: [] });
     }
   }
 
@@ -350,6 +369,7 @@ export class JobRecords {
       sharedEvents: [],
       merged: [],
       ledgerEntries: [],
+      seriesEntries: [],
       readAt: 0,
       recordIds: [id],
       stored: undefined,
@@ -370,10 +390,24 @@ function hasUnsavedLedger({ record: { ledger }, ledgerEntries }: CachedJob): boo
   return ledger !== undefined && !encodeLedger(ledger).every((entry) => ledgerEntries.includes(entry));
 }
 
+function hasUnsavedSeries({ record, seriesEntries }: CachedJob): boolean {
+  return !encodeSeries(record).every((entry) => seriesEntries.includes(entry));
+}
+
 /** Leaves out the ledger of a job that is known to have none. */
-function recordLogsOf({ record: { schedules, ledger } }: CachedJob, id: string): string[] {
+function recordLogsOf({ record }: CachedJob, id: string): string[] {
+  const { schedules, ledger } = record;
   const log = recordLogOf(id);
-  return ledger || schedules.length === 0 || schedules[0]!.catchesUpAll ? [log, ledgerLogOf(log)] : [log];
+  const mayHaveLedger = ledger || schedules.length === 0 || schedules[0]!.catchesUpAll;
+  return [log, ...(mayHaveLedger ? [ledgerLogOf(log)] : []), ...(expectsSeries(record) ? [seriesLogOf(log)] : [])];
+}
+
+/** Only a job with a present problem and a range pays for this log. The next read of all jobs finds a new series too. */
+function expectsSeries(record: JobRecord): boolean {
+  const { times, requests = [], outcomes } = record;
+  if (findOpenSeries(record).length > 0) return true;
+  const hasProblem = requests.some(isOpenRequest) || times.some(({ state }) => state !== 'done' && state !== 'running');
+  return hasProblem && outcomes?.spans.some(isNotDone) === true;
 }
 
 function namesOf({ record, sharedEvents }: CachedJob): string[] {

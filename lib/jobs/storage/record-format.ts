@@ -11,6 +11,7 @@ import {
   type RecordedSchedule,
   type RecordPart,
   type RequestedRun,
+  type RetrySeries,
   type RunDurations,
 } from '../record/job-record.js';
 import { OPEN_RESULTS, type Ledger, type OpenSpan, type Span } from '../record/ledger.js';
@@ -25,8 +26,9 @@ import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry
  * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
  *
  * But a release that rewrites a record drops what it has skipped. So the ledger has a log of its own, `<record id> ledger`,
- * in the same format. Only a job with runs that were given up or resolved has this log. The outcomes are in the record,
- * because each run changes them, and because they are out of date once such a release has run the job.
+ * in the same format. Only a job with runs that were given up or resolved has this log. For the same reason, the retries
+ * of ranges are in `<record id> series`. The outcomes are in the record, because each run changes them, and because they
+ * are out of date once such a release has run the job.
  */
 
 type Check = (value: unknown) => boolean;
@@ -102,6 +104,13 @@ const ITEMS = {
     holder: optional(isText),
     ifIncomplete: isFlag,
   } satisfies Fields<RequestedRun>,
+  series: {
+    first: isTime,
+    last: isTime,
+    schedule: isText,
+    requestedAt: isTime,
+    endedAt: optional(isTime),
+  } satisfies Fields<RetrySeries>,
   obstacle: {
     at: isTime,
     time: isTime,
@@ -171,6 +180,10 @@ export function ledgerLogOf(recordLog: string): string {
   return recordLog.replace(/record$/, 'ledger');
 }
 
+export function seriesLogOf(recordLog: string): string {
+  return recordLog.replace(/record$/, 'series');
+}
+
 export function isRecordLog(log: string): boolean {
   return LOG_NAME.test(log);
 }
@@ -213,6 +226,10 @@ export function encodeLedger(ledger: Ledger | undefined): string[] {
     ...open.map((span) => encodeItem('open', span)),
     ...closed.map((span) => encodeItem('closed', span)),
   ]);
+}
+
+export function encodeSeries({ series = [] }: JobRecord): string[] {
+  return toEntries(series.map((each) => encodeItem('series', each)));
 }
 
 export function isSameLedger(one: Ledger | undefined, other: Ledger | undefined): boolean {
@@ -259,6 +276,8 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
       return { schedules: [fields as RecordedSchedule] };
     case 'request':
       return { requests: [fields as RequestedRun] };
+    case 'series':
+      return { series: [fields as RetrySeries] };
     case 'open':
       return { ledger: { open: [fields as OpenSpan], closed: [] } };
     case 'closed':

@@ -101,6 +101,7 @@ describe('A request for scheduled times', () => {
     { action: 'resolve', scheduledAt: 1000 },
     { action: 'retry', at: 1000 },
     { action: 'resolve', first: 1000, last: 1000 },
+    { action: 'retry', first: 1000, last: 2000 },
   ])('can be %j', (fields) => {
     const body = { name: 'Jobs.report', ...fields };
     expect(parseJobRequest({ headers, body })).toEqual(body);
@@ -113,7 +114,7 @@ describe('A request for scheduled times', () => {
 
   it.each([
     { action: 'retry', at: '1000' },
-    { action: 'retry', first: 1000, last: 2000 },
+    { action: 'retry', first: 2000, last: 1000 },
     { action: 'resolve', at: 1000 },
     { action: 'resolve', first: 1000 },
     { action: 'resolve', first: 2000, last: 1000 },

@@ -223,7 +223,7 @@ describe('The command in a report', () => {
     const { text: report } = await command();
     expect(report).toContain(`--resolve --at ${at(0).toISOString()}/${at(6).toISOString()}`);
     // The report as it was while the range had one run less.
-    await follow(report.replace(`/${at(6).toISOString()}`, `/${at(5).toISOString()}`));
+    await follow(report.replaceAll(`/${at(6).toISOString()}`, `/${at(5).toISOString()}`));
     await pass(70_000);
     expect(await givenUp()).toEqual([6]);
   });

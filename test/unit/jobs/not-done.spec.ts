@@ -80,7 +80,7 @@ describe('The times that are not done', () => {
     let overview = '';
     await jobs(world.operator, parseArguments(['jobs'])!, (text) => void (overview += text));
     expect(overview).toContain(`not done: ${NAME}`);
-    for (let step = 0; step < 4; step++) {
+    for (let step = 0; step < 2; step++) {
       await command(.../--retry --at \S+ --if-incomplete/.exec(await command())![0].split(' '));
       await pass(65_000);
     }
@@ -91,7 +91,7 @@ describe('The times that are not done', () => {
     failing = ['03:00', '05:00'];
     await deploy(HOURLY, { catchUp: { within: '1h', times: 'all', attempts: 1 } });
     await passUntil('06:05');
-    expect(await command()).toMatch(/To complete them, run .* --at \S+T03:00:00.000Z .* for the other times/);
+    expect(await command()).toMatch(/To complete them, run .* --at \S+T03:00:00.000Z\/\S+T05:00:00.000Z/);
   });
 
   it('outlast the history, and end with --resolve', async () => {

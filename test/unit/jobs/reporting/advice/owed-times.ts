@@ -45,7 +45,7 @@ export function owedTimes(): void {
       await pass(70_000);
       await followAt(readLog('each scheduled time from 2030-01-01 03:20:00 UTC to 2030-01-01 04:00:00 UTC'));
       await expectEnd(instance);
-      expect(work.done).toEqual(['0', '80', '20']);
+      expect(work.done).toEqual(['0', '80', '20', '40', '60']);
     });
 
     it('for times that `catchUp` has given up', async () => {
@@ -54,9 +54,7 @@ export function owedTimes(): void {
       const instance = await start(cronJob(RARE, options));
       await pass(10_000);
       await followAt(readLog('without a run: 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
-      await readJobs('an operator has asked for it');
-      await pass(70_000);
-      await follow(await readJobs('is completed for 2030-01-01 03:40:00 UTC'), '--retry');
+      await readJobs('is under way');
       await expectEnd(instance);
       expect(work.done).toEqual(['0', '60', '20', '40']);
     });

@@ -1,0 +1,77 @@
+import type { JobSchedule } from '../job.js';
+import {
+  findTime,
+  isPaused,
+  scheduleIdOf,
+  START_GRACE_MS,
+  type JobRecord,
+  type RequestedRun,
+  type RetrySeries,
+} from '../record/job-record.js';
+import { contains, spanAt } from '../record/ledger.js';
+import { findRequests } from '../record/requested-runs.js';
+import { findFailedRun, findOpenSeries, findRemainingSpans } from '../record/retry-series.js';
+import { findRetry } from './incomplete-run.js';
+import { findWaitingSpans } from './waiting-runs.js';
+
+/** Why a series ends. */
+export type SeriesEnd =
+  | { readonly reason: 'completed' | 'other schedule' }
+  | { readonly reason: 'failure'; readonly run: RequestedRun };
+
+export interface SeriesRun {
+  readonly time: number;
+  /** When its series was requested. */
+  readonly requestedAt: number;
+}
+
+/** Returns undefined while the series goes on. */
+export function findSeriesEnd(record: JobRecord, series: RetrySeries, own: JobSchedule): SeriesEnd | undefined {
+  const run = findFailedRun(record, series);
+  if (run) return { reason: 'failure', run };
+  const [current] = record.schedules;
+  if (!current || isRunning(record)) return undefined;
+  if (scheduleIdOf(current) !== series.schedule) return { reason: 'other schedule' };
+  const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > series.last;
+  const isCompleted = isRecorded && isOwn(series, own) && findNextTime(record, series, own) === undefined;
+  return isCompleted ? { reason: 'completed' } : undefined;
+}
+
+/** Returns the run of a series that can start now, unless the job has a repeat or a request to start first. */
+export function findSeriesRun(record: JobRecord, own: JobSchedule, now: number): SeriesRun | undefined {
+  const runs = findOpenSeries(record)
+    .filter((series) => isOwn(series, own) && !findSeriesEnd(record, series, own))
+    .flatMap((series) => {
+      const time = findNextTime(record, series, own);
+      return time === undefined ? [] : { time, requestedAt: series.requestedAt };
+    });
+  const [run] = runs;
+  if (!run || isRunning(record) || isRegularRunDue(record, now)) return undefined;
+  return startsAnyway(record, run.time, now) ? undefined : run;
+}
+
+function findNextTime(record: JobRecord, series: RetrySeries, { timeAfter }: JobSchedule): number | undefined {
+  const span = timeAfter && findRemainingSpans(record, series).find(({ first, last }) => timeAfter(first - 1) <= last);
+  return span && timeAfter(span.first - 1);
+}
+
+function isOwn({ schedule }: RetrySeries, own: JobSchedule): boolean {
+  return schedule === scheduleIdOf(own);
+}
+
+function isRunning(record: JobRecord): boolean {
+  return record.times.some(({ state }) => state === 'running') || findRequests(record, 'running').length > 0;
+}
+
+/** Whether a scheduled time has come, and still has its grace period to start. */
+function isRegularRunDue({ schedules: [current], times }: JobRecord, now: number): boolean {
+  const isDue = (time: number): boolean => time <= now && now < time + START_GRACE_MS;
+  return (current?.nextAt ?? 0) <= now || times.some(({ time, executions }) => executions === 0 && isDue(time));
+}
+
+/** The series waits for a run that `catchUp` or another request starts, so that the oldest run still comes first. */
+function startsAnyway(record: JobRecord, time: number, now: number): boolean {
+  const entry = findTime(record, time);
+  if (entry && findRetry(record, entry, now)) return true;
+  return findWaitingSpans(record, now).some((span) => contains(span, spanAt(time)));
+}

@@ -1,0 +1,117 @@
+import {
+  MOST_REQUESTS,
+  MOST_SERIES,
+  nextStamp,
+  pausedSpansOf,
+  scheduleIdOf,
+  type JobRecord,
+  type Obstacle,
+  type RequestedRun,
+  type RetrySeries,
+} from './job-record.js';
+import type { Execution } from './job-transitions.js';
+import { contains, spanAt, subtract, within, type Span } from './ledger.js';
+import { findOutcomes } from './outcome-facts.js';
+import { isNotDone } from './outcomes.js';
+import { merge } from './record-merge.js';
+import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
+import type { TimeEntry } from './time-entry.js';
+
+/*
+ * A series stores only what an operator has asked for. The outcomes show how far it has come, so any instance can
+ * continue it. Each of its runs is recorded as a request, which releases without series understand too.
+ */
+
+/** Returns the series that a request for this span would start. */
+export function newSeries(record: JobRecord, { first, last }: Span, now: number): RetrySeries {
+  // The failures before the request must not end it, also if clocks differ a little.
+  const starts = (record.requests ?? []).map(({ at }) => at + 1);
+  const requestedAt = Math.max(nextStamp(record, now), (record.series?.at(-1)?.requestedAt ?? 0) + 1, ...starts);
+  return { first, last, schedule: scheduleIdOf(record.schedules[0]!), requestedAt };
+}
+
+export function withSeries(record: JobRecord, series: RetrySeries, now: number): JobRecord {
+  return merge(record, [{ series: [series] }], now);
+}
+
+/** Returns the series that have not ended, the one with the oldest range first. */
+export function findOpenSeries({ series = [] }: JobRecord): RetrySeries[] {
+  return series.filter(({ endedAt }) => endedAt === undefined).sort((one, other) => one.first - other.first);
+}
+
+/** Leaves out a series that has failed, also before an instance has stored its end. */
+export function findSeriesUnderWay(record: JobRecord): RetrySeries[] {
+  return findOpenSeries(record).filter((series) => !findFailedRun(record, series));
+}
+
+/** Returns the open series that a further one would push out of the record. */
+export function findDisplacedSeries({ series = [] }: JobRecord): RetrySeries | undefined {
+  return series.length >= MOST_SERIES && series[0]!.endedAt === undefined ? series[0] : undefined;
+}
+
+/** Returns the spans whose scheduled times the series has yet to complete, oldest first. */
+export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span[] {
+  const open = findOutcomes(record).filter((span) =>
+    span.outcome === 'paused'
+      ? isForPause(record, series)
+      : isNotDone(span) && span.outcome !== 'unknown' && span.schedule === series.schedule,
+  );
+  // A request can outlast the stored outcome of its time.
+  const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
+  return within(open, series).flatMap((span) => subtract(span, completed));
+}
+
+/** A pause drops its runs on purpose, so a range that only happens to include it must not start them. */
+export function isForPause(record: JobRecord, range: Span): boolean {
+  return pausedSpansOf(record).some((pause) => contains(pause, range));
+}
+
+/** Returns the run of the series that has failed or was interrupted. */
+export function findFailedRun({ requests = [] }: JobRecord, series: RetrySeries): RequestedRun | undefined {
+  return requests.find(
+    ({ time, state, at }) =>
+      (state === 'failed' || state === 'lost') && at >= series.requestedAt && contains(series, spanAt(time)),
+  );
+}
+
+/** Returns the spans that the series under way have yet to complete. */
+export function findRetriedSpans(record: JobRecord): Span[] {
+  return findSeriesUnderWay(record).flatMap((series) => findRemainingSpans(record, series));
+}
+
+/** Returns why the next run of a series does not start, if an instance has recorded that. */
+export function findObstacleOfSeries(record: JobRecord): Obstacle | undefined {
+  const { obstacle, requests = [] } = record;
+  if (!obstacle || requests.some(({ at }) => at >= obstacle.at)) return undefined;
+  return findRetriedSpans(record).some((span) => contains(span, spanAt(obstacle.time))) ? obstacle : undefined;
+}
+
+/** Whether a regular run has missed its time during a series, whose runs take the same key. */
+export function isMissedDuringSeries({ series, times }: JobRecord, entry: TimeEntry): boolean {
+  if (!series || entry.type !== 'unstarted' || entry.state !== 'missed') return false;
+  if (entry.cause === 'absent' || entry.cause === 'unavailable' || entry.time < times.at(-1)!.time) return false;
+  return series.some(
+    ({ schedule, requestedAt, endedAt = Infinity }) =>
+      schedule === entry.schedule && requestedAt <= entry.time && entry.time <= endedAt,
+  );
+}
+
+/** A run of a series has its lock. It never waits in the record, so two instances can't both ask for it. */
+export function seriesRunStarted(record: JobRecord, execution: Execution, now: number): JobRecord {
+  const { time } = execution;
+  const next = requested(withRoomFor(record, time, now), time, now, true);
+  const startedAt = Math.max(now, record.series?.at(-1)?.requestedAt ?? 0);
+  return requestStarted(next, findRequest(next, time)!, execution, startedAt);
+}
+
+/** Moves open requests to the end of the list, because the runs of a series would push their failures out of the record. */
+function withRoomFor(record: JobRecord, time: number, now: number): JobRecord {
+  let current = record;
+  for (let moves = 0; moves < MOST_REQUESTS; moves++) {
+    const displaced = findDisplacedRequest(current, time);
+    if (!displaced) break;
+    const requestedAt = current.requests!.at(-1)!.requestedAt + 1;
+    current = merge(current, [{ requests: [{ ...displaced, requestedAt }] }], now);
+  }
+  return current;
+}

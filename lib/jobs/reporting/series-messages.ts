@@ -1,0 +1,109 @@
+import { formatTime } from '../../common/errors.js';
+import type { SeriesEnd } from '../planning/series-progress.js';
+import { isPaused, MOST_SERIES, scheduleIdOf, type JobRecord, type RetrySeries } from '../record/job-record.js';
+import { overlaps, within, type Span } from '../record/ledger.js';
+import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
+import { findFailedRun, findSeriesUnderWay, isForPause } from '../record/retry-series.js';
+import type { WatchedJob } from './job-attention.js';
+import { adviseOnTimes, commandFor } from './job-messages.js';
+
+/* The reports about the retry of a range. */
+
+type NamedJob = Pick<WatchedJob, 'name' | 'record'>;
+
+const NEEDS_INSTANCE = 'an instance that has the job and nestjs-fenced-lock 0.9.0 or later';
+
+export function describeSeriesEnd(
+  { name, record }: NamedJob,
+  series: RetrySeries,
+  end: SeriesEnd,
+  flags: string,
+): string {
+  const subject = describeSeries(name, series);
+  const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
+  if (end.reason === 'failure') {
+    const result = end.run.state === 'failed' ? 'has failed' : 'was interrupted';
+    return (
+      `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
+      `To repeat it and continue with the others, ${adviseOnTimes(name, series, true, flags)}. ${list}`
+    );
+  }
+  if (end.reason === 'other schedule')
+    return `${subject} has stopped, because the job has another schedule now (${record.schedules[0]!.text}). ${list}`;
+  return `${subject} has ended.${describeOpenOmissions(record, series)}`;
+}
+
+/** Returns a report for each series that is under way, and for the last one if its failure is still open. */
+export function describeSeriesOf(job: NamedJob, flags: string): string[] {
+  const { name, record } = job;
+  const underWay = findSeriesUnderWay(record).map(
+    (series) => `${describeSeries(name, series)} is under way. ${describeOutlook(record)}`,
+  );
+  const last = record.series?.at(-1);
+  const run = last && findFailedRun(record, last);
+  return run ? [...underWay, describeSeriesEnd(job, last, { reason: 'failure', run }, flags)] : underWay;
+}
+
+function describeOutlook(record: JobRecord): string {
+  if (isPaused(record)) return 'It continues when you resume the job.';
+  if (record.schedules[0]!.isOff) return 'It continues when the application enables the job again.';
+  return `Its runs start one after the other, on ${NEEDS_INSTANCE}.`;
+}
+
+export function describeSeriesHandover(name: string, series: RetrySeries, flags: string): string {
+  return (
+    `${describeSeries(name, series)} is not finished, and this instance shuts down. It continues on ${NEEDS_INSTANCE}. ` +
+    `\`${commandFor(name, flags)}\` lists the runs that are left.`
+  );
+}
+
+export function describeFullSeries(oldest: RetrySeries): string {
+  return `a job keeps the retries of ${MOST_SERIES} ranges, and the one ${describeSpan(oldest)} is still under way. Wait for its end.`;
+}
+
+/** Returns what a retry of this range does not start, in sentences that each begin with a space. */
+export function describeOmissions(record: JobRecord, range: Span): string {
+  const outcomes = findOutcomes(record).filter((span) => overlaps(span, range));
+  const has = (wanted: string): boolean => outcomes.some(({ outcome }) => outcome === wanted);
+  const closed = [has('done') && 'already completed', has('resolved') && 'marked as resolved'].filter(Boolean);
+  const sentence = closed.length > 0 ? ` The runs that are ${closed.join(' or ')} are left out.` : '';
+  return sentence + describeOpenOmissions(record, range);
+}
+
+/** Names the runs that are left out although their work may still be needed. */
+function describeOpenOmissions(record: JobRecord, range: Span): string {
+  const outcomes = findOutcomes(record);
+  const notDone = findNotDoneSpans(record);
+  const current = scheduleIdOf(record.schedules[0]!);
+  const knownFrom = outcomes[0]?.first ?? Infinity;
+  const omit = (spans: readonly Span[], reason: string): string => {
+    const parts = within(spans, range).map(describeSpan);
+    return parts.length > 0 ? ` The runs ${parts.join(' and ')} are left out, because ${reason}.` : '';
+  };
+  return [
+    omit(
+      [{ first: 0, last: knownFrom - 1 }],
+      'the lock store knows no results of that time, so it is unknown whether any were due or completed',
+    ),
+    omit(
+      notDone.filter(({ outcome }) => outcome === 'unknown'),
+      'their result is unknown. Only your own data shows whether they are completed',
+    ),
+    omit(
+      notDone.filter(({ outcome, schedule }) => outcome !== 'unknown' && schedule !== current),
+      'they belong to a replaced schedule, and a run of the current one may have done their work',
+    ),
+    omit(
+      isForPause(record, range) ? [] : outcomes.filter(({ outcome }) => outcome === 'paused'),
+      'the job was paused. The answer to `--resume` has the command for them',
+    ),
+  ].join('');
+}
+
+function describeSeries(name: string, series: RetrySeries): string {
+  return `The retry of the range of ${name} ${describeSpan(series)}`;
+}
+
+function describeSpan({ first, last }: Span): string {
+  return `from ${formatTime(new Date(first))} to ${formatTime(new Date(last))}`;
+}

@@ -1,0 +1,255 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { parseArguments } from '../../../lib/cli/usage.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
+
+const world = setUpApplications();
+const NAME = 'Billing.bill';
+const HOUR_MS = 3_600_000;
+/** All times are in hours after the first run. */
+let started: number[];
+let failing: number[];
+let durationMs: number;
+
+beforeEach(() => void ([started, failing, durationMs] = [[], [], 100]));
+
+const at = (hour: number) => new Date(Number(DUE) + Math.round(hour * HOUR_MS));
+const hourOf = (time: Date) => (Number(time) - Number(DUE)) / HOUR_MS;
+const hours = (first: number, last: number) => Array.from({ length: last - first + 1 }, (_, index) => first + index);
+const status = async () => (await world.operator.jobs())[0]!;
+const notDone = async () => ((await status()).notDone ?? []).map(({ first, last }) => [hourOf(first), hourOf(last)]);
+const range = (first: number, last: number) => `${at(first).toISOString()}/${at(last).toISOString()}`;
+const retry = (first: number, last: number) => command('--retry', '--at', range(first, last), '--if-incomplete');
+const follow = (text: string) => command(.../--retry --at \S+\/\S+ --if-incomplete/.exec(text)![0].split(' '));
+
+async function command(...words: string[]): Promise<string> {
+  let said = '';
+  await jobs(world.operator, parseArguments(['jobs', NAME, ...words])!, (text) => void (said += text));
+  return said;
+}
+
+interface Deployment {
+  readonly schedule?: string;
+  readonly options?: WithLockDecoratorOptions;
+  readonly waitForCompletion?: boolean;
+}
+
+function deploy({ schedule = '0 * * * *', options = {}, waitForCompletion = false }: Deployment = {}) {
+  async function bill(time: Date) {
+    started.push(hourOf(time));
+    await sleep(durationMs);
+    if (failing.includes(hourOf(time))) throw new RangeError();
+  }
+  const decorators = [Cron(schedule, { ...UTC, waitForCompletion }), WithLock('billing', options)];
+  return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]));
+}
+
+async function stayDownUntil(hour: number, deployment?: Deployment) {
+  const first = await deploy(deployment);
+  await pass(10_500);
+  await first.stop();
+  jest.setSystemTime(at(hour));
+  started = [];
+}
+
+async function returnAt(hour: number, deployment?: Deployment) {
+  await stayDownUntil(hour, deployment);
+  const instance = await deploy(deployment);
+  await pass(5000);
+  return instance;
+}
+
+describe('The retry of a range', () => {
+  it.each<WithLockDecoratorOptions>([{}, { catchUp: '1m' }, { catchUp: { within: '1m', times: 'all' } }])(
+    'completes 30 runs in order with the command of the list, on three instances with %j',
+    async (options) => {
+      await returnAt(30.2, { options });
+      await Promise.all([deploy({ options }), deploy({ options })]);
+      const list = await command();
+      await follow(list.slice(list.indexOf('NOT DONE')));
+      expect(await command()).toMatch(/retrying[^]*is under way/);
+      await pass(15_000);
+      expect(started).toEqual(hours(1, 30));
+      const { overdue, incomplete, givenUp, retrying, resolved } = await status();
+      expect([overdue, incomplete ?? givenUp ?? retrying ?? resolved, await notDone()]).toEqual([false, undefined, []]);
+      expect(world.linesWith('has ended')).toHaveLength(1);
+      expect(await retry(1, 30)).toMatch(/Nothing was requested.*already completed/);
+    },
+  );
+
+  it('is advised by the warning', async () => {
+    await returnAt(5.2);
+    await follow(world.lines.join('\n'));
+    await pass(10_000);
+    expect(started).toEqual(hours(1, 5));
+  });
+
+  it('can begin and end anywhere, and leaves out the runs that are completed or resolved', async () => {
+    await returnAt(10.2);
+    await world.operator.retryJob(NAME, { at: at(4), ifIncomplete: true });
+    await command('--resolve', '--at', range(6, 7));
+    await pass(5000);
+    expect(await retry(2.5, 8.5)).toContain('already completed or marked as resolved are left out');
+    await pass(10_000);
+    expect(started).toEqual([4, 3, 5, 8]);
+    expect((await notDone()).flat()).toEqual([1, 2, 9, 10]);
+  });
+
+  it('completes several ranges that are requested at once, also if they overlap', async () => {
+    await returnAt(10.2);
+    await Promise.all([retry(7, 8), retry(1, 3), retry(2, 4), retry(2, 4)]);
+    await pass(10_000);
+    expect(started).toEqual([1, 2, 3, 4, 7, 8]);
+  });
+
+  it('can be requested during the downtime, and does not reach into the future', async () => {
+    await stayDownUntil(3.2);
+    expect(await retry(2, 100)).toContain('None does at the moment');
+    jest.setSystemTime(at(5.2));
+    await deploy();
+    await pass(10_000);
+    expect([started, (await status()).retrying]).toEqual([[2, 3], undefined]);
+  });
+
+  it.each([3, 5])('stops at the failure of run %i of 5, and the command of its warning continues it', async (hour) => {
+    await returnAt(5.2);
+    await deploy();
+    failing = [hour];
+    await retry(1, 5);
+    await pass(130_000);
+    expect([started, (await status()).retrying]).toEqual([hours(1, hour), undefined]);
+    expect(await command()).toContain('has stopped');
+    failing = [];
+    await follow(world.linesWith('has stopped')[0]!);
+    await pass(10_000);
+    expect(started).toEqual([...hours(1, hour), ...hours(hour, 5)]);
+    expect([await notDone(), (await status()).incomplete]).toEqual([[], undefined]);
+  });
+
+  it('leaves no alert if a plain retry completes its failure of the latest time', async () => {
+    await returnAt(2.2);
+    failing = [2];
+    await retry(1, 2);
+    await pass(10_000);
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: at(2), result: 'failed' });
+    failing = [];
+    await world.operator.retryJob(NAME, { at: at(2), ifIncomplete: true });
+    await pass(10_000);
+    const { overdue, incomplete } = await status();
+    expect([started, overdue, incomplete]).toEqual([[1, 2, 2], false, undefined]);
+  });
+
+  it('keeps the alert of a failed request for another time', async () => {
+    await returnAt(25.2);
+    failing = [1];
+    await world.operator.retryJob(NAME, { at: at(1) });
+    await retry(2, 25);
+    await pass(15_000);
+    expect(started).toEqual(hours(1, 25));
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: at(1), result: 'failed' });
+  });
+
+  it('waits during a pause', async () => {
+    await returnAt(5.2);
+    durationMs = 5000;
+    await retry(1, 5);
+    await pass(4000);
+    await command('--pause');
+    await pass(130_000);
+    expect(started).toEqual([1]);
+    expect(await command()).toContain('continues when you resume');
+    await command('--resume');
+    await pass(90_000);
+    expect(started).toEqual(hours(1, 5));
+  });
+
+  it('starts the runs of a pause only with the range that --resume advises', async () => {
+    await stayDownUntil(0.5);
+    await command('--pause');
+    jest.setSystemTime(at(3.5));
+    await deploy();
+    const answer = await command('--resume');
+    await pass(5000);
+    expect(await retry(0, 4)).toMatch(/Nothing was requested.*was paused/);
+    for (const _ of [1, 2]) {
+      await follow(answer);
+      await pass(70_000);
+    }
+    expect([started, (await status()).retrying]).toEqual([[1, 2, 3], undefined]);
+  });
+
+  it('continues after a deploy', async () => {
+    const first = await returnAt(30.2);
+    await retry(1, 30);
+    await pass(4000);
+    await first.stop();
+    expect(world.linesWith('is not finished')).toHaveLength(1);
+    await deploy();
+    await pass(15_000);
+    expect(started).toEqual(hours(1, 30));
+  });
+
+  it('stops with a warning if a crash interrupts a run', async () => {
+    const first = await returnAt(5.2);
+    durationMs = 20_000;
+    await retry(1, 5);
+    await pass(30_000);
+    first.crash();
+    await deploy();
+    await pass(70_000);
+    expect([started, world.linesWith('has stopped')]).toEqual([[1, 2], [expect.stringContaining('was interrupted')]]);
+  });
+
+  it('stops with a warning if the schedule changes, and starts no run of the replaced one', async () => {
+    await stayDownUntil(5.2);
+    await retry(1, 5);
+    await deploy({ schedule: '30 * * * *' });
+    await pass(70_000);
+    expect(world.linesWith('has another schedule now')).toHaveLength(1);
+    expect(await retry(1, 5)).toMatch(/Nothing was requested.*replaced schedule/);
+    expect(started).toEqual([]);
+  });
+
+  it.each([false, true])('lets a regular run start, with waitForCompletion: %s', async (waitForCompletion) => {
+    await returnAt(3.98, { waitForCompletion });
+    durationMs = 45_000;
+    world.lines.length = 0;
+    await retry(1, 3);
+    await pass(240_000);
+    expect([started, await notDone()]).toEqual([[1, 2, 4, 3], []]);
+    expect(world.lines.filter((line) => /07:00:00 UTC.*(missed|skipped)/.test(line))).toEqual([]);
+  });
+
+  it('lets a job that is due every two seconds have each of its runs', async () => {
+    const deployment = { schedule: '*/2 * * * * *' };
+    await returnAt(41 / 3600, deployment);
+    await deploy(deployment);
+    durationMs = 700;
+    await retry(0, 1);
+    await pass(120_000);
+    const seconds = started.map((hour) => Math.round(hour * 3600)).sort((one, other) => one - other);
+    expect(seconds).toEqual(hours(1, 83).map((index) => 2 * index));
+  });
+
+  it('leaves a backlog to `catchUp`', async () => {
+    const options = { catchUp: { within: '3h', times: 'all' } } as const;
+    await stayDownUntil(6.2, { options });
+    await retry(1, 6);
+    await deploy({ options });
+    await pass(70_000);
+    expect([started, await notDone()]).toEqual([[4, 5, 6, 1, 2, 3], []]);
+  });
+
+  it.each([
+    { at: at(2), until: at(1), ifIncomplete: true },
+    { at: at(1), until: 'today', ifIncomplete: true },
+    { at: at(1), until: new Date(NaN), ifIncomplete: true },
+    { at: at(8), until: at(9), ifIncomplete: true },
+    { at: at(1), until: at(2) },
+  ])('refuses %j', async (options) => {
+    await stayDownUntil(3.2);
+    await expect(world.operator.retryJob(NAME, options)).rejects.toThrow(LockOptionsError);
+  });
+});
