@@ -20,7 +20,7 @@ import { findTime, recordIdOf, START_GRACE_MS, type Decision, type JobRecord } f
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from '../record/ledger.js';
-import { findNotDoneSpans, outcomeOf } from '../record/outcome-facts.js';
+import { findNotDoneSpans, liesBetweenRuns, outcomeOf } from '../record/outcome-facts.js';
 import { withOutcomes } from '../record/outcome-transitions.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
@@ -215,6 +215,7 @@ export class JobOverview {
 
   async #resolve(job: ListedJob, span: Span): Promise<JobRecord | undefined> {
     const { record, status, now } = job;
+    if (liesBetweenRuns(record, span)) return undefined;
     const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvableParts(run, span));
     const requests = (record.requests ?? []).filter(
       (request) => isOpenRequest(request) && request.state !== 'running' && contains(span, spanAt(request.time)),

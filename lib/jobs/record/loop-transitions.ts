@@ -14,7 +14,7 @@ export interface LoopExecution {
   readonly execution: number;
 }
 
-export type CallResult = Pick<CallEntry, 'state' | 'token' | 'key' | 'mark' | 'retryAt'>;
+export type CallResult = Pick<CallEntry, 'state' | 'token' | 'key' | 'mark' | 'cause' | 'retryAt'>;
 
 /** The loop still runs. Its lease is renewed, unless another instance has done that within `recentMs`. */
 export function loopRenewed(record: JobRecord, loop: LoopExecution, recentMs: number, now: number): JobRecord {

@@ -1,5 +1,7 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
+import { countTimes } from '../scheduled-times.js';
+import { readStoredSchedule } from '../stored-schedule.js';
 import { findTimeWithSeveralKeys } from './changing-keys.js';
 import {
   hasCommonTimes,
@@ -10,7 +12,7 @@ import {
   scheduleIdOf,
   type JobRecord,
 } from './job-record.js';
-import { contains, overlaps, spanAt } from './ledger.js';
+import { contains, overlaps, spanAt, type Span } from './ledger.js';
 import { mergeOutcomes, overlay } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import { isNotDone, type NotDoneSpan } from './outcomes.js';
@@ -85,6 +87,18 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
 }
 
+/** Whether the span lies within a range that is not done, but is known to have no scheduled time. */
+export function liesBetweenRuns(record: JobRecord, span: Span): boolean {
+  const range = findNotDoneSpans(record).find((each) => contains(each, span));
+  const isRecorded = [...record.times, ...(record.requests ?? [])].some(({ time }) => contains(span, spanAt(time)));
+  const schedule = record.schedules.find((each) => scheduleIdOf(each) === range?.schedule);
+  if (!range || isRecorded || schedule?.zone === undefined) return false;
+  const timeAfter = readStoredSchedule(schedule.text, schedule.zone);
+  if (!timeAfter || timeAfter(span.first - 1) <= span.last) return false;
+  // The scheduler has a further run if it moves a time that a change of the clocks skips.
+  return range.count === undefined || range.hasMore === true || countTimes(timeAfter, range)?.count === range.count;
+}
+
 /** Whether a completion of this time can be that of another key than its failed or lost run, which is other work. */
 export function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
   if (copies.every(({ severalKeysUntil = 0 }) => severalKeysUntil < time)) return false;
@@ -113,6 +127,7 @@ function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], keptFrom
 /** A failure counts also after a further execution was interrupted, because it has left the marks of its time. */
 function resultOf(open: readonly TimeEntry[]): Outcome {
   if (open.some(({ state }) => state === 'running')) return 'unknown';
+  if (open.every((entry) => entry.type === 'call' && entry.cause === 'busy')) return 'unknown';
   if (open.some(hasFailure)) return 'failed';
   if (open.some(({ executions }) => executions > 0)) return 'lost';
   return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';

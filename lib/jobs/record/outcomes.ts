@@ -4,8 +4,8 @@ import type { Span } from './ledger.js';
  * The outcomes say what has become of each scheduled time of a job, also after its entry has left the record. Reports and
  * `--if-incomplete` read them. They decide neither what `catchUp` starts, nor what the health check says.
  *
- * A schedule passes a time only in a copy of the record that has an outcome or an entry for it. So nothing is known about a
- * scheduled time without either: an earlier release has handled it, the job was off, or it is too old.
+ * An instance moves `nextAt` past a scheduled time only together with an outcome or an entry for that time. So if a past
+ * time has neither, its result is unknown: an earlier release has handled it, the job was off, or it is too old.
  */
 
 /**

@@ -75,6 +75,8 @@ export interface CallEntry extends EntryBase {
   /** The fencing token of the call. It is 0 if the instance that reports the call has not made it. */
   readonly token: number;
   readonly key?: string | undefined;
+  /** Set if the instance has stopped waiting for the holder of the key, which may still complete the call. */
+  readonly cause?: MissCause | undefined;
   /** The mark that shows that this call was completed after all. */
   readonly mark?: string | undefined;
   /** Set if the error is one that `catchUp` repeats. The next execution can start from this time on. */

@@ -268,7 +268,11 @@ function describeError({ isLoop }: ReportedJob, error: string | undefined): stri
 /** Returns why a job is overdue and what to do, without its name. */
 export function explainOverdue(job: ReportedJob, flags: string): string {
   const { lastSuccess, incomplete, runs } = job;
-  const summary = `no run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}.`;
+  const hasLaterRetry = job.record?.requests?.some(
+    ({ state, token, at }) => state === 'done' && token > 0 && at > Number(lastSuccess ?? 0),
+  );
+  const since = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
+  const summary = `${hasLaterRetry ? 'apart from retries of earlier runs, none' : 'no run'} has succeeded ${since}.`;
   if (!incomplete || (runs[0]?.result === 'running' && !job.interruptions))
     return `${summary} ${describeLastRun(job, flags)}`;
   const run = `The run for ${describeFirstTime(incomplete)} is not completed`;

@@ -157,7 +157,7 @@ function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags:
     );
   if (known.length < ranges.length)
     sentences.push(
-      'Only your own data shows whether the unknown ones are completed, because the lock store has no end of their runs.',
+      'Only your own data shows whether the unknown ones are completed, because their result was not saved.',
     );
   return sentences.join(' ');
 }

@@ -63,7 +63,10 @@ export function mayGrowAtOnce({ record, now }: CheckedJob): boolean {
   return (record.schedules[0]?.nextAt ?? Infinity) <= now;
 }
 
-/** A problem that lasts would cause a warning for each time. Its beginning has had one, and the rest gets one at its end. */
+/**
+ * A job that keeps failing would cause a warning for each run. So only its first failure is logged at once, and one more
+ * warning names all further failures when the job works again.
+ */
 function waitsForItsEnd({ isFrequent }: CheckedJob, span: NotDoneSpan, all: readonly OutcomeSpan[]): boolean {
   const hasEnded = all.some((later) => later.first > span.last && !isNotDone(later));
   if (hasEnded) return false;
