@@ -284,8 +284,8 @@ export class JobMonitor implements RunObserver {
         withTidyOutcomes(withNamedTimes(current, this.#warnings.findNamedTimes(id), now), own.schedule, now),
       );
     if (own.switch?.isOn && ownJobs.host!.isReady()) this.#endSeries(own, listed.status.name);
-    if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.compareZones(id, record, own.schedule);
-    if (own.switch?.isOn) this.#warnings.compareRuns(id, record, own.schedule);
+    if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.aboutSchedulesOf(id).compareZones(record, own.schedule);
+    if (own.switch?.isOn) this.#warnings.aboutSchedulesOf(id).compareRuns(record, own.schedule);
     await Promise.all([
       history.inBackground(() => records.save(own.job)),
       own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, listed.events),

@@ -19,13 +19,9 @@ export interface CheckedJob {
   readonly now: number;
 }
 
-/**
- * Returns the ranges that no instance will start by itself, and that no warning has named.
- * @param named the times that this instance has named, which the record may not show yet
- */
-export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDoneSpan[] {
-  const { record, own } = job;
-  const all = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
+/** Returns the ranges that no instance will start by itself, and that the record does not show as named in a warning. */
+export function findUnnamedSpans(job: CheckedJob): NotDoneSpan[] {
+  const all = findOutcomes(job.record).filter(({ outcome }) => outcome !== 'empty');
   return all
     .filter(isNotDone)
     .filter(
@@ -36,9 +32,22 @@ export function findUnnamedSpans(job: CheckedJob, named: readonly Span[]): NotDo
         !waitsForItsEnd(job, span, all),
     )
     .flatMap((span) =>
-      subtract(span, [...named, ...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
-    )
-    .flatMap((span) => (span.count === undefined ? (toCountedSpan(record, own, span) ?? []) : span));
+      subtract(span, [...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
+    );
+}
+
+/**
+ * Returns the parts of the span that have further scheduled times, and counts them.
+ * @param named the times that this instance has named, which the record may not show yet
+ */
+export function withoutNamedTimes(
+  { record, own }: CheckedJob,
+  span: NotDoneSpan,
+  named: readonly Span[],
+): NotDoneSpan[] {
+  return subtract(span, named).flatMap((part) =>
+    part.count === undefined ? (toCountedSpan(record, own, part) ?? []) : part,
+  );
 }
 
 /** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */

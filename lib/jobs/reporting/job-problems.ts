@@ -1,0 +1,163 @@
+import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { findTime, type JobRecord } from '../record/job-record.js';
+import type { Span } from '../record/ledger.js';
+import { outcomeOf } from '../record/outcome-facts.js';
+import type { NotDoneSpan } from '../record/outcomes.js';
+import { findRequest } from '../record/requested-runs.js';
+import type { WatchedJob } from './job-attention.js';
+import { isUnattended } from './job-status.js';
+import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
+
+/* What is wrong with a job at one check, whatever has been logged before. */
+
+/** The result of one check of a job. */
+export interface Finding {
+  readonly id: string;
+  readonly job: WatchedJob;
+  /** The problem of the latest time or of a request. In `job`, an earlier run that was given up can take its place. */
+  readonly recent: IncompleteRun | undefined;
+  /** The incomplete runs before the latest scheduled time. */
+  readonly earlier: readonly IncompleteRun[];
+  readonly record: JobRecord;
+  /** Undefined if this instance does not have the job. */
+  readonly checked: CheckedJob | undefined;
+}
+
+interface ProblemOf<Kind extends string> {
+  readonly kind: Kind;
+  /** Stays the same while it is the same problem. Unless stated otherwise, it is the (first) scheduled time. */
+  readonly identity: number;
+}
+
+/** A later scheduled time has come, so this run does not start again. */
+export interface EarlierRun extends ProblemOf<'earlier run'> {
+  readonly run: IncompleteRun;
+}
+
+/**
+ * - `incomplete run`: the latest run, or one that an operator has asked for, is not completed.
+ * - `reminder`: the oldest run that `times: 'all'` has given up after a start is still open.
+ * - `waiting request`: an operator has asked for a run. It is never logged.
+ */
+export interface OpenRun extends ProblemOf<'incomplete run' | 'reminder' | 'waiting request'> {
+  readonly run: IncompleteRun;
+}
+
+/** `times: 'all'` has given up these times without a run. */
+export interface GivenUpRange extends ProblemOf<'given-up range'> {
+  readonly span: Span;
+  /** A run has followed, so the range does not grow any more. */
+  readonly hasEnded: boolean;
+}
+
+/** These times are not done, and the record knows of no warning about them. */
+export interface UnnamedRange extends ProblemOf<'unnamed range'> {
+  readonly span: NotDoneSpan;
+}
+
+/** The identity is the time of the last success, or 0. */
+export interface Overdue extends ProblemOf<'overdue'> {
+  /** The warning about its incomplete run has already given the advice. */
+  readonly isExplained: boolean;
+}
+
+/** The identity of a hanging run is its start. */
+export type Problem = EarlierRun | OpenRun | GivenUpRange | UnnamedRange | Overdue | ProblemOf<'hanging run'>;
+
+export function findProblems(finding: Finding): Problem[] {
+  const { job, checked } = finding;
+  const unnamed = checked ? findUnnamedSpans(checked) : [];
+  return [
+    ...findEarlierRuns(finding),
+    ...findGivenUpRanges(finding),
+    ...unnamed.map((span): Problem => ({ kind: 'unnamed range', identity: span.first, span })),
+    // The operator who has paused a job knows its state.
+    ...(job.paused ? [] : [...findRecentRun(finding), ...findOverdue(finding), ...findHiddenRequest(finding)]),
+    ...findHangingRun(job),
+  ];
+}
+
+function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
+  return earlier
+    .filter((run) => !startsOnRequest(record, run))
+    .filter((run) => run.retry === 'requested' || !(isInGivenUpRange(record, run) || isResolved(record, run)))
+    .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
+}
+
+/** The latest time has its own report. */
+function findGivenUpRanges({ job, record, recent }: Finding): GivenUpRange[] {
+  const lastRun = record.schedules[0]!.lastRun ?? 0;
+  return (job.givenUp ?? [])
+    .filter(isWithoutRun)
+    .map(spanOf)
+    .filter(({ last }) => last !== Number(recent?.scheduledAt))
+    .map((span) => ({ kind: 'given-up range', identity: span.first, span, hasEnded: span.last < lastRun }));
+}
+
+function findRecentRun({ job, recent }: Finding): OpenRun[] {
+  const run = recent ?? job.givenUp?.find((each) => !isWithoutRun(each));
+  if (!run) return [];
+  const identity = Number(run.scheduledAt);
+  if (run.requested && run.retry) return [{ kind: 'waiting request', identity, run }];
+  if (run.retry === 'requested' || run.retry === 'delayed') return [];
+  if (hasOtherReport({ ...job, incomplete: run }, run)) return [];
+  return [{ kind: recent ? 'incomplete run' : 'reminder', identity, run }];
+}
+
+function findOverdue({ job, recent }: Finding): Overdue[] {
+  if (!job.overdue) return [];
+  const isExplained = recent !== undefined && needsAdvice(job, recent) && !isRunning(job);
+  return [{ kind: 'overdue', identity: Number(job.lastSuccess ?? 0), isExplained }];
+}
+
+/** In the status, a problem of the latest time hides a request that has failed. */
+function findHiddenRequest({ record, recent }: Finding): OpenRun[] {
+  const run = findRequestedRun(record);
+  if (!run || run.attempts === 0 || Number(run.scheduledAt) === Number(recent?.scheduledAt)) return [];
+  return [{ kind: 'incomplete run', identity: Number(run.scheduledAt), run }];
+}
+
+/** The warning about an overdue job names its run, with the same advice. */
+function findHangingRun({ hanging, overdue }: WatchedJob): Problem[] {
+  return hanging && !overdue ? [{ kind: 'hanging run', identity: Number(hanging.startedAt) }] : [];
+}
+
+/** Whether only a person can complete the run. */
+export function needsAdvice({ isFrequent }: WatchedJob, { retry }: IncompleteRun): boolean {
+  return !retry && !isFrequent;
+}
+
+export function isRunning({ runs }: WatchedJob): boolean {
+  return runs[0]?.result === 'running';
+}
+
+export function isMissed({ result, attempts, blockedBy }: IncompleteRun): boolean {
+  return result === 'missed' && attempts === 0 && !blockedBy;
+}
+
+/** Overlaps and outages have warnings of their own, and a frequent job that no instance has is overdue soon. */
+export function hasOtherReport(job: WatchedJob, { result, cause }: IncompleteRun): boolean {
+  return job.isFrequent && (result === 'skipped' || cause === 'unavailable' || isUnattended(job));
+}
+
+function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
+  return attempts === 0 && !range?.includesCompleted;
+}
+
+/** A time from before the job had `times: 'all'` has no backlog, and does not enter the ledger. */
+function isInGivenUpRange(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
+  const hasBacklog = findTime(record, Number(scheduledAt))?.backlog !== undefined;
+  return record.schedules[0]?.catchesUpAll === true && hasBacklog && attempts === 0;
+}
+
+/** The record has room for one decision, so only the outcome may show that an entry is resolved. */
+function isResolved(record: JobRecord, { scheduledAt }: IncompleteRun): boolean {
+  const time = Number(scheduledAt);
+  return record.decision?.time !== time && outcomeOf(record, time) === 'resolved';
+}
+
+/** Such a run is reported if its request fails. The report of a time without a run also names the times after it. */
+function startsOnRequest(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
+  const state = findRequest(record, Number(scheduledAt))?.state;
+  return attempts > 0 && (state === 'waiting' || state === 'running');
+}
