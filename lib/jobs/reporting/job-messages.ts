@@ -30,7 +30,16 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
   if (!job.incomplete) return undefined;
   const time = describeFirstTime(job.incomplete);
-  return `No run of ${subject} is completed for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+  const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
+  return `No run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+/** Whether the store may have lost a completion of the incomplete run, so that `--if-incomplete` refuses it. */
+function isUnknown({ record, incomplete }: ReportedJob): boolean {
+  const { scheduledAt, range, requested, resolveOnly } = incomplete!;
+  return (
+    record !== undefined && !range && !requested && !resolveOnly && outcomeOf(record, Number(scheduledAt)) === 'unknown'
+  );
 }
 
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */
@@ -156,6 +165,8 @@ function adviseOnIncomplete(job: ReportedJob, flags: string): string {
     return ` Check what was done. Then run \`${command} ${toRangeFlags(spanOf(job.incomplete!))}\` to start them one after the other, or \`${resolveFlags}\` to mark all of them as resolved.`;
   if (range && !resolveOnly && !isOff)
     return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
+  if (isUnknown(job) && !isOff)
+    return ` The lock store may have lost its result, so only your own data shows whether it is completed. If it is, run \`${command} ${resolveFlags}\`. If not, use \`--retry\` in place of \`--resolve\`.`;
   const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
   const action =
     resolveOnly || isOff

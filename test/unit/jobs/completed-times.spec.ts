@@ -79,5 +79,9 @@ describe('A retry with `ifIncomplete`', () => {
     await pass(65_000);
     expect((await world.operator.jobs())[0]!.notDone).toMatchObject([{ first: at('03:01'), result: 'unknown' }]);
     await expect(retry('03:01')).rejects.toThrow('unknown whether');
+    expect(world.linesWith('--if-incomplete')).toEqual([]);
+    expect(world.linesWith(`--resolve --at ${at('03:01').toISOString()}`)).toHaveLength(1);
+    expect(await world.operator.resolveJob(NAME, at('03:01'))).toBe(true);
+    expect((await world.operator.jobs())[0]!.notDone).toBeUndefined();
   });
 });
