@@ -58,6 +58,11 @@ export class Facts {
     return this.seen.requests.findLast((each) => each.time === time && each.at <= at)?.at ?? 0;
   }
 
+  /** Returns 0 if the operator has not asked for a range with this time. */
+  lastRange(time: number, at: number): number {
+    return this.seen.ranges.findLast((range) => includesTime(range, time) && range.at <= at)?.at ?? 0;
+  }
+
   isResolved(time: number, at: number): boolean {
     const requestedAt = this.lastRequest(time, at);
     return this.seen.resolved.some((each) => includesTime(each, time) && requestedAt <= each.at && each.at <= at);

@@ -41,6 +41,13 @@ export interface List {
   readonly ranges: readonly (Times & { readonly result: string })[];
 }
 
+/** An accepted `--retry --at <first>/<last> --if-incomplete`. */
+export interface RequestedRange extends Times {
+  readonly at: number;
+  /** The times in it that the list had for the current schedule, without the unknown ones. */
+  readonly listed: readonly number[];
+}
+
 export interface Warning {
   readonly at: number;
   readonly text: string;
@@ -80,6 +87,7 @@ export class Observations {
   readonly pauses: Period[] = [];
   readonly resolved: (Times & { readonly at: number })[] = [];
   readonly requests: { readonly at: number; readonly time: number; readonly isAdvised: boolean }[] = [];
+  readonly ranges: RequestedRange[] = [];
   /** The times for which `ifIncomplete` has answered that they need no run. */
   readonly needless: { readonly at: number; readonly time: number }[] = [];
   readonly warnings: Warning[] = [];

@@ -1,12 +1,12 @@
 import type { IncompleteRun, JobStatus, LockManager, LockStore } from '../../../../lib/index.js';
 import type { Build } from './build.js';
 import type { GlobalClock } from './global-clock.js';
-import { includesTime, isDuring, type Observations, type Times, type Warning } from './observations.js';
+import { includesTime, isDuring, type List, type Observations, type Times, type Warning } from './observations.js';
 import { readWarning } from './reports.js';
 import { hasTime, MINUTE, START, timesOf } from './story.js';
 
-const ADVISED_TIME = /--retry --at (\d[\w:.-]+)/;
-/** The operator repeats an advised command for so many times of a range. */
+const ADVISED_TIMES = /--retry --at (\d[\w:.-]+)(?:\/(\d[\w:.-]+))?/;
+/** If the advice for a range has only its first time, the operator repeats the command for so many times. */
 const TIMES_OF_A_RANGE = 4;
 
 /** Acts through the public API. Like the command line, each action remembers nothing of the one before. */
@@ -70,43 +70,70 @@ export class Operator {
   async followAdvice(): Promise<void> {
     const unread = this.seen.warnings.slice(this.#readWarnings);
     this.#readWarnings += unread.length;
-    const advised = unread.flatMap(({ text }) => ADVISED_TIME.exec(text)?.[1] ?? []);
-    for (const time of new Set(advised)) await this.retryAt(Date.parse(time));
+    const advised = unread.flatMap((warning) => findAdvisedTimes(warning) ?? []);
+    for (const times of new Map(advised.map((each) => [JSON.stringify(each), each])).values())
+      await (times.first < times.last ? this.#retryRange(times) : this.retryAt(times.first));
   }
 
-  /** Returns the times that a warning advises to retry. */
-  readAdvice(warning: Warning): number[] {
-    const time = ADVISED_TIME.exec(warning.text)?.[1];
-    if (time === undefined) return [];
-    const first = Date.parse(time);
-    const ranges = readWarning(warning).filter((range) => range.first === first);
-    return [first, ...ranges.flatMap((range) => this.#timesOf(range))];
+  /** Returns the time or the range of each command that a warning advises. */
+  readAdvice(warning: Warning): Times[] {
+    const advised = findAdvisedTimes(warning);
+    if (!advised) return [];
+    if (advised.first < advised.last) return [advised];
+    const ranges = readWarning(warning).filter(({ first }) => first === advised.first);
+    return [advised, ...ranges.flatMap((range) => this.#oneByOne(range))];
   }
 
-  /** Like `jobs <name>`. Returns the times that its output advises to retry. */
-  async readStatus(): Promise<number[]> {
+  /** Like `jobs <name>`. Returns the time or the range of each command that its output advises. */
+  async readStatus(): Promise<Times[]> {
     if (this.isCutOff) return [];
     const [job] = await this.#connect().jobs();
     if (!job) return [];
-    const ranges = (job.notDone ?? []).map(({ first, last, result }) => ({
-      first: Number(first),
-      last: Number(last),
-      result,
-    }));
+    const ranges = toRanges(job);
     this.seen.lists.push({ at: this.clock.now, ranges });
     const open = [job.incomplete ?? [], job.givenUp ?? []].flat().filter(({ retry, harmless }) => !retry && !harmless);
-    return [...open.map(toTimes), ...ranges.filter(({ result }) => result !== 'unknown')].flatMap((range) =>
-      this.#timesOf(range),
-    );
+    const known = [...open.map(toTimes), ...ranges.filter(({ result }) => result !== 'unknown')];
+    const current = known.filter((range) => this.#isOfLastDeployment(range));
+    const others = known.filter((range) => !current.includes(range)).flatMap((range) => this.#oneByOne(range));
+    if (current.length === 0) return others;
+    // One command covers all ranges of the current schedule, and so the completed times between them.
+    const ends = current.flatMap(({ first, last }) => [first, last]);
+    return [{ first: Math.min(...ends), last: Math.max(...ends) }, ...others];
   }
 
   /** Runs an advised command without looking at the data. An earlier release ignores `ifIncomplete`. */
-  obey(time: number, ifIncomplete: boolean): Promise<void> {
-    return this.#act(async (locks, { name }) => {
+  async obey(times: Times, ifIncomplete: boolean): Promise<void> {
+    if (times.first < times.last && ifIncomplete) return this.#retryRange(times);
+    const time = times.first;
+    await this.#act(async (locks, { name }) => {
       if (await locks.retryJob(name, { at: new Date(time), ifIncomplete }))
         this.seen.requests.push({ at: this.clock.now, time, isAdvised: true });
       else this.seen.needless.push({ at: this.clock.now, time });
     });
+  }
+
+  /** Releases up to 0.8.0 ignore `until`, and retry only the first time. */
+  #retryRange({ first, last }: Times): Promise<void> {
+    return this.#act(async (locks, job) => {
+      const { schedule } = this.seen.lives.at(-1)!;
+      const known = toRanges(job).filter((range) => range.result !== 'unknown' && this.#isOfLastDeployment(range));
+      const listed = timesOf(schedule, first - 1, last).filter((time) =>
+        known.some((range) => includesTime(range, time)),
+      );
+      if (await locks.retryJob(job.name, { at: new Date(first), until: new Date(last), ifIncomplete: true }))
+        this.seen.ranges.push({ at: this.clock.now, first, last, listed });
+    });
+  }
+
+  /** Whether no instance with another schedule has run since the range began. */
+  #isOfLastDeployment({ first }: Times): boolean {
+    const { lives } = this.seen;
+    const { schedule } = lives.at(-1)!;
+    const previous = lives.findLast(({ from }) => from < first);
+    return (
+      hasTime(schedule, first) &&
+      lives.every((life) => life.schedule === schedule || (life !== previous && life.until < first))
+    );
   }
 
   /** Asks for times without a completed run, to see whether any is called completed. The story must have ended. */
@@ -126,9 +153,10 @@ export class Operator {
     }
   }
 
-  #timesOf({ first, last }: Times): number[] {
+  #oneByOne({ first, last }: Times): Times[] {
     const life = this.seen.lives.findLast(({ schedule }) => hasTime(schedule, first) && hasTime(schedule, last));
-    return life ? timesOf(life.schedule, first - 1, last).slice(0, TIMES_OF_A_RANGE) : [];
+    const times = life ? timesOf(life.schedule, first - 1, last) : [];
+    return times.slice(0, TIMES_OF_A_RANGE).map((time) => ({ first: time, last: time }));
   }
 
   /** Returns those of the last four scheduled times that have no completed run. */
@@ -168,4 +196,13 @@ export class Operator {
 
 function toTimes({ scheduledAt, range }: IncompleteRun): Times {
   return { first: Number(scheduledAt), last: Number(range?.last ?? scheduledAt) };
+}
+
+function toRanges({ notDone = [] }: JobStatus): List['ranges'] {
+  return notDone.map(({ first, last, result }) => ({ first: Number(first), last: Number(last), result }));
+}
+
+function findAdvisedTimes({ text }: Warning): Times | undefined {
+  const [, first, last] = ADVISED_TIMES.exec(text) ?? [];
+  return first === undefined ? undefined : { first: Date.parse(first), last: Date.parse(last ?? first) };
 }

@@ -4,15 +4,15 @@ import { MINUTE } from './story.js';
 /** Times that the log or the check calls incomplete. */
 export interface Report extends Times {
   readonly at: number;
-  /** `overlap` is the warning about a skipped run, which names no time. */
-  readonly source: 'log' | 'overlap' | 'check' | 'check without instances';
+  /** `overlap` is the warning about a skipped run, which names no time. `range` says that the retry of a range stops. */
+  readonly source: 'log' | 'range' | 'overlap' | 'check' | 'check without instances';
   /** It says that a run is still to come. */
   readonly isPromised: boolean;
 }
 
 const TIME = String.raw`(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?: UTC|(?:\.\d+)?Z)`;
 const BEFORE_NAMED_TIMES = [
-  'is completed for',
+  'is (?:known to be )?completed for',
   '[Tt]he run for',
   String.raw`^The run of \S+ at`,
   String.raw`^The retry of \S+ for`,
@@ -33,7 +33,7 @@ export function readWarning({ at, text, life }: Warning): Report[] {
     at,
     first: Date.parse(`${first}Z`) + (words.startsWith('the runs after') ? 1 : 0),
     last: untilChange ? life.from : Date.parse(`${last}Z`) - (words.includes('and before') ? 1 : 0),
-    source: 'log',
+    source: text.startsWith('The retry of the range') && first !== last ? 'range' : 'log',
     isPromised: PROMISE.test(text),
   }));
 }

@@ -34,7 +34,11 @@ export function judge(seen: Observations): Verdict {
     repeats: seen.runs
       .filter((run) => isRepeatedByAdvice(run, seen, facts))
       .flatMap(({ time }) => listBroken(time, { 'advice repeats a completed time': true })),
-    losses: [...findLosses(reports, seen, facts), ...findFalseCompletions(seen, facts)],
+    losses: [
+      ...findLosses(reports, seen, facts),
+      ...findSilentRanges(reports, seen, facts),
+      ...findFalseCompletions(seen, facts),
+    ],
     wrongStarts: [...new Set(seen.runs.flatMap((run) => judgeStart(run, seen, facts)))],
     wrongReports: [...new Set(wrongReports)],
   };
@@ -53,7 +57,15 @@ function listBroken(time: number, rules: Record<string, boolean>): string[] {
 
 function isRepeatedByAdvice({ time, from }: Run, { requests }: Observations, facts: Facts): boolean {
   const request = requests.findLast((each) => each.time === time && each.at <= from);
-  return request?.isAdvised === true && facts.isStored(time, from - IN_FLIGHT_MS);
+  const isAdvised = request?.isAdvised === true || facts.lastRange(time, from) > 0;
+  return isAdvised && facts.isStored(time, from - IN_FLIGHT_MS);
+}
+
+/** A range starts each of its times once, also after a single request for that time has had its run. */
+function mayBeOfRange({ time, from: at }: Run, { requests }: Observations, facts: Facts): boolean {
+  const requestedAt = facts.lastRange(time, at);
+  const earlierRuns = facts.runsFor(time).filter(({ from }) => requestedAt <= from && from < at);
+  return requestedAt > 0 && earlierRuns.length <= requests.filter((each) => each.time === time && each.at <= at).length;
 }
 
 /** No time completes twice, and none starts that must not. */
@@ -61,7 +73,8 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
   const { runs } = seen;
   const { time, from: at, life } = run;
   const previousAttempt = facts.runsFor(time).findLast(({ from }) => from < at);
-  const isAutomatic = facts.lastRequest(time, at) <= (previousAttempt?.from ?? 0);
+  const isRequested = facts.lastRequest(time, at) > (previousAttempt?.from ?? 0);
+  const isAutomatic = !isRequested && !mayBeOfRange(run, seen, facts);
   const isDelayed = life.from < time && facts.hasFault(time, time + 1000, life);
   const isCaughtUp = isAutomatic && !previousAttempt && at > time + MINUTE && !isDelayed;
   // `catchUp` and a request may repeat a run whose end could not be stored.
@@ -71,7 +84,8 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
     other.from < at &&
     other.time > periodStart &&
     !hasTime(life.schedule, other.time) &&
-    !facts.lastRequest(other.time, at);
+    !facts.lastRequest(other.time, at) &&
+    !facts.lastRange(other.time, at);
   const hasWarnedOfPause = seen.warnings.some((each) => each.at === at && each.text.includes('missed a recent pause'));
   return listBroken(time, {
     'a completed time starts again': isKnownDone && !isRepeatedByAdvice(run, seen, facts),
@@ -80,7 +94,9 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
     'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000) && !hasWarnedOfPause,
     'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
     'a dropped time starts':
-      isAutomatic && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
+      !isRequested && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
+    'a range starts a time of another schedule':
+      !isRequested && !isAutomatic && !previousAttempt && !hasTime(life.schedule, time),
     'catchUp repeats the period of another schedule': isCaughtUp && runs.some(coversPeriod),
   });
 }
@@ -102,7 +118,8 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
     // The overlap of a frequent job needs no warning, if the list has it.
     if (!requestedAt && isListedOverlap(time, seen)) return [];
     const told = reports.filter(
-      (report) => report.source !== 'check without instances' && namesTime(report, time, seen.lives),
+      (report) =>
+        report.source !== 'check without instances' && report.source !== 'range' && namesTime(report, time, seen.lives),
     );
     const isNamed = told.some(({ isPromised, at }) => !isPromised && at > requestedAt);
     const isListed = lastAlarms.some((times) => includesTime(times, time));
@@ -112,6 +129,20 @@ function findLosses(reports: readonly Report[], seen: Observations, facts: Facts
       'a promised run never starts': !isNamed && !requestedAt && told.length > 0,
       "times: 'all' does not list an open time": isNamed && !isListed && facts.needsEachRun(time, end),
     });
+  });
+}
+
+/** The retry of a range starts each listed time, or a warning says that it has stopped. */
+function findSilentRanges(reports: readonly Report[], seen: Observations, facts: Facts): string[] {
+  if (seen.runs.some(({ until }) => until > seen.end - PATIENCE_MS)) return [];
+  const open = findOpenTimes(seen, facts);
+  return seen.ranges.flatMap(({ at, listed }) => {
+    const warnings = reports.filter((report) => report.source === 'range' && report.at >= at);
+    const isSilent = (time: number): boolean =>
+      open.includes(time) &&
+      facts.runsFor(time).every(({ until }) => until < at) &&
+      !warnings.some((report) => includesTime(report, time));
+    return listed.flatMap((time) => listBroken(time, { 'a range ends without a report': isSilent(time) }));
   });
 }
 
@@ -144,7 +175,7 @@ function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
     !facts.deployedAt(at).some(({ isDisabled }) => isDisabled) &&
     !seen.lives.some(({ from, until }) => isRecent(from) || isRecent(until)) &&
     !seen.runs.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
-    !seen.requests.some((request) => isRecent(request.at));
+    ![...seen.requests, ...seen.ranges].some((request) => isRecent(request.at));
   const isFine = (time: number): boolean =>
     facts.isDone(time, time + PATIENCE_MS) || (!facts.owed.includes(time) && facts.hasInstances(time));
   const isMissed = !fails && isCalm && needsPerson(check, seen, facts);
@@ -178,7 +209,7 @@ function needsPerson({ at, hasInstances }: Check, { lives, runs }: Observations,
 /** No report is false, so its advice doubles no work. */
 function judgeReport(report: Report, { lives }: Observations, facts: Facts): string[] {
   const { at, first } = report;
-  if (report.source === 'overlap') return [];
+  if (report.source === 'overlap' || report.source === 'range') return [];
   const source = report.source === 'log' ? 'the log' : 'the check';
   const schedules = lives.map(({ schedule }) => schedule).filter((schedule) => hasTime(schedule, first));
   const named = facts.times.filter(

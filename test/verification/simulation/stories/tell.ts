@@ -9,7 +9,7 @@ export function format(time: number): string {
 /** Returns the steps of a story and all that was seen, in the order of time. */
 export function tell(
   { steps }: Story,
-  { lives, runs, warnings, checks, health, requests, resolved, outages, lists }: Observations,
+  { lives, runs, warnings, checks, health, requests, ranges: requestedRanges, resolved, outages, lists }: Observations,
 ): string[] {
   const events = [
     ...steps.map(({ at, event }) => ({
@@ -28,6 +28,10 @@ export function tell(
     ...requests.map(({ at, time, isAdvised }) => ({
       at,
       text: `the operator asks for ${format(time)}${isAdvised ? ', as advised' : ''}`,
+    })),
+    ...requestedRanges.map(({ at, first, last }) => ({
+      at,
+      text: `the operator asks for the range from ${format(first)} to ${format(last)}`,
     })),
     ...lives.filter(({ until }) => until < Infinity).map(({ id, until }) => ({ at: until, text: `#${id} stops` })),
     ...outages.flatMap(({ from, until, life, reach, style }) => [

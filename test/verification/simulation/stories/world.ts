@@ -8,7 +8,7 @@ import type { Build } from './build.js';
 import { Connection } from './connection.js';
 import { Faults } from './faults.js';
 import type { GlobalClock, TimerOwner } from './global-clock.js';
-import { Observations, type Life, type Outage, type Run } from './observations.js';
+import { Observations, type Life, type Outage, type Run, type Times } from './observations.js';
 import { Operator } from './operator.js';
 import type { Scenario } from './scenarios.js';
 import { MINUTE, nextTime, START, type Event, type Story, type Version } from './story.js';
@@ -30,8 +30,8 @@ export class World {
   readonly #seen = new Observations();
   readonly #store: LockStore;
   readonly #faults: Faults;
-  /** The times for which the operator has read advice, and not yet run the command. */
-  readonly #advised = new Set<number>();
+  /** The times and ranges for which the operator has read advice, and not yet run the command. */
+  readonly #advised = new Set<string>();
   readonly #operator: Operator;
   readonly #versions: Version[];
   readonly #apps = new Map<Life, INestApplicationContext>();
@@ -192,19 +192,19 @@ export class World {
   }
 
   /** The operator runs the last commands soon after the recovery, so that their runs end within the story. */
-  #planAdvice(times: readonly number[]): void {
+  #planAdvice(commands: readonly Times[]): void {
     const lastAt = this.story.recoverAt + 3 * MINUTE;
     if (this.scenario.ignoresAdvice || this.clock.now >= lastAt) return;
-    const obey = async (time: number): Promise<void> => {
-      if (this.#operator.isCutOff) return this.#plan(this.#faults.active[0]!.until + 700, () => obey(time));
-      this.#advised.delete(time);
+    const obey = async (times: Times): Promise<void> => {
+      if (this.#operator.isCutOff) return this.#plan(this.#faults.active[0]!.until + 700, () => obey(times));
+      this.#advised.delete(JSON.stringify(times));
       this.#lastStepAt = this.clock.now;
-      await this.#operator.obey(time, !this.scenario.omitsCondition);
+      await this.#operator.obey(times, !this.scenario.omitsCondition);
     };
-    for (const time of times) {
-      if (!this.#advised.has(time))
-        this.#plan(Math.min(this.clock.now + this.story.adviceDelayMs, lastAt), () => obey(time));
-      this.#advised.add(time);
+    for (const times of commands) {
+      if (!this.#advised.has(JSON.stringify(times)))
+        this.#plan(Math.min(this.clock.now + this.story.adviceDelayMs, lastAt), () => obey(times));
+      this.#advised.add(JSON.stringify(times));
     }
   }
 
