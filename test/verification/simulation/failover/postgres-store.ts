@@ -338,8 +338,11 @@ export class SimulatedPostgresStore implements FallbackStore {
 
   /** Keeps the session open, and releases locks that are no longer renewed. */
   #sendHeartbeat(): void {
-    for (const { key, owner, lease } of this.#locks.values()) {
-      if (lease.remaining <= 0) this.release(key, owner).catch(() => undefined);
+    for (const { key, owner, lease, onLoss } of this.#locks.values()) {
+      if (lease.remaining > 0) continue;
+      // Like the real store. If the wall clock jumps ahead and back, the holder may not see the end of its lease itself.
+      onLoss?.();
+      this.release(key, owner).catch(() => undefined);
     }
     if (!this.#isBusy) this.#query(() => undefined).catch(() => undefined);
     this.process.timers.start(() => this.#sendHeartbeat(), HEARTBEAT_MS);
