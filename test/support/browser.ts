@@ -10,6 +10,9 @@ const WITHOUT_OWN_REQUESTS = [
   '--no-first-run',
 ];
 
+/** Long enough for a busy machine, on which a page needs many seconds to open. */
+const STEP_LIMIT_MS = 120_000;
+
 /** A real Chromium without a window. It ends with the process that started it. */
 export class TestBrowser {
   private constructor(private readonly browser: Browser) {}
@@ -27,6 +30,7 @@ export class TestBrowser {
   /** Opens a page that shares nothing with others. `faults` collects its errors. */
   async open(url: string, options: BrowserContextOptions = {}): Promise<{ page: Page; faults: Faults }> {
     const context = await this.browser.newContext({ viewport: { width: 1280, height: 900 }, ...options });
+    context.setDefaultTimeout(STEP_LIMIT_MS);
     const page = await context.newPage();
     const faults = new Faults(page, new URL(url).origin);
     await page.addInitScript(

@@ -91,6 +91,7 @@ describe('A button of the dashboard', () => {
 
   it.each([
     { button: /^Run the first/, runs: [5], left: [[4, 3], ONE_TIME] },
+    { button: /^Run all/, runs: [5, 4, 3], left: [ONE_TIME] },
     { button: /^Run:/, runs: [1], left: [THREE_TIMES] },
     { button: /^Resolve all/, runs: [], left: [ONE_TIME] },
     { button: /^Resolve:/, runs: [], left: [THREE_TIMES] },
