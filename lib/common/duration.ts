@@ -22,12 +22,16 @@ const UNITS = [
 const NUMBER = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*$/;
 const WITH_UNIT = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*[a-z]+\s*$/i;
 
+/** Durations are read for each lock, and most applications have only a few different ones. */
+const parsedTexts = new Map<string, number>();
+const MOST_PARSED_TEXTS = 100;
+
 /**
  * Returns a duration in whole ms, rounded up.
  * @throws LockOptionsError for an invalid duration, and for one below `leastMs` or above 366 days.
  */
 export function toMs(option: string, value: Duration, leastMs = 0): number {
-  const exact = typeof value === 'number' ? value * 1000 : parse(value);
+  const exact = typeof value === 'number' ? value * 1000 : (parsedTexts.get(value) ?? parse(value));
   if (Number.isNaN(exact)) throw new LockOptionsError(option, value, howToWrite(value));
   if (typeof value === 'number' && value >= AMBIGUOUS && value <= LONGEST_MS) {
     if (exact > LONGEST_MS) throw new LockOptionsError(option, value, explainUnits(value));
@@ -73,7 +77,9 @@ export function collectDurationWarnings<T>(read: () => T): [result: T, warnings:
 function parse(value: unknown): number {
   // `ms` would read a bare '30' as milliseconds, where the number 30 means seconds.
   if (typeof value !== 'string' || value.length > LONGEST_TEXT || !WITH_UNIT.test(value)) return Number.NaN;
-  return ms(value.trim() as ms.StringValue) ?? Number.NaN;
+  const exact = ms(value.trim() as ms.StringValue) ?? Number.NaN;
+  if (parsedTexts.size < MOST_PARSED_TEXTS) parsedTexts.set(value, exact);
+  return exact;
 }
 
 function howToWrite(value: unknown): string {

@@ -272,6 +272,7 @@ export class RedlockStore implements PrimaryStore {
   }
 
   clockCorrection(): number {
+    if (this.#group.nodes.every(({ clock }) => !clock?.correctionMs)) return 0;
     // A node that has never answered must not hide the difference to the others.
     const known = this.#group.nodes.filter(({ clock }) => clock?.isKnown);
     return smallestOffset(known.map(({ clock }) => clock!.correctionMs));
