@@ -6,9 +6,9 @@ import { scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario
 import type { Row, Table } from '../table.js';
 import { WorkerGroup, type KeyWorkload } from '../worker-group.js';
 
-const ROUNDS = 60;
+const ROUNDS = 40;
 /** Enough for a garbage collection in each sample, so that the median includes its cost. */
-const LOCKS = 4000;
+const LOCKS = 2500;
 
 /** Measures the CPU time that this build, and the other one if there is one, adds to plain commands. */
 export function measureOverhead(settings: ScenarioSettings): Promise<Table> {

@@ -7,6 +7,7 @@ import { quote } from '../common/redact.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { ElectionFailures } from './election-failures.js';
 import type { HeldLock } from './holding/held-lock.js';
+import { closeScope, runInScope } from './holding/lock-scope.js';
 import { LockCall, type LockCallContext } from './lock-call.js';
 import { findScope } from './holding/lock-scope.js';
 import type { Lock } from './lock.js';
@@ -144,7 +145,11 @@ export class LeaderElector implements Election {
         const heldLock = (await call.acquire()) as HeldLock;
         if (signal.aborted) return void (await heldLock.release());
         const lock = (this.#lock = new LeaderLock(heldLock));
-        const term = call.runInScope(lock, () => this.#lead(lock, startedAt)).finally(() => heldLock.release());
+        const scope = call.openScope(lock);
+        const term = runInScope(scope, () => this.#lead(lock, startedAt)).finally(() => {
+          closeScope(scope);
+          return heldLock.release();
+        });
         // The callbacks can still run after a loss of the lock.
         this.#context.shutdown.waitFor(term);
         if ((await term) === 'ended') {

@@ -132,8 +132,8 @@ export class Acquirer {
     if (waitingCall) waitingCall.owner = owner;
     const request =
       keys.length === 1
-        ? this.#requestKey(keys[0], owner, settings, waitingCall)
-        : this.#requestKeys(keys, owner, settings, waitingCall, collected);
+        ? { result: this.#requestKey(keys[0], owner, settings, waitingCall) }
+        : { answer: this.#requestKeys(keys, owner, settings, waitingCall, collected) };
     // Everything that can wait until the request has been sent comes after it.
     return new Promise((resolve) => {
       let isPending = true;
@@ -153,10 +153,12 @@ export class Acquirer {
         else if (answer.reserved) void this.release(answer.reserved);
         timeout.cancel();
       };
-      request.then(onAnswer, (error: unknown) => {
+      const onError = (error: unknown): void => {
         this.owners.recordUnanswered(owner);
         onAnswer(unavailable(key, error));
-      });
+      };
+      if (request.answer) request.answer.then(onAnswer, onError);
+      else request.result.then((result) => onAnswer(this.#readResult(keys[0], settings, result)), onError);
     });
   }
 
@@ -199,19 +201,20 @@ export class Acquirer {
     return new HeldLock({ keys, owner, owners, fencingToken, sentAt }, settings, this.context, at);
   }
 
-  #requestKey(
-    key: string,
-    owner: string,
-    settings: LockSettings,
-    waitingCall?: WaitingCall,
-  ): Promise<StoreGrant | FailedAttempt> {
-    const request = methodsFor(this.store, settings).acquire(key, owner, settings.ttlMs, waitingCall);
-    return request.then((result) => {
+  #requestKey(key: string, owner: string, settings: LockSettings, waitingCall?: WaitingCall): Promise<AcquireResult> {
+    return methodsFor(this.store, settings).acquire(key, owner, settings.ttlMs, waitingCall);
+  }
+
+  #readResult(key: string, settings: LockSettings, result: AcquireResult): StoreGrant | FailedAttempt {
+    try {
       if (result.acquired) return result;
       // This process reports its own missing renewals as they happen.
       if (!this.owners.includes(result.owner ?? '')) this.stalledHolders.check(key, settings.label, result);
       return busy(key, result, this.owners, settings.mode);
-    });
+    } catch (error) {
+      // A custom store may resolve with something that is no result.
+      return unavailable(key, error);
+    }
   }
 
   async #requestKeys(
@@ -228,7 +231,8 @@ export class Acquirer {
     const missing = [first, ...keys.filter((key) => key !== first && !reserved.some((grant) => grant.key === key))];
     const request = async (key: string): Promise<StoreGrant | FailedAttempt> => {
       try {
-        return await this.#requestKey(key, owner, settings, key === first ? waitingCall : undefined);
+        const result = await this.#requestKey(key, owner, settings, key === first ? waitingCall : undefined);
+        return this.#readResult(key, settings, result);
       } catch (error) {
         return unavailable(key, error);
       }

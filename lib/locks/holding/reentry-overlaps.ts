@@ -4,10 +4,10 @@ import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
 import { currentLink, scopesOf } from './lock-scope.js';
 
-type Work = (lock: Lock) => unknown;
+export type Work = (lock: Lock) => unknown;
 
 /** A call that shares the lock of an outer call. */
-export interface ReenteredCall {
+interface ReenteredCall {
   readonly handle: Lock;
   /** The keys that it has asked for. The lock can have more. */
   readonly keys: readonly string[];

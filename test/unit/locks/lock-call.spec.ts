@@ -5,6 +5,11 @@ import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
 
+it('A call fails as unavailable if a custom store resolves with no result', async () => {
+  const { locks } = manualLocks((memory) => Object.assign(memory, { acquire: async () => undefined as never }));
+  await expect(locks.acquire('a')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+});
+
 describe('A call inside of a lock', () => {
   it('does not re-enter the same key of another manager', async () => {
     const { locks, runtime } = manualLocks();

@@ -24,6 +24,9 @@ class Wallets {
     await work();
   }
 
+  @WithLock('wallet:{0}', { wait: '1m' })
+  async close(_id: number): Promise<void> {}
+
   @WithLock('wallet:{0}', SHARE)
   watch(_id: number): Observable<number> {
     return interval(1);
@@ -34,6 +37,24 @@ function setUp() {
   const { locks, warnings } = manualLocks();
   return { locks, warnings, wallets: Object.assign(new Wallets(), { [managerProperty(undefined)]: locks }) };
 }
+
+describe('A method that waits for the key of its caller', () => {
+  it('fails at once if the caller awaits it, also through another lock', async () => {
+    const { wallets } = setUp();
+    const closing = wallets.around(1, () => wallets.around(2, () => wallets.close(1)));
+    await expect(closing).rejects.toMatchObject({ code: 'LOCK_REENTRY' });
+  });
+
+  it('runs after a caller that does not await it', async () => {
+    const { wallets } = setUp();
+    let closing: Promise<void> | undefined;
+    await wallets.around(1, async () => {
+      closing = wallets.close(1);
+      await nextTurn();
+    });
+    await expect(closing).resolves.toBeUndefined();
+  });
+});
 
 describe('Re-entered calls', () => {
   it('still run in parallel, and cause one warning for each method', async () => {

@@ -10,7 +10,7 @@ const LONG_MS = 600_000;
 describe('A waiting call', () => {
   it.each<[string, () => unknown]>([
     ['throws', () => JSON.parse('no answer')],
-    ['returns a thenable that cannot be chained', () => ({ then: () => undefined })],
+    ['returns no promise', () => undefined],
   ])('fails, and lets the next one continue, if a custom store %s', async (_, fail) => {
     const { memory, runtime } = manualLocks();
     let attempts = 0;
