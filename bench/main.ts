@@ -21,8 +21,9 @@ import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.
 import { compareWithBuild } from './comparison/compare.js';
 import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';
+import { beginMeasurement, describeMeasurements } from './measurement.js';
 import { findOtherBuild } from './other-build.js';
-import { describeMachine, PACKAGE_VERSION, readResults, writePage, writeResults } from './report.js';
+import { readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
 import { tableText, type Table } from './table.js';
@@ -65,8 +66,8 @@ if (render) {
 }
 
 if (against === undefined) await installPeers(log);
-const machine = describeMachine();
-const today = new Date().toISOString().slice(0, 10);
+const measurement = beginMeasurement('bench');
+const machine = describeMeasurements([measurement]);
 const scale = smoke ? SMOKE_SCALE : fullScale(Number(values.rounds));
 const tables: Record<string, Table> = {};
 const failed: string[] = [];
@@ -153,8 +154,6 @@ function matches(name: string, word: string): boolean {
 }
 
 function save(name: string, table: Table): void {
-  const command = ['npm run bench --', ...process.argv.slice(2)].join(' ');
-  const run = `${today}, \`${command}\`, ${machine}`;
-  writeResults({ ...readResults(), [name]: { run, version: PACKAGE_VERSION, table } });
+  writeResults({ ...readResults(), [name]: { run: measurement, table } });
   writePage();
 }

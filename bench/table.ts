@@ -34,13 +34,13 @@ export interface Row {
 /** A pair is a range. Null means that this row has no such value. */
 export type Figure = number | string | readonly [low: number, high: number] | null;
 
-/** Returns the table as Markdown, with a heading. `corner` is the text above the names of the rows. */
-export function tableText({ title, about, columns, rows, leftOut = [] }: Table, corner = ''): string {
+/** Returns the table as Markdown, with a heading. */
+export function tableText({ title, about, columns, rows, leftOut = [] }: Table): string {
   const lines = [
     `### ${title}`,
     '',
     ...(about ? [about, ''] : []),
-    `| ${corner} | ${columns.map(({ head }) => head).join(' | ')} |`,
+    `| | ${columns.map(({ head }) => head).join(' | ')} |`,
     `|---|${columns.map(() => '---:|').join('')}`,
     ...rows.map(({ name, role, figures }) => {
       const label = role === 'ours' ? `**${name}**` : name;

@@ -52,9 +52,7 @@ describe('The README', () => {
 });
 
 it('The table of contents links to every page', () => {
-  // Comments in earlier releases name these paths.
-  const forwarding = ['architecture.md', 'failover-protocol.md'];
   const onlyOnSite = ['index.md', 'changelog.md'];
-  const linked = ['README.md', ...forwarding, ...onlyOnSite, ...relativeLinks(read('docs/README.md'))];
+  const linked = ['README.md', ...onlyOnSite, ...relativeLinks(read('docs/README.md'))];
   expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
 });

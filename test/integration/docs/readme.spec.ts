@@ -18,6 +18,16 @@ it('The README names the version of the scheduler that is tested with Nest 11 un
   expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(`\`@nestjs/schedule@${major}\``);
 });
 
+it('The README states the ratios of the benchmark report', () => {
+  const sections = readFileSync(join(root, 'docs/reports/benchmarks.md'), 'utf8').split('\n### ');
+  const measured = ['One free lock', '64 free locks at once, new keys'].map((title) => {
+    const section = sections.find((text) => text.startsWith(`${title}\n`))!;
+    const [, ratio] = /@WithLock\*\* \| ([\d.]+) \|/.exec(section)!;
+    return Number(ratio).toFixed(1);
+  });
+  expect(snippets.text.match(/[\d.]+(?= times as long)/g)).toEqual(measured);
+});
+
 describe('the snippets of the README', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());

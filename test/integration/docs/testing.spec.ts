@@ -4,7 +4,7 @@ import { withLocks } from 'nestjs-fenced-lock/testing';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/testing.md');
-const contract = new Snippets('docs/design/store-contract.md');
+const contract = new Snippets('docs/design/architecture.md');
 await Promise.all([snippets.write(), contract.write()]);
 
 // These examples define tests. Those with a mocking library run in packed-package/nest12-esm.spec.ts.

@@ -3,11 +3,14 @@
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
+ * `--write` updates the table of the campaigns in docs/reports/simulation.md. Mutations are not counted there.
  * `--compare <version or commit>` plays stories on that build and on the working tree, or on `--commit <version or commit>`.
  * The exit code is 1 if they differ.
  * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
  */
 import { parseArgs } from 'node:util';
+import { beginMeasurement } from '../../../bench/measurement.js';
+import { markdownTable, writeSection } from '../../../bench/report-page.js';
 import { campaign, explainFailure } from './campaign.js';
 import type { Entry } from './entries.js';
 import { compare } from './stories/builds/compare.js';
@@ -31,9 +34,15 @@ const { values } = parseArgs({
     compare: { type: 'string' },
     commit: { type: 'string' },
     shrink: { type: 'boolean', default: false },
+    write: { type: 'boolean', default: false },
   },
 });
 const seed = Number(values.seed);
+if (values.write && (values.trace || values.mutations || values.compare || values.commit)) {
+  throw new Error('With --write, leave out --trace, --mutations, --compare and --commit.');
+}
+/** The number of runs, and of those with a violation, by campaign. */
+const totals = new Map<string, { runs: number; failed: number }>();
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
   console.log(scenario);
@@ -48,6 +57,10 @@ async function check({ campaign: name, scenario, isMutation, runs: usualRuns, si
   const share = Math.ceil(Number(values.runs ?? 2000) / (COSTS[name] ?? 1));
   const result = await campaign(simulate, seed, Number(values.seeds ?? share));
   const { runs, grants, failed } = result;
+  if (!isMutation) {
+    const total = totals.get(name) ?? { runs: 0, failed: 0 };
+    totals.set(name, { runs: total.runs + runs.length, failed: total.failed + failed.length });
+  }
   const perMinute = Math.round((runs.length / (performance.now() - startedAt)) * 60_000);
   console.log(
     `${scenario}: ${runs.length} runs, ${grants} grants, ${failed.length} failed; ${perMinute} runs a minute`,
@@ -103,4 +116,10 @@ function run(): Promise<boolean> {
     : compare(values.compare, selection, console.log);
 }
 
+const measurement = values.write ? beginMeasurement('simulate') : undefined;
 process.exitCode = (await run()) ? 0 : 1;
+if (measurement) {
+  const rows = [...totals].map(([name, { runs, failed }]) => [`\`${name}\``, runs, failed]);
+  const table = markdownTable(['campaign', 'runs', 'runs with a violation'], rows);
+  writeSection('simulation', 'campaigns', `From \`${measurement.command}\`:\n\n${table}`, [measurement]);
+}

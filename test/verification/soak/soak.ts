@@ -1,5 +1,7 @@
-/** `npm run soak -- --minutes 30 [--seed 1] [--store <part of a name>]` divides the time between the selected stores. The exit code is 1 if there was a violation. */
+/** `npm run soak -- --minutes 30 [--seed 1] [--store <part of a name>]` divides the time between the selected stores. The exit code is 1 if there was a violation. `--write` updates the table in docs/reports/simulation.md. */
 import { parseArgs } from 'node:util';
+import { beginMeasurement } from '../../../bench/measurement.js';
+import { markdownTable, writeSection, type Cells } from '../../../bench/report-page.js';
 import { STORES } from './stores.js';
 import { soak } from './soak-run.js';
 
@@ -8,8 +10,11 @@ const { values } = parseArgs({
     minutes: { type: 'string', default: '30' },
     seed: { type: 'string', default: '1' },
     store: { type: 'string', default: '' },
+    write: { type: 'boolean', default: false },
   },
 });
+const measurement = beginMeasurement('soak');
+const rows: Cells[] = [];
 const stores = STORES.filter((name) => name.includes(values.store));
 let passed = stores.length > 0;
 for (const name of stores) {
@@ -25,6 +30,12 @@ for (const name of stores) {
   console.log(`${name}: ${holds} holds (${holdsEach.join(', ')}); ${faultCounts}`);
   console.log(`  start: ${first}; end: ${last}`);
   console.log(violations.length === 0 ? '  no violations' : violations.join('\n'));
+  const faultCount = [...faults.values()].reduce((sum, times) => sum + times, 0);
+  rows.push([name, holds, faultCount, violations.length]);
   passed &&= violations.length === 0 && holds > 0;
+}
+if (values.write) {
+  const table = markdownTable(['store', 'locks', 'faults', 'violations'], rows);
+  writeSection('simulation', 'soak', table, [measurement]);
 }
 process.exitCode = passed ? 0 : 1;

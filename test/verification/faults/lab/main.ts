@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
 import { installPeers } from '../../../../bench/contenders/peers.js';
-import { describeMachine, PACKAGE_VERSION } from '../../../../bench/report.js';
+import { beginMeasurement } from '../../../../bench/measurement.js';
 import createRunFolder from '../../../support/jest/run-folder.mjs';
 import { measureBlockedLoop } from '../blocked/report.js';
 import { LabServers } from '../lab-servers.js';
@@ -100,12 +100,9 @@ async function main(): Promise<void> {
   const wanted = ADAPTERS.filter(({ role }) => role !== 'peer' || values.peers);
   const adapters = values.with.length > 0 ? values.with.map(adapterOf) : wanted;
   if (adapters.some(({ role }) => role === 'peer')) await installPeers(console.log);
-  const selection = [...(values.peers ? ['--peers'] : []), ...values.with.map((id) => `--with ${id}`)];
-  const command = ['npm run faults --', ...selection, '--write'].join(' ');
-  const run = `${new Date().toISOString().slice(0, 10)}, \`${command}\`, ${describeMachine()}`;
-  const newRun: Results = { run, version: PACKAGE_VERSION, recoveryLimitMs: RECOVERY_LIMIT_MS, results: [] };
+  const newRun: Results = { run: beginMeasurement('faults'), recoveryLimitMs: RECOVERY_LIMIT_MS, results: [] };
   let kept = values.resume ? readResults() : newRun;
-  if (kept.version !== newRun.version || kept.recoveryLimitMs !== newRun.recoveryLimitMs) {
+  if (kept.run.version !== newRun.run.version || kept.recoveryLimitMs !== newRun.recoveryLimitMs) {
     console.error('The saved results are of another version or recovery limit. Start a new run without --resume.');
     process.exit(2);
   }

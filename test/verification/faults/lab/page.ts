@@ -1,5 +1,5 @@
 import { chartOf } from '../../../../bench/chart.js';
-import { replaceFigures } from '../../../../bench/report.js';
+import { writeCharts, writeSection } from '../../../../bench/report-page.js';
 import type { Row, Table } from '../../../../bench/table.js';
 import { TTL_MS, type Adapter, ADAPTERS, adapterOf } from './adapters.js';
 import type { Fault } from './fault.js';
@@ -113,8 +113,6 @@ export function duration(ms: number): string {
   return ms < 100 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(ms < TTL_MS ? 2 : 1)} s`;
 }
 
-const PAGE = new URL('../../../../docs/reports/reliability.md', import.meta.url);
-const CHARTS = new URL('../../../../docs/reports/reliability/', import.meta.url);
 const PEERS = ['redlock', 'sesamecare', 'redis-semaphore', 'redlock-universal'];
 const COMPARED = ['ours-3', ...PEERS];
 const STORES = ['ours-3', 'ours-5', 'ours-1', 'ours-pg', 'ours-fallback'];
@@ -123,16 +121,15 @@ const CLUSTERS = ['ours-etcd', 'ours-zookeeper', 'ours-kubernetes'];
 /** Renders results.json into docs/reports/reliability.md, between its markers, and into the charts in docs/reports/reliability/. */
 export function writePage(): void {
   const results = readResults();
-  replaceFigures(PAGE, figuresOf(results), CHARTS, chartsOf(results));
+  const runs = [results.run, ...Object.values(results.repeats ?? {})];
+  writeSection('reliability', 'figures', figuresOf(results), runs);
+  writeCharts('reliability', chartsOf(results));
 }
 
 /** Returns the text between the markers. */
 export function figuresOf(all: Results): string {
-  const { run, repeats = {}, results, recoveryLimitMs } = all;
-  const runs = new Set([run, ...Object.values(repeats).map((repeat) => repeat.run)]);
+  const { results, recoveryLimitMs } = all;
   return [
-    '',
-    ...[...runs].flatMap((each) => [`${each}.`, '']),
     `With each package, all workers must get the lock again within ${recoveryLimitMs / 1000} s after the fault.`,
     '',
     ...missingCells(results),
@@ -152,7 +149,7 @@ export function figuresOf(all: Results): string {
     '',
     '## Mutations',
     '',
-    `| mutation of ${all.version} | detected by the fault | as |`,
+    '| mutation | detected by the fault | as |',
     '|---|---|---|',
     ...results
       .filter(({ adapter }) => adapterOf(adapter).detectedBy !== undefined)
@@ -183,7 +180,7 @@ function missingCells(results: readonly Result[]): string[] {
 
 /** Faults with the same title share a row. Those that the table of `earlierIds` has described only have their id. */
 function matrix(
-  { results, version, repeats, recoveryLimitMs }: Results,
+  { results, recoveryLimitMs }: Results,
   ids: readonly string[],
   earlierIds: readonly string[] = [],
 ): string[] {
@@ -193,7 +190,7 @@ function matrix(
   const shown = faultsOf(ids);
   const described = faultsOf(earlierIds).map(({ title }) => title);
   return [
-    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**, ${repeats?.[id]?.version ?? version}` : name}<br>\`${id}\``).join(' | ')} |`,
+    `| | ${adapters.map(({ id, name, role }) => `${role === 'ours' ? `**${name}**` : name}<br>\`${id}\``).join(' | ')} |`,
     `|---|${adapters.map(() => '---|').join('')}`,
     ...[...new Set(shown.map(({ title }) => title))].map((title) => {
       const faults = shown.filter((fault) => fault.title === title);

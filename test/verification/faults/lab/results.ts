@@ -1,4 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
+import type { Measurement } from '../../../../bench/measurement.js';
 import { adapterOf, type Adapter } from './adapters.js';
 import { isCluster } from './clusters.js';
 import type { Fault } from './fault.js';
@@ -13,18 +14,11 @@ export interface Result {
   readonly findings: Findings;
 }
 
-/** One run of the lab. */
-export interface Run {
-  /** The date, the command and the machine. */
-  readonly run: string;
-  /** The version of this package that the run has measured. */
-  readonly version: string;
-}
-
 /** The results of a complete run, in which later runs can have replaced those of some libraries. */
-export interface Results extends Run {
+export interface Results {
+  readonly run: Measurement;
   /** The later runs, by the id of the library. */
-  readonly repeats?: Readonly<Record<string, Run>>;
+  readonly repeats?: Readonly<Record<string, Measurement>>;
   /** The `RECOVERY_LIMIT_MS` of the run. */
   readonly recoveryLimitMs: number;
   readonly results: readonly Result[];
@@ -44,11 +38,11 @@ export function writeResults({ results, ...header }: Results): void {
 }
 
 /** Returns the saved results with all those of some libraries replaced by the results of a later run. */
-export function withRepeat(saved: Results, { run, version, results }: Results): Results {
+export function withRepeat(saved: Results, { run, results }: Results): Results {
   const ids = new Set(results.map(({ adapter }) => adapter));
   return {
     ...saved,
-    repeats: { ...saved.repeats, ...Object.fromEntries([...ids].map((id) => [id, { run, version }])) },
+    repeats: { ...saved.repeats, ...Object.fromEntries([...ids].map((id) => [id, run])) },
     results: [...saved.results.filter(({ adapter }) => !ids.has(adapter)), ...results],
   };
 }

@@ -1,9 +1,6 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { describeMachine } from '../../../../bench/report.js';
+import { beginMeasurement } from '../../../../bench/measurement.js';
+import { markdownTable, writeSection } from '../../../../bench/report-page.js';
 import { EXPERIMENTS, ReplicaLab, type Experiment, type SetupResult } from './experiment.js';
-
-const PAGE = new URL('../../../../docs/reports/reliability.md', import.meta.url);
-const SECTION = /(?<=<!-- pauses -->\n)[^]*(?=<!-- \/pauses -->)/;
 
 interface Row extends Experiment {
   readonly results: readonly SetupResult[];
@@ -11,8 +8,7 @@ interface Row extends Experiment {
 
 /** Runs all experiments with replicas, and prints for how long no lock was granted. Returns whether none has a violation. */
 export async function measurePauses(writesPage: boolean): Promise<boolean> {
-  const machine = describeMachine().replace(/, etcd [^,]*/, '');
-  const run = `${new Date().toISOString().slice(0, 10)}, \`npm run faults -- --replicas --write\`, ${machine}.`;
+  const measurement = beginMeasurement('faults');
   const rows: Row[] = [];
   const lab = await ReplicaLab.start();
   try {
@@ -28,11 +24,7 @@ export async function measurePauses(writesPage: boolean): Promise<boolean> {
   if (writesPage) {
     const isOnRedis = ({ results }: Row): boolean => results[0]!.setup === 'default';
     const tables = [rows.filter(isOnRedis), rows.filter((row) => !isOnRedis(row))].map(tableOf);
-    const section = `\n${[run, ...tables].join('\n\n')}\n`;
-    writeFileSync(
-      PAGE,
-      readFileSync(PAGE, 'utf8').replace(SECTION, () => section),
-    );
+    writeSection('reliability', 'pauses', tables.join('\n\n'), [measurement]);
   }
   return rows.every(({ results }) => results.every(({ violations }) => violations.length === 0));
 }
@@ -44,8 +36,7 @@ function tableOf(rows: readonly Row[]): string {
     fault,
     ...setups.map((name) => cellOf(results.find(({ setup }) => setup === name))),
   ]);
-  const head = ['topology', 'fault', ...setups];
-  return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+  return markdownTable(['topology', 'fault', ...setups], lines);
 }
 
 function cellOf(result: SetupResult | undefined): string {

@@ -1,5 +1,5 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { describeMachine } from '../../../../bench/report.js';
+import { beginMeasurement } from '../../../../bench/measurement.js';
+import { writeSection } from '../../../../bench/report-page.js';
 import { runExperiment, type Result } from './experiment.js';
 import { TOPOLOGIES } from './topologies.js';
 
@@ -10,16 +10,13 @@ export interface ReportOptions {
   readonly verbose: boolean;
 }
 
-const PAGE = new URL('../../../../docs/reports/reliability.md', import.meta.url);
-const SECTION = /(?<=<!-- silent -->\n)[^]*(?=<!-- \/silent -->)/;
 const TARGET_MS = 5000;
 /** Clients try again at intervals, so the pause depends on the moment of the promotion. */
 const SILENCES_MS = [4000, 7000, 10_000];
 
 /** Prints how long each way to connect needs after a promotion. Returns whether all of them recover, however slowly. */
 export async function measureSilentServers({ only, write, verbose }: ReportOptions): Promise<boolean> {
-  const machine = describeMachine().replace(/, etcd [^,]*/, '');
-  const run = `${new Date().toISOString().slice(0, 10)}, \`npm run faults -- --silent --write\`, ${machine}.`;
+  const measurement = beginMeasurement('faults');
   const lines = ['| servers | connected with | next lock | expectations |', '| --- | --- | --- | --- |'];
   let hasMiss = false;
   for (const topology of Object.keys(TOPOLOGIES)) {
@@ -34,12 +31,7 @@ export async function measureSilentServers({ only, write, verbose }: ReportOptio
     }
     hasMiss ||= results.some(({ misses }) => misses.length > 0);
   }
-  const section = `\n${run}\n\n${lines.join('\n')}\n`;
-  if (write)
-    writeFileSync(
-      PAGE,
-      readFileSync(PAGE, 'utf8').replace(SECTION, () => section),
-    );
+  if (write) writeSection('reliability', 'silent', lines.join('\n'), [measurement]);
   return !hasMiss;
 }
 
