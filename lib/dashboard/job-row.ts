@@ -11,6 +11,7 @@ import {
 import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
 import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
+import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
 
 type ReportedJob = JobStatus & Partial<Attention>;
@@ -20,6 +21,7 @@ const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the c
 export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, notDone, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
+  const summary = summarizeProblem(job);
   const zone = job.record?.schedules[0]?.zone;
   return {
     name,
@@ -28,6 +30,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
+    ...(summary && { summary }),
     ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
     ...(hanging && { hanging: describeHangingRun(job)! }),
     ...(incomplete && {

@@ -129,6 +129,8 @@ export interface JobRow {
   readonly nextAt?: number;
   readonly lastSuccess?: number;
   readonly paused?: { readonly by: string; readonly since: number };
+  /** What is wrong, in one sentence without advice. Set if the job is `overdue`, `incomplete` or `hanging`. */
+  readonly summary?: string;
   /** Why the job is overdue, and what to do. Undefined if it is not overdue. */
   readonly overdue?: string;
   /** The latest scheduled time if it has no completed run, with the reason. */

@@ -5,14 +5,16 @@ const TEXTS = {
   retry: {
     action: 'Run again',
     effect:
-      'starts from the beginning, unless it is completed by then. A loop with oncePerTick skips its completed calls. Any other job must itself skip what is done already',
-    outcome: 'is requested. It starts when an instance has the job, its key is free, and it is not paused',
+      'starts from the beginning, unless it is completed by then. A oncePerTick job skips its completed calls. Any other job must itself skip what is done already',
+    outcome:
+      'is requested. It starts when an instance with this job is running, its key is free, and the job is not paused',
   },
   retryAll: {
     action: 'Run all',
     effect:
       'start one after the other, oldest first, until one fails. A run that is completed by then is left out. Each run starts from the beginning, so the job must itself skip what is done already',
-    outcome: 'are requested. They start when an instance has the job, its key is free, and it is not paused',
+    outcome:
+      'are requested. They start when an instance with this job is running, its key is free, and the job is not paused',
   },
   resolve: {
     action: 'Mark as resolved',
@@ -26,8 +28,7 @@ const TEXTS = {
   },
   pause: {
     action: 'Pause',
-    effect:
-      'starts on no instance until you resume it, and these times are not caught up. Instances with a release of this package before 0.2.0 ignore the pause',
+    effect: 'starts on no instance until you resume it, and the runs that are due until then are not caught up',
     outcome: 'is paused',
   },
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },

@@ -40,9 +40,7 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
         ) : (
           <span class="dim">{formatCount(jobs.length, 'job')}, none has a problem</span>
         )}
-        {withNotDone.length > 0 && (
-          <span class="not-done-count">{withNotDone.length} with times that are not done</span>
-        )}
+        {withNotDone.length > 0 && <span class="not-done-count">{withNotDone.length} with runs that are not done</span>}
         <ResultLegend jobs={shown} />
       </div>
       <table id="jobs" aria-labelledby="jobs-title">
@@ -69,7 +67,7 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
 
 function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'> & { readonly job: JobRow }) {
   const [isOpen, setIsOpen] = useState(false);
-  const { name, schedule, zone, paused, nextAt, lastSuccess, notDone = [], runs } = job;
+  const { name, schedule, zone, paused, nextAt, lastSuccess, incomplete, notDone = [], runs } = job;
   const [last] = runs;
   const entries = entriesOf(job);
   const badge = problemOf(job) ?? (paused && 'paused');
@@ -114,6 +112,11 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
               </p>
             )}
             {onRequest && <JobActions job={job} onRequest={onRequest} />}
+            {isOpen && incomplete && (
+              <p class="dim">
+                About the run for {formatDateTime(incomplete.scheduledAt)}: {withCode(incomplete.reason)}
+              </p>
+            )}
             {isOpen && notDone.length > 0 && <NotDoneList name={name} ranges={notDone} onRequest={onRequest} />}
             {isOpen && <HistoryTable entries={entries} />}
             {isOpen && job.isHistoryCut && <p class="dim">Earlier runs are not shown.</p>}
@@ -124,19 +127,10 @@ function JobItem({ job, now, lateBefore, onRequest }: Omit<JobsCardProps, 'jobs'
   );
 }
 
-/** The reason of an overdue job includes its incomplete run, and the advice. */
-function describeProblem({ hanging, overdue, incomplete, advisedAction }: JobRow): string {
-  if (hanging !== undefined) return hanging;
-  if (overdue !== undefined || !incomplete) return overdue ?? '';
-  const advice = advisedAction ? ` ${ADVICE[advisedAction]}` : '';
-  return `No run is completed for ${formatDateTime(incomplete.scheduledAt)}: ${incomplete.reason}${advice}`;
+/** During a deploy, the rows can come from an earlier release, which sends no summary. */
+function describeProblem({ summary, hanging, overdue, incomplete }: JobRow): string {
+  return summary ?? hanging ?? overdue ?? incomplete?.reason ?? '';
 }
-
-const ADVICE: Readonly<Record<NonNullable<JobRow['advisedAction']>, string>> = {
-  retry: 'Check what was done. Then run it again, or mark it as resolved if nothing is left to do.',
-  resolve: 'To give this run up, do the rest in another way, and mark it as resolved.',
-  forget: 'If the job was removed on purpose, forget it. Otherwise, start an instance that has it.',
-};
 
 const ACTION_TITLES: Readonly<Record<JobRequest['action'], string>> = {
   retry: 'Run again …',

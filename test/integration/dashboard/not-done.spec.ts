@@ -72,13 +72,13 @@ async function openJob(width: number) {
   });
   const { page } = dashboard;
   await page.getByText('1 job, none has a problem').waitFor();
-  await page.getByText('1 with times that are not done').waitFor();
-  expect(await page.locator('.job-name .badge').allTextContents()).toEqual(['5 times not done']);
+  await page.getByText('1 with runs that are not done').waitFor();
+  expect(await page.locator('.job-name .badge').allTextContents()).toEqual(['5 runs not done']);
   await page.getByRole('button', { name: NAME }).press('Enter');
   return dashboard;
 }
 
-describe('The dashboard, for a job with times that are not done', () => {
+describe('The dashboard, for a job with runs that are not done', () => {
   it.each([1280, 375])('lists each range at a width of %d px', async (width) => {
     const { page, faults } = await openJob(width);
     expect(await page.locator('.not-done li p').allTextContents()).toEqual([
@@ -110,7 +110,7 @@ describe('The dashboard, for a job with times that are not done', () => {
 
     await choose(`Resolve all: 2 runs from ${textOf(3)} to ${textOf(2)}`);
     await confirm('Mark as resolved');
-    await page.getByText('1 time not done').waitFor();
+    await page.getByText('1 run not done').waitFor();
     expect(billed).toEqual([6, 0, 5, 4].map(daysAgo));
     const scheduled = page.locator('.job .small-table').getByRole('rowheader');
     expect(await scheduled.allTextContents()).toEqual([0, 1, 3, 4, 5, 6].map(textOf));

@@ -48,6 +48,44 @@ describe('The advised action for a job', () => {
   });
 });
 
+describe('The summary of a problem', () => {
+  const TIME = '2030-01-01 03:00:00 UTC';
+  const RUN = { scheduledAt: DUE, startedAt: DUE, pod: 'a', pid: 1 };
+
+  it.each<[string | undefined, JobStatus & Partial<Attention>]>([
+    [undefined, HEALTHY],
+    [`No run has succeeded since ${TIME}.`, { ...HEALTHY, overdue: true, lastSuccess: DUE }],
+    [
+      `The run for ${TIME} has failed with TypeError on a (pid 1).`,
+      { ...failed(), runs: [{ ...RUN, result: 'failed', error: 'TypeError' }] },
+    ],
+    [`The run for ${TIME} has not completed all of its calls.`, { ...failed(), isLoop: true }],
+    [`The run for ${TIME} has failed, and is waiting for an instance to start it.`, failed({ retry: 'catchUp' })],
+    [
+      `The run for ${TIME} was missed, and no instance with this job has been running since.`,
+      failed({ result: 'missed', cause: 'absent' }, { ...HEALTHY, overdue: true, nextAt: DUE }),
+    ],
+    [
+      `The run for ${TIME} was missed, but a run of another schedule (0 2 * * *) may cover the same work.`,
+      failed({ result: 'missed', otherSchedule: '0 2 * * *' }),
+    ],
+    [
+      `The run for ${TIME} is requested, and that time is not in the schedule.`,
+      failed({ result: 'missed', attempts: 0, requested: true, blockedBy: 'unscheduled' }),
+    ],
+    [
+      `\`catchUp\` has given up 2 runs from ${TIME} to 2030-01-02 03:00:00 UTC.`,
+      failed({ range: { last: HEALTHY.nextAt!, count: 2 } }),
+    ],
+  ])('is: %s', (expected, job) => {
+    expect(toJobRow(job, '').summary).toBe(expected);
+  });
+
+  it('leaves the commands in the field that other programs read', () => {
+    expect(toJobRow({ ...HEALTHY, overdue: true }, '').overdue).toContain('--forget');
+  });
+});
+
 describe('A retry', () => {
   const RANGE: NotDoneRange = { first: DUE, last: DUE, count: 1, result: 'missed' };
 
