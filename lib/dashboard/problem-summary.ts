@@ -28,7 +28,7 @@ export function summarizeProblem(job: ReportedJob): string | undefined {
   // The buttons act on this run, so the sentence names it also if the job is overdue.
   if (incomplete) return `${describeRun(job, incomplete)}${describeOutlook(job, incomplete)}.`;
   if (!overdue) return undefined;
-  const noSuccess = `No run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}`;
+  const noSuccess = `No regular run has succeeded ${lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet'}`;
   return running ? `${noSuccess}, and the run${placeOf(running)} has not ended.` : `${noSuccess}.`;
 }
 

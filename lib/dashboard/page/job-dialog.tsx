@@ -23,7 +23,8 @@ const TEXTS = {
   },
   forget: {
     action: 'Forget',
-    effect: 'is neither listed nor reported any more, until it runs again. Do this if it was removed on purpose',
+    effect:
+      'is neither listed nor reported any more, until it runs again. Its runs that are not done are dropped. Do this only if it was removed on purpose. Otherwise, start an instance with this job',
     outcome: 'is forgotten',
   },
   pause: {

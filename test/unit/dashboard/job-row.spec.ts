@@ -54,7 +54,7 @@ describe('The summary of a problem', () => {
 
   it.each<[string | undefined, JobStatus & Partial<Attention>]>([
     [undefined, HEALTHY],
-    [`No run has succeeded since ${TIME}.`, { ...HEALTHY, overdue: true, lastSuccess: DUE }],
+    [`No regular run has succeeded since ${TIME}.`, { ...HEALTHY, overdue: true, lastSuccess: DUE }],
     [
       `The run for ${TIME} has failed with TypeError on a (pid 1).`,
       { ...failed(), runs: [{ ...RUN, result: 'failed', error: 'TypeError' }] },
