@@ -19,11 +19,6 @@ export interface Scenario {
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'stories of a team with one job' },
   { name: 'stories with faults of the store', hasFaults: true },
-];
-
-/** For `--compare` and `--commit`. The package reports some times of a disabled job, which breaks the rules. */
-export const ALL_SCENARIOS: readonly Scenario[] = [
-  ...SCENARIOS,
   { name: 'stories with a disabled job', disablesJob: true },
 ];
 

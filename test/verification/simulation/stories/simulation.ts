@@ -1,17 +1,31 @@
 import * as runtime from '../../../../lib/common/runtime.js';
 import * as api from '../../../../lib/index.js';
 import type { RunResult, Trace } from '../campaign.js';
+import { findKnownLimit } from './known-limits.js';
 import { play } from './play.js';
-import { judge, listViolations, type Verdict } from './rules.js';
+import { judge, listViolations } from './rules.js';
 import type { Scenario } from './scenarios.js';
 import { generateStory } from './story.js';
 import { tell } from './tell.js';
 
-export type StoryResult = RunResult & Verdict;
+/** Its violations and wrong reports leave out those of a known limit. */
+export interface StoryResult extends RunResult {
+  readonly wrongReports: readonly string[];
+  /** The names of the known limits that the story shows. */
+  readonly limits: readonly string[];
+}
 
 export async function simulate(seed: number, scenario: Scenario, trace?: Trace): Promise<StoryResult> {
   const seen = await play({ ...api, ...runtime }, seed, scenario);
   const verdict = judge(seen);
   if (trace) for (const line of [...tell(generateStory(seed, scenario), seen), ...verdict.wrongReports]) trace(line);
-  return { seed, grants: seen.runs.length, violations: listViolations(verdict), ...verdict };
+  const violations = listViolations(verdict);
+  const isNew = (finding: string): boolean => !findKnownLimit(finding, seen);
+  return {
+    seed,
+    grants: seen.runs.length,
+    violations: violations.filter(isNew),
+    wrongReports: verdict.wrongReports.filter(isNew),
+    limits: [...violations, ...verdict.wrongReports].flatMap((finding) => findKnownLimit(finding, seen)?.name ?? []),
+  };
 }

@@ -1,4 +1,5 @@
 import type { Trace } from '../../campaign.js';
+import { findKnownLimit } from '../known-limits.js';
 import { judge, listViolations, type Verdict } from '../rules.js';
 import type { Scenario } from '../scenarios.js';
 import { generateStory } from '../story.js';
@@ -13,7 +14,7 @@ const GROUPS: Record<keyof Verdict, string> = {
   wrongReports: 'late or false reports',
 };
 
-/** Plays stories on one build, and prints the rules that they break, and a summary. Returns whether there is no violation. */
+/** Plays stories on one build, and prints the rules that they break, and a summary. Returns whether each violation is a known limit. */
 export async function judgeBuild(selection: Selection, print: Trace): Promise<boolean> {
   const scenarios = selectScenarios(selection);
   const player = new Player(selection.commit);
@@ -29,8 +30,11 @@ export async function judgeBuild(selection: Selection, print: Trace): Promise<bo
         verdicts.set(seed, verdict);
         if (selection.trace || selection.shrink)
           for (const line of tell(generateStory(seed, scenario), seen)) print(line);
-        for (const finding of Object.values(verdict).flat()) print(`${scenario.name}, seed ${seed}: ${finding}`);
-        hasPassed &&= listViolations(verdict).length === 0;
+        for (const finding of Object.values(verdict).flat()) {
+          const limit = findKnownLimit(finding, seen);
+          print(`${scenario.name}, seed ${seed}: ${finding}${limit ? ` (known limit: ${limit.name})` : ''}`);
+        }
+        hasPassed &&= listViolations(verdict).every((finding) => findKnownLimit(finding, seen));
       }
       rows.push(`${whole.name}: ${verdicts.size} stories on ${player.name}`, ...summarize(verdicts));
     }

@@ -17,7 +17,7 @@ const NODE_FLAGS = [
   '--max-semi-space-size=32',
 ];
 /** These files have no effect on what a story of a given scenario shows, so their changes keep the cache valid. */
-const NOT_PLAYED = /^(builds\b|(facts|rules|scenarios|tell|simulation)\.ts$)|\.spec\.ts$/;
+const NOT_PLAYED = /^(builds\b|(facts|known-limits|rules|scenarios|tell|simulation)\.ts$)|\.spec\.ts$/;
 
 /** Plays stories on one build. It keeps what it has seen, for as long as `lib` and the stories stay the same. */
 export class Player {

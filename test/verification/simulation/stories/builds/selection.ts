@@ -1,4 +1,4 @@
-import { ALL_SCENARIOS, type Scenario } from '../scenarios.js';
+import { SCENARIOS, type Scenario } from '../scenarios.js';
 
 /** The stories that a command plays. */
 export interface Selection {
@@ -16,9 +16,9 @@ export interface Selection {
 const LISTED_SEEDS = 8;
 
 export function selectScenarios({ scenario }: Selection): Scenario[] {
-  const scenarios = ALL_SCENARIOS.filter(({ name }) => name.includes(scenario));
+  const scenarios = SCENARIOS.filter(({ name }) => name.includes(scenario));
   if (scenarios.length > 0) return scenarios;
-  const names = ALL_SCENARIOS.map(({ name }) => `"${name}"`).join(', ');
+  const names = SCENARIOS.map(({ name }) => `"${name}"`).join(', ');
   throw new Error(`Only stories can be played on a commit. Give --scenario a part of one of these names: ${names}.`);
 }
 

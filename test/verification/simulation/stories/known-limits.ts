@@ -1,0 +1,89 @@
+import { Facts, PATIENCE_MS } from './facts.js';
+import { isDuring, type Life, type Observations } from './observations.js';
+import { hasTime, MINUTE } from './story.js';
+
+/** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
+export interface KnownLimit {
+  readonly name: string;
+  /** Why the package can't do better, or need not. */
+  readonly reason: string;
+  readonly rules: readonly string[];
+  /** A part of the name of a scenario, and a seed that shows the limit. */
+  readonly example: { readonly scenario: string; readonly seed: number };
+  /** @param time the scheduled time of the finding, or the moment of its check */
+  applies(time: number, seen: Observations, facts: Facts): boolean;
+}
+
+/** A disabled instance switches the job off in its first 15 minutes, once a minute. */
+const SWITCHING_MS = 14 * MINUTE;
+const REPORTS_OF_A_DISABLED_JOB = [
+  'the log names a time of a disabled job',
+  'the check names a time of a disabled job',
+  'a job without a problem is overdue',
+];
+
+export const KNOWN_LIMITS: readonly KnownLimit[] = [
+  {
+    name: 'a slow deploy to `disabled: true` leaves the job on',
+    reason: 'A disabled instance that runs so long beside an enabled one looks like a web process beside its worker.',
+    rules: ['a dropped time starts', ...REPORTS_OF_A_DISABLED_JOB],
+    example: { scenario: 'disabled', seed: 50 },
+    applies: (time, { lives }, facts) =>
+      facts.isOff(time) && findDisabling(time, lives, facts).some(([on, off]) => on.until > off.from + SWITCHING_MS),
+  },
+  {
+    name: 'a job that is disabled with another schedule reports the times of the earlier one',
+    reason: 'The disabled instance may be a canary or a console, so these times may have been due. None is caught up.',
+    rules: REPORTS_OF_A_DISABLED_JOB,
+    example: { scenario: 'disabled', seed: 75 },
+    applies: (time, { lives }, facts) =>
+      facts.isOff(time) && findDisabling(time, lives, facts).some(([on, off]) => on.schedule !== off.schedule),
+  },
+  {
+    name: 'a rollback takes a skipped time of the newer schedule out of `givenUp`',
+    reason: 'A run of the restored schedule had the key for that period. A warning and the list name the time.',
+    rules: ["times: 'all' does not list an open time"],
+    example: { scenario: 'team', seed: 45 },
+    applies: (time, { runs }, facts) =>
+      runs
+        .filter((run) => isDuring(run, time) && !hasTime(run.life.schedule, time))
+        .some(({ life }) => facts.startedBetween(time, Infinity).some(({ schedule }) => schedule === life.schedule)),
+  },
+  {
+    name: 'the check passes after a pause in an outage',
+    reason: 'The latest time was in the pause, and needs no run. The list has the times that were missed before it.',
+    rules: ['the check passes after an incomplete run'],
+    example: { scenario: 'faults', seed: 789 },
+    applies: (at, { pauses }, facts) => {
+      const missed = facts.owed.findLast((time) => time <= at)!;
+      return pauses.some(({ from, until }) => missed < from && until <= at && facts.hasFault(from, from));
+    },
+  },
+  {
+    name: 'the check passes at first in a downtime just after a new schedule',
+    reason: 'The new schedule may belong to a removed canary, so the check waits for the next time of the earlier one.',
+    rules: ['the check passes in a downtime'],
+    example: { scenario: 'faults', seed: 1521 },
+    applies: (at, { lives }, facts) => {
+      const last = facts.deployedAt(at).at(-1)!;
+      return lives.some(
+        ({ schedule, until }) => schedule !== last.schedule && Math.abs(last.until - until) < PATIENCE_MS,
+      );
+    },
+  },
+];
+
+/** @param finding a broken rule, followed by its time */
+export function findKnownLimit(finding: string, seen: Observations): KnownLimit | undefined {
+  const time = Date.parse(finding.slice(finding.lastIndexOf(': ') + 2));
+  return KNOWN_LIMITS.find(
+    (limit) =>
+      limit.rules.some((rule) => finding.startsWith(`${rule}: `)) && limit.applies(time, seen, new Facts(seen)),
+  );
+}
+
+/** Pairs each of the last enabled instances before this time with the disabled one that has followed them. */
+function findDisabling(time: number, lives: readonly Life[], facts: Facts): [on: Life, off: Life][] {
+  const off = lives[lives.findLastIndex(({ from, isDisabled }) => from <= time && !isDisabled) + 1];
+  return off ? facts.deployedAt(off.from - 1).map((on) => [on, off]) : [];
+}
