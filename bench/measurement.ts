@@ -20,9 +20,10 @@ export interface Measurement {
 
 /** Describes the running command, which belongs to this npm script. Call it before the work raises the load. */
 export function beginMeasurement(script: string): Measurement {
+  const words = process.argv.slice(2).map((word) => (word.includes(' ') ? `'${word}'` : word));
   return {
     date: new Date().toISOString().slice(0, 10),
-    command: [`npm run ${script} --`, ...process.argv.slice(2)].join(' '),
+    command: [`npm run ${script} --`, ...words].join(' '),
     version: (require('../package.json') as { version: string }).version,
     machine: describeMachine(),
     load: Number(loadavg()[0]!.toFixed(1)),
