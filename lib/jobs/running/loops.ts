@@ -19,7 +19,7 @@ export class Loops {
     // With `waitForCompletion`, the scheduler has ticks for which it calls no code.
     if (time === undefined || caller === undefined || isFalseStart || !scope.ended) return;
     const variant = toVariant(caller);
-    for (const { job } of this.jobs.ownJobs.all) {
+    for (const { job } of this.jobs.ownJobs.withAnyOf([variant])) {
       const isDue = !repeat || repeat.loop?.recordId === recordIdOf(job);
       if (JOB_KINDS[job.kind].isLoop && job.variant === variant && isDue) this.#loopOf(job, scope);
     }

@@ -14,7 +14,15 @@ import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
 import { encodeLedger, encodeRecord, encodeSeries, ledgerLogOf, recordLogOf, seriesLogOf } from './record-format.js';
 import { inSlices, mapInSlices } from './slices.js';
-import { entriesOfRecord, readJobs, readRecord, recordIdsOf, type ExpectedJob, type StoredJob } from './stored-jobs.js';
+import {
+  entriesOfRecord,
+  readJobs,
+  readRecord,
+  recordIdsOf,
+  traitsOf,
+  type ExpectedJob,
+  type StoredJob,
+} from './stored-jobs.js';
 
 /** An open dashboard asks again within this time, and then needs only the new events. */
 const KEEP_HISTORY_MS = 60_000;
@@ -71,10 +79,13 @@ export class JobRecords {
   #firstLoadAt: number | undefined;
   #isMigrating = false;
 
-  /** @param expectedJobs returns the jobs of this instance, whose records are kept if the store loses them */
+  /**
+   * @param expectedJobs returns the jobs of this instance, whose records are kept if the store loses them. With `traits`,
+   * it returns only the jobs that have one of them as their id, name or key.
+   */
   constructor(
     private readonly history: JobHistory,
-    private readonly expectedJobs: () => readonly ExpectedJob[],
+    private readonly expectedJobs: (traits?: readonly string[]) => readonly ExpectedJob[],
   ) {}
 
   get all(): KnownJob[] {
@@ -153,7 +164,8 @@ export class JobRecords {
     const writes = new Map((wanted ?? [...this.#cache.values()]).map((cached) => [cached, cached.writes]));
     const read = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((cached) => this.#logsOf(cached)))]);
     const logs = this.#toNeededLogs(read, wanted === undefined, isForPerson);
-    const expected = this.expectedJobs();
+    const wantedTraits = wanted?.flatMap(({ record }) => traitsOf(record.label));
+    const findExpected = (traits: readonly string[]) => this.expectedJobs(wantedTraits?.concat(traits));
     const wantedIds = wanted && new Set(wanted.map(({ id }) => id));
     const absorb = (job: StoredJob): CachedJob[] => {
       if (job.record.label.hasChangingKey) this.#clearVariants(job.record.label.id);
@@ -162,11 +174,8 @@ export class JobRecords {
       this.#absorbJob(cached, job, logs, cached.writes === (writes.get(cached) ?? 0), readAt);
       return [cached];
     };
-    const labels = wanted?.map(({ record }) => record.label);
-    const found = await mapInSlices(await readJobs(logs, expected, this.history.now, labels), absorb);
-    const foundIds = new Set(found.map(({ record }) => record.label.id));
-    const own = wanted ? expected.filter(({ job }) => foundIds.has(job.id)) : expected;
-    const ownIds = new Set(own.map(({ job }) => recordIdOf(job)));
+    const found = await mapInSlices(await readJobs(logs, findExpected, this.history.now), absorb);
+    const ownIds = new Set(this.expectedJobs(wantedTraits).map(({ job }) => recordIdOf(job)));
     if (!skipsArchive) await inSlices(found, (slice) => this.#loadEvents(slice, ownIds, isForPerson));
     if (wanted) return wanted;
     const foundJobs = new Set(found);
@@ -303,7 +312,7 @@ export class JobRecords {
     const logs = this.history.withoutCopies(read, false);
     const jobs = await readJobs(
       logs,
-      [{ job: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
+      () => [{ job: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
       readAt,
     );
     const job = jobs.find(({ record }) => recordIdOf(record.label) === cached.id);

@@ -47,13 +47,12 @@ export function readRecord(entries: readonly string[], now: number): JobRecord |
 
 /**
  * Returns each job of the logs, and each expected one.
- * @param wanted leaves out the expected jobs that have nothing to do with these jobs or with the logs
+ * @param findExpected gets the ids, names and keys in the logs. Only a job with one of them can own a part of the logs.
  */
 export async function readJobs(
   logs: SharedLogs,
-  expectedJobs: readonly ExpectedJob[],
+  findExpected: (traits: readonly string[]) => readonly ExpectedJob[],
   now: number,
-  wanted?: readonly JobLabel[],
 ): Promise<StoredJob[]> {
   const recordLogs = [...logs].filter(([log]) => isRecordLog(log));
   const copies = await inSlices(recordLogs, (slice) =>
@@ -74,9 +73,9 @@ export async function readJobs(
     ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
     ...events.sort(compareEvents).map((event) => ({ ...event, event })),
   ];
-  const related = wanted ? findRelated(expectedJobs, [...wanted.map((job) => traceOf(job)), ...stored]) : expectedJobs;
+  const expectedJobs = findExpected(stored.flatMap((trace) => traitsOf({ ...trace, key: keyOf(trace) })));
   const traces = [
-    ...related.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
+    ...expectedJobs.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
     ...stored,
   ];
   return inSlices(groupById(traces), (families) =>
@@ -84,10 +83,8 @@ export async function readJobs(
   );
 }
 
-/** Only a common id, name or key can make a trace part of a job. */
-function findRelated(jobs: readonly ExpectedJob[], traces: readonly Trace[]): ExpectedJob[] {
-  const traits = new Set(traces.flatMap((trace) => [trace.id, trace.name, keyOf(trace)]).filter(Boolean));
-  return jobs.filter(({ job }) => traits.has(job.id) || traits.has(job.name) || traits.has(job.key));
+export function traitsOf({ id, name, key }: Pick<Trace, 'id' | 'name' | 'key'>): string[] {
+  return [id, name, key].flatMap((trait) => trait || []);
 }
 
 function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
