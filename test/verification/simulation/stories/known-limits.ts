@@ -1,5 +1,5 @@
 import { Facts, PATIENCE_MS } from './facts.js';
-import { isDuring, type Life, type Observations } from './observations.js';
+import { isDuring, type Observations } from './observations.js';
 import { hasTime, MINUTE } from './story.js';
 
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
@@ -28,16 +28,23 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     reason: 'A disabled instance that runs so long beside an enabled one looks like a web process beside its worker.',
     rules: ['a dropped time starts', ...REPORTS_OF_A_DISABLED_JOB],
     example: { scenario: 'disabled', seed: 50 },
-    applies: (time, { lives }, facts) =>
-      facts.isOff(time) && findDisabling(time, lives, facts).some(([on, off]) => on.until > off.from + SWITCHING_MS),
+    applies: (time, { lives }, facts) => {
+      const lastOn = lives.findLast(({ from, isDisabled }) => from <= time && !isDisabled);
+      const firstOff = lastOn && lives[lives.indexOf(lastOn) + 1];
+      return facts.isOff(time) && firstOff !== undefined && lastOn!.until > firstOff.from + SWITCHING_MS;
+    },
   },
   {
     name: 'a job that is disabled with another schedule reports the times of the earlier one',
     reason: 'The disabled instance may be a canary or a console, so these times may have been due. None is caught up.',
-    rules: REPORTS_OF_A_DISABLED_JOB,
+    rules: [...REPORTS_OF_A_DISABLED_JOB, 'the log names a time that was not due'],
     example: { scenario: 'disabled', seed: 75 },
-    applies: (time, { lives }, facts) =>
-      facts.isOff(time) && findDisabling(time, lives, facts).some(([on, off]) => on.schedule !== off.schedule),
+    applies: (time, { lives, runs }, facts) => {
+      // The next run shows which schedule counts.
+      const lastRunAt = runs.findLast(({ from }) => from <= time)?.from ?? 0;
+      const disabled = lives.filter(({ isDisabled, from, until }) => isDisabled && from <= time && until > lastRunAt);
+      return disabled.some((off) => facts.deployedAt(off.from - 1).some((on) => on.schedule !== off.schedule));
+    },
   },
   {
     name: 'a rollback takes a skipped time of the newer schedule out of `givenUp`',
@@ -80,10 +87,4 @@ export function findKnownLimit(finding: string, seen: Observations): KnownLimit 
     (limit) =>
       limit.rules.some((rule) => finding.startsWith(`${rule}: `)) && limit.applies(time, seen, new Facts(seen)),
   );
-}
-
-/** Pairs each of the last enabled instances before this time with the disabled one that has followed them. */
-function findDisabling(time: number, lives: readonly Life[], facts: Facts): [on: Life, off: Life][] {
-  const off = lives[lives.findLastIndex(({ from, isDisabled }) => from <= time && !isDisabled) + 1];
-  return off ? facts.deployedAt(off.from - 1).map((on) => [on, off]) : [];
 }
