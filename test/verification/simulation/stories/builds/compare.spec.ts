@@ -19,6 +19,7 @@ describe('The comparison of the stories of 0.7.2 and 0.7.3', () => {
       expect.arrayContaining([
         'runs, 2027-03-03 03:00:00 UTC: done -> no run',
         'times in warnings, 2027-03-05 14:00:00 UTC: not named -> named',
+        'searches, 2027-03-01 21:24:40 UTC: 27 -> 50',
         'runs: different in 1 (seeds 7)',
         'check: different in 2 (seeds 7, 18)',
         'health: different in 2 (seeds 7, 18)',
@@ -28,7 +29,7 @@ describe('The comparison of the stories of 0.7.2 and 0.7.3', () => {
   });
 
   it('prints a story without a difference once for each build', async () => {
-    const { isSame, lines } = await compareReleases([2], true);
+    const { isSame, lines } = await compareReleases([4], true);
     expect(isSame).toBe(true);
     expect(lines.filter((line) => line.includes(' #1 starts with '))).toHaveLength(2);
     expect(lines).toContain('runs: same');
