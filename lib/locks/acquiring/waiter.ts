@@ -27,6 +27,8 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
   owner: string | undefined = undefined;
   previousOwner: string | undefined = undefined;
   atFront = false;
+  /** Set for each attempt. It is no getter, because a store may copy its entry. */
+  joinsQueue = false;
   /** Whether `joinHolders` makes an attempt. */
   isJoining = false;
   readonly #expiresAt: number;
@@ -56,10 +58,6 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
 
   get key(): string {
     return this.#queue.key;
-  }
-
-  get joinsQueue(): boolean {
-    return this.#strategy.kind === 'queue';
   }
 
   get isReader(): boolean {
@@ -169,6 +167,7 @@ export class Waiter implements WaitingCall, QueuedCall, NextCall {
     this.#wasWoken = false;
     this.#wasReleasedLocally = false;
     this.previousOwner = queue.queuedOwner;
+    this.joinsQueue = this.#strategy.kind === 'queue';
     try {
       const attempt = collector.attempt(this);
       // From now on the attempt may be in the queue of the store. Its answer may arrive after this call has ended.
