@@ -27,7 +27,6 @@ import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnd
 import {
   findDisplacedSeries,
   findRemainingSpans,
-  findRetriedSpans,
   findSeriesUnderWay,
   newSeries,
   withSeries,
@@ -192,10 +191,14 @@ export class JobOverview {
     const { record, now } = job;
     if (!canRetry(record)) throw toRefusedRetry(job);
     // The operator can't have checked a run that fails after the request.
-    const series = newSeries(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
+    let series = newSeries(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
     if (series.first > series.last)
       throw new LockOptionsError('range of the retry', at, 'let it begin at a time that has passed.');
-    // The times of a downtime or a pause are recorded only after its end.
+    const running = record.times.find(({ time, state }) => state === 'running' && contains(series, spanAt(time)));
+    // A backlog of `catchUp` can lie anywhere in the range, and such a job may repeat its runs anyway.
+    if (running && running.catchUpUntil === undefined) series = { ...series, last: running.time - 1 };
+    if (series.first > series.last) return undefined;
+    // The times of a downtime are recorded only after its end.
     const hasUnrecordedTimes = (record.schedules[0]!.nextAt ?? Infinity) <= series.last;
     if (!hasUnrecordedTimes && findRemainingSpans(record, series).length === 0) return undefined;
     const isRepeated = findSeriesUnderWay(record).some(
@@ -347,9 +350,7 @@ function findResolvableParts(run: IncompleteRun, span: Span): Span[] {
 function findResolvableTimes(record: JobRecord, span: Span): Span[] {
   const running = [...record.times, ...(record.requests ?? [])].filter(({ state }) => state === 'running');
   const runningSpans = running.map(({ time }) => spanAt(time));
-  return within([...findNotDoneSpans(record), ...findRetriedSpans(record)], span).flatMap((part) =>
-    subtract(part, runningSpans),
-  );
+  return within(findNotDoneSpans(record), span).flatMap((part) => subtract(part, runningSpans));
 }
 
 /** A resolved time is open again once an operator has retried it without a condition. */

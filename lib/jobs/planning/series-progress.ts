@@ -9,14 +9,18 @@ import {
   type RetrySeries,
 } from '../record/job-record.js';
 import { contains, spanAt } from '../record/ledger.js';
+import { isNotDone, MOST_OUTCOME_SPANS } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
 import { findFailedRun, findOpenSeries, findRemainingSpans } from '../record/retry-series.js';
 import { findRetry } from './incomplete-run.js';
 import { findWaitingSpans } from './waiting-runs.js';
 
+/** One run of a series, and the regular runs around it, add fewer spans to the outcomes. */
+const SPARE_SPANS = 8;
+
 /** Why a series ends. */
 export type SeriesEnd =
-  | { readonly reason: 'completed' | 'other schedule' }
+  | { readonly reason: 'completed' | 'other schedule' | 'full list' }
   | { readonly reason: 'failure'; readonly run: RequestedRun };
 
 export interface SeriesRun {
@@ -32,6 +36,7 @@ export function findSeriesEnd(record: JobRecord, series: RetrySeries, own: JobSc
   const [current] = record.schedules;
   if (!current || isRunning(record)) return undefined;
   if (scheduleIdOf(current) !== series.schedule) return { reason: 'other schedule' };
+  if (isAboutToBeDropped(record, series)) return { reason: 'full list' };
   const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > series.last;
   const isCompleted = isRecorded && isOwn(series, own) && findNextTime(record, series, own) === undefined;
   return isCompleted ? { reason: 'completed' } : undefined;
@@ -53,6 +58,14 @@ export function findSeriesRun(record: JobRecord, own: JobSchedule, now: number):
 function findNextTime(record: JobRecord, series: RetrySeries, { timeAfter }: JobSchedule): number | undefined {
   const span = timeAfter && findRemainingSpans(record, series).find(({ first, last }) => timeAfter(first - 1) <= last);
   return span && timeAfter(span.first - 1);
+}
+
+/** Only the outcomes show how far a series has come, and new problems push the oldest ones out of the record. */
+function isAboutToBeDropped(record: JobRecord, series: RetrySeries): boolean {
+  const spans = record.outcomes?.spans ?? [];
+  const [next] = findRemainingSpans(record, series);
+  if (!next || !spans.some((span) => isNotDone(span) && span.last > series.requestedAt)) return false;
+  return spans.filter(({ last }) => last >= next.first).length > MOST_OUTCOME_SPANS - SPARE_SPANS;
 }
 
 function isOwn({ schedule }: RetrySeries, own: JobSchedule): boolean {

@@ -2,7 +2,6 @@ import {
   MOST_REQUESTS,
   MOST_SERIES,
   nextStamp,
-  pausedSpansOf,
   scheduleIdOf,
   type JobRecord,
   type Obstacle,
@@ -51,19 +50,12 @@ export function findDisplacedSeries({ series = [] }: JobRecord): RetrySeries | u
 
 /** Returns the spans whose scheduled times the series has yet to complete, oldest first. */
 export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span[] {
-  const open = findOutcomes(record).filter((span) =>
-    span.outcome === 'paused'
-      ? isForPause(record, series)
-      : isNotDone(span) && span.outcome !== 'unknown' && span.schedule === series.schedule,
+  const open = findOutcomes(record).filter(
+    (span) => isNotDone(span) && span.outcome !== 'unknown' && span.schedule === series.schedule,
   );
   // A request can outlast the stored outcome of its time.
   const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
   return within(open, series).flatMap((span) => subtract(span, completed));
-}
-
-/** A pause drops its runs on purpose, so a range that only happens to include it must not start them. */
-export function isForPause(record: JobRecord, range: Span): boolean {
-  return pausedSpansOf(record).some((pause) => contains(pause, range));
 }
 
 /** Returns the run of the series that has failed or was interrupted. */
@@ -75,7 +67,7 @@ export function findFailedRun({ requests = [] }: JobRecord, series: RetrySeries)
 }
 
 /** Returns the spans that the series under way have yet to complete. */
-export function findRetriedSpans(record: JobRecord): Span[] {
+function findRetriedSpans(record: JobRecord): Span[] {
   return findSeriesUnderWay(record).flatMap((series) => findRemainingSpans(record, series));
 }
 

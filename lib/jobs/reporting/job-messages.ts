@@ -35,7 +35,8 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
 }
 
 /** Whether the store may have lost a completion of the incomplete run, so that `--if-incomplete` refuses it. */
-function isUnknown({ record, incomplete }: ReportedJob): boolean {
+function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean {
+  if (isLoop) return false;
   const { scheduledAt, range, requested, resolveOnly } = incomplete!;
   return (
     record !== undefined && !range && !requested && !resolveOnly && outcomeOf(record, Number(scheduledAt)) === 'unknown'
@@ -393,12 +394,12 @@ export function describePause({ name, paused }: JobStatus): string {
 
 /** Must get the job as it was before the end of its pause. Only an instance with the job can list each time. */
 export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flags: string): string {
-  const { name, schedule, droppedFrom, canRetry } = job;
+  const { name, schedule, droppedFrom, paused, canRetry } = job;
   if (!droppedFrom) return 'No scheduled time was dropped.';
-  const dropped = { first: Number(droppedFrom), last: Math.max(Number(droppedFrom), Number(now) - 1) };
+  const first = droppedFrom > paused!.since ? Number(droppedFrom) : undefined;
   return (
     `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
-    `If their work is needed, ${adviseOnTimes(name, dropped, canRetry, flags)}.`
+    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for each other scheduled time of that period.`
   );
 }
 

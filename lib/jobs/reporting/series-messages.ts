@@ -1,9 +1,9 @@
 import { formatTime } from '../../common/errors.js';
 import type { SeriesEnd } from '../planning/series-progress.js';
 import { isPaused, MOST_SERIES, scheduleIdOf, type JobRecord, type RetrySeries } from '../record/job-record.js';
-import { overlaps, within, type Span } from '../record/ledger.js';
+import { overlaps, spanAt, within, type Span } from '../record/ledger.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
-import { findFailedRun, findSeriesUnderWay, isForPause } from '../record/retry-series.js';
+import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
 import { adviseOnTimes, commandFor } from './job-messages.js';
 
@@ -28,9 +28,16 @@ export function describeSeriesEnd(
       `To repeat it and continue with the others, ${adviseOnTimes(name, series, true, flags)}. ${list}`
     );
   }
+  if (end.reason === 'full list') {
+    const rest = findRemainingSpans(record, series).map(describeSpan).join(' and ');
+    return (
+      `${subject} has stopped, because later runs that are not done are about to push it out of the list. ` +
+      `It has not completed the runs ${rest}. Keep these times, because the list may drop them. ${list}`
+    );
+  }
   if (end.reason === 'other schedule')
     return `${subject} has stopped, because the job has another schedule now (${record.schedules[0]!.text}). ${list}`;
-  return `${subject} has ended.${describeOpenOmissions(record, series)}`;
+  return `${subject} has ended without a failure.${describeOpenOmissions(record, series)}`;
 }
 
 /** Returns a report for each series that is under way, and for the last one if its failure is still open. */
@@ -67,7 +74,13 @@ export function describeOmissions(record: JobRecord, range: Span): string {
   const has = (wanted: string): boolean => outcomes.some(({ outcome }) => outcome === wanted);
   const closed = [has('done') && 'already completed', has('resolved') && 'marked as resolved'].filter(Boolean);
   const sentence = closed.length > 0 ? ` The runs that are ${closed.join(' or ')} are left out.` : '';
-  return sentence + describeOpenOmissions(record, range);
+  const running = record.times.find(
+    ({ time, state, catchUpUntil }) => state === 'running' && !catchUpUntil && overlaps(range, spanAt(time)),
+  );
+  const limit = running
+    ? ` The run for ${formatTime(new Date(running.time))} has not ended, so it is left out with all later ones.`
+    : '';
+  return sentence + limit + describeOpenOmissions(record, range);
 }
 
 /** Names the runs that are left out although their work may still be needed. */
@@ -94,8 +107,8 @@ function describeOpenOmissions(record: JobRecord, range: Span): string {
       'they belong to a replaced schedule, and a run of the current one may have done their work',
     ),
     omit(
-      isForPause(record, range) ? [] : outcomes.filter(({ outcome }) => outcome === 'paused'),
-      'the job was paused. The answer to `--resume` has the command for them',
+      outcomes.filter(({ outcome }) => outcome === 'paused'),
+      'the job was paused. If you need them, retry each one by its time',
     ),
   ].join('');
 }

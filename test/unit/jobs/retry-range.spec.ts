@@ -165,19 +165,34 @@ describe('The retry of a range', () => {
     expect(started).toEqual(hours(1, 5));
   });
 
-  it('starts the runs of a pause only with the range that --resume advises', async () => {
+  it('starts no run of a pause', async () => {
     await stayDownUntil(0.5);
     await command('--pause');
     jest.setSystemTime(at(3.5));
     await deploy();
-    const answer = await command('--resume');
+    await command('--resume');
     await pass(5000);
     expect(await retry(0, 4)).toMatch(/Nothing was requested.*was paused/);
-    for (const _ of [1, 2]) {
-      await follow(answer);
-      await pass(70_000);
-    }
-    expect([started, (await status()).retrying]).toEqual([[1, 2, 3], undefined]);
+    await pass(70_000);
+    expect(started).toEqual([]);
+  });
+
+  it('does not repeat a regular run that fails after the request', async () => {
+    await returnAt(2.99);
+    [durationMs, failing] = [20_000, [3]];
+    await pass(40_000);
+    expect(await retry(1, 4)).toContain('has not ended');
+    await pass(130_000);
+    expect(started).toEqual([3, 1, 2]);
+  });
+
+  it('stops and names the rest before further failures push its range out of the list', async () => {
+    await returnAt(1, { schedule: '*/10 * * * * *' });
+    durationMs = 4000;
+    failing = hours(1, 40).map((index) => hourOf(at(1 + index / 180)));
+    await retry(0, 1);
+    await pass(600_000);
+    expect(world.linesWith('has stopped')).toEqual([expect.stringContaining('has not completed the runs from')]);
   });
 
   it('continues after a deploy', async () => {

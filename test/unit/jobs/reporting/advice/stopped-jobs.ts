@@ -201,7 +201,7 @@ export function stoppedJobs(): void {
     expect([work.done, await run('jobs')]).toEqual([['2', '3'], expect.not.stringContaining('paused')]);
   });
 
-  it('--retry --at for the times that --resume names as dropped', async () => {
+  it('--retry --at for a time that --resume names as dropped', async () => {
     const instance = await start(cronJob(RARE));
     await passUntil(5000);
     await run('jobs', NAME, '--pause');
@@ -211,7 +211,7 @@ export function stoppedJobs(): void {
     const range = 'from 2030-01-01 03:20:00 UTC until 2030-01-01 03:41:00 UTC';
     await followAt(await readCommand(range, 'jobs', NAME, '--resume'));
     await expectEnd(instance);
-    expect(work.done).toEqual(['0', '20', '40']);
+    expect(work.done).toEqual(['0', '20']);
   });
 
   it('updating the instances that ignore a pause', async () => {
@@ -245,7 +245,7 @@ export function stoppedJobs(): void {
   it('a pause, whose answer says which releases would ignore it', async () => {
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(5000);
-    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('0.2.0');
+    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('ignore the pause');
     await expectEnd(instance);
   });
 }
