@@ -242,10 +242,10 @@ export function stoppedJobs(): void {
     expect(work.done).toEqual(['0']);
   });
 
-  it('a pause, whose answer says which releases would ignore it', async () => {
+  it('a pause, whose answer mentions no earlier release if none has run the job', async () => {
     const instance = await start(cronJob(EACH_MINUTE));
     await passUntil(5000);
-    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).toContain('ignore the pause');
+    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).not.toContain('ignore the pause');
     await expectEnd(instance);
   });
 }
