@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
 
 /** The last release without a ledger. It drops the unknown parts of each record that it writes. */
 const old = await loadRelease('0.5.0');
@@ -19,7 +19,6 @@ beforeEach(() => void ([store, billed, failing] = [new ArchivingStore(), [], []]
 
 const at = (period: number) => new Date(Number(DUE) + period * PERIOD_MS);
 const periodOf = (time: Date) => (Number(time) - Number(DUE)) / PERIOD_MS;
-const passUntil = (period: number) => pass(Number(at(period)) - Date.now());
 const statusIn = async ({ LockManager }: Package) => (await new LockManager(store).jobs())[0]!;
 const givenUp = async () => ((await statusIn(today)).givenUp ?? []).map(({ scheduledAt }) => periodOf(scheduledAt));
 
@@ -35,7 +34,7 @@ function start({ WithLock, ScheduledTime, DistributedLockModule: module }: Packa
 /** Runs these releases for two minutes after each of the scheduled times. */
 async function runAt(periods: readonly number[], ...releases: Package[]) {
   for (const period of periods) {
-    await passUntil(period - 0.005);
+    await passUntil(at(period - 0.005));
     const instances = [];
     for (const release of releases) instances.push(await start(release));
     await pass(120_000);

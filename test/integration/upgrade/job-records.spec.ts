@@ -4,7 +4,7 @@ import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { LAST_RELEASE, loadRelease, type Release } from '../../support/releases.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 type Name = Release | 'today';
 

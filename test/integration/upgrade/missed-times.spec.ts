@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
-import { jobClass, pass, setUpApplications, UTC } from '../../unit/jobs/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const [HOURLY, HALF_PAST] = ['0 * * * *', '30 * * * *'];
@@ -16,7 +16,6 @@ let billed: string[];
 beforeEach(() => void ([store, billed] = [new ArchivingStore(), []]));
 
 const at = (time: string) => new Date(`2030-01-01T${time}Z`);
-const passUntil = (time: string) => pass(Number(at(time)) - Date.now());
 
 /** Whether the check of each release fails. */
 async function alarms(): Promise<boolean[]> {
@@ -57,7 +56,7 @@ describe.each(CASES)('Beside $release, a job $name that has missed four times', 
   async function runAt8() {
     jest.setSystemTime(at('07:58'));
     await start(last);
-    await passUntil('08:02');
+    await passUntil(at('08:02'));
   }
 
   it.each([
@@ -84,7 +83,7 @@ describe.each(CASES)('Beside $release, a job $name that has missed four times', 
     expect(world.linesWith('(0 * * * *) from 2030-01-01 04:00:00 UTC to')).toHaveLength(1);
     await start(last, HALF_PAST);
     await first.stop();
-    await passUntil('07:32');
+    await passUntil(at('07:32'));
     expect([billed, await alarms()]).toEqual([
       ['03:00', '07:30'],
       [needsEachRun, needsEachRun],

@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../unit/jobs/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 /** The last release that stores no outcomes. */
 const old = await loadRelease('0.7.3');
@@ -17,7 +17,6 @@ beforeEach(() => void ([store, billed, failing] = [new ArchivingStore(), [], []]
 
 const at = (minute: number) => new Date(Number(DUE) + minute * 60_000);
 const minuteOf = (time: Date) => (Number(time) - Number(DUE)) / 60_000;
-const passUntil = (minute: number) => pass(Number(at(minute)) - Date.now());
 const retry = (minute: number) => new today.LockManager(store).retryJob(NAME, { at: at(minute), ifIncomplete: true });
 
 async function notDone(): Promise<number[][]> {
@@ -45,29 +44,29 @@ describe.each([
   it('keeps its times that are not done through a rolling deployment, and completes each once', async () => {
     failing = [1];
     const first = await start(old);
-    await passUntil(0.5);
+    await passUntil(at(0.5));
     await start(today);
-    await passUntil(3.5);
+    await passUntil(at(3.5));
     await first.stop();
-    await passUntil(4.5);
+    await passUntil(at(4.5));
     expect(await notDone()).toEqual([[1, 1]]);
     failing = [];
     expect([await retry(1), await retry(2)]).toEqual([true, false]);
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     expect([billed.sort(), await notDone()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
   });
 
   it('calls no time not done that the release has run during a rollback', async () => {
     failing = [1];
     const first = await start(today);
-    await passUntil(2.5);
+    await passUntil(at(2.5));
     const rolledBack = await start(old);
     await first.stop();
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     world.lines.length = 0;
     await start(today);
     await rolledBack.stop();
-    await passUntil(8.5);
+    await passUntil(at(8.5));
     expect(await notDone()).toEqual(isKeptInRollback ? [[1, 1]] : []);
     expect(world.lines.filter((line) => /03:0[2-8]:00/.test(line))).toEqual([]);
     await expect(retry(4)).rejects.toThrow('unknown whether');
@@ -77,11 +76,11 @@ describe.each([
   it('calls no time not done that the release has run while this instance was disconnected', async () => {
     const disconnected = await start(today);
     await start(old);
-    await passUntil(0.5);
+    await passUntil(at(0.5));
     for (const method of ['acquire', 'readLogs', 'inspect'] as const) disconnected.store.fail(method, 'reject');
-    await passUntil(4.5);
+    await passUntil(at(4.5));
     disconnected.store.heal();
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     expect([billed, await notDone()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
     await expect(retry(2)).rejects.toThrow('unknown whether');
   });
@@ -94,7 +93,7 @@ it('Beside a release without outcomes, no time of a shared backlog is called mis
     return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]), { module, store });
   }
   const first = await start(old);
-  await passUntil(0.1);
+  await passUntil(at(0.1));
   await first.stop();
   jest.setSystemTime(at(30.2));
   const upgraded = await start(today);
@@ -102,9 +101,9 @@ it('Beside a release without outcomes, no time of a shared backlog is called mis
   upgraded.store.fail('acquire', 'reject');
   upgraded.store.fail('readLogs', 'reject');
   await start(old);
-  await passUntil(31.5);
+  await passUntil(at(31.5));
   upgraded.store.heal();
-  await passUntil(33.5);
+  await passUntil(at(33.5));
   const [job] = await new today.LockManager(store).jobs();
   expect(billed).toHaveLength(34);
   expect(job!.notDone?.filter(({ result }) => result !== 'unknown') ?? []).toEqual([]);

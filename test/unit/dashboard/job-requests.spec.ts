@@ -4,7 +4,7 @@ import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOption
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
 import { hasProblem } from '../../../lib/dashboard/page/job-problem.js';
-import { jobClass, pass, setUpApplications, sleep, UTC } from '../jobs/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const name = 'Billing.bill';
@@ -20,7 +20,6 @@ beforeEach(() => {
 afterEach(() => monitor.close());
 
 const hour = (number: number) => Date.UTC(2030, 0, 1, number);
-const passUntil = (time: number) => pass(time - Date.now());
 const retry = (at: number) => monitor.changeJob({ action: 'retry', name, at });
 
 async function readRow() {

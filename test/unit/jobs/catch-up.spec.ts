@@ -10,7 +10,7 @@ import {
 } from 'nestjs-fenced-lock';
 import { withMethods } from '../../support/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { MemoryStore, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import type { StoreMethod } from 'nestjs-fenced-lock/testing';
-import { jobClass, pass, setUpApplications, UTC } from './job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 type Instance = Awaited<ReturnType<typeof world.start>>;
@@ -13,7 +13,6 @@ let billed: Date[];
 beforeEach(() => void (billed = []));
 
 const at = (time: string) => new Date(`2030-01-01T${time}Z`);
-const passUntil = (time: string) => pass(Number(at(time)) - Date.now());
 const disconnect = ({ store }: Instance) =>
   Object.keys(store.calls).forEach((method) => store.fail(method as StoreMethod, 'reject'));
 
@@ -30,11 +29,11 @@ describe('A retry with `ifIncomplete`', () => {
     async (fate) => {
       await deploy('0 * * * * *');
       const second = await deploy('30 * * * * *');
-      await passUntil('03:01:10');
+      await passUntil(at('03:01:10'));
       disconnect(second);
-      await passUntil('03:05:40');
+      await passUntil(at('03:05:40'));
       if (fate === 'returns') second.store.heal();
-      await passUntil('03:07:10');
+      await passUntil(at('03:07:10'));
       for (const time of ['03:01:30', '03:02:30', '03:03:30']) {
         expect(billed).not.toContainEqual(at(time));
         expect(await retry(time).catch(() => 'unknown')).not.toBe(false);
@@ -46,21 +45,21 @@ describe('A retry with `ifIncomplete`', () => {
   it('refuses the times at which the job was off, also after it has got a rarer schedule', async () => {
     const first = await deploy('* * * * *');
     const job = first.app.get(SchedulerRegistry).getCronJob('billing');
-    await passUntil('03:00:10');
+    await passUntil(at('03:00:10'));
     await job.stop();
-    await passUntil('03:02:10');
+    await passUntil(at('03:02:10'));
     job.start();
-    await passUntil('03:04:10');
+    await passUntil(at('03:04:10'));
     await first.stop();
     await deploy('*/3 * * * *');
-    await passUntil('03:09:10');
+    await passUntil(at('03:09:10'));
     await expect(retry('03:01')).rejects.toThrow('unknown whether');
     for (const time of ['03:00', '03:03', '03:04', '03:06']) expect(await retry(time)).toBe(false);
   });
 
   it('requests nothing for a moment between two completed times that no schedule has', async () => {
     await deploy('* * * * *');
-    await passUntil('03:03:10');
+    await passUntil(at('03:03:10'));
     expect(await retry('03:01:30')).toBe(false);
   });
 
@@ -68,9 +67,9 @@ describe('A retry with `ifIncomplete`', () => {
     const [witness, runner] = [await deploy('0,1 3 * * *'), await deploy('0,1 3 * * *')];
     await pass(5000);
     const snapshot = await world.memory.readLogs();
-    await passUntil('03:00:55');
+    await passUntil(at('03:00:55'));
     disconnect(witness);
-    await passUntil('03:01:01');
+    await passUntil(at('03:01:01'));
     runner.crash();
     world.memory = new MemoryStore();
     for (const [log, entries] of snapshot) for (const entry of entries) await world.memory.appendToLog(log, entry, 1e9);

@@ -5,7 +5,16 @@ import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } fr
 import { formatJobs } from '../../../lib/cli/job-commands.js';
 import { withMethods } from '../../support/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import {
+  DUE,
+  jobClass,
+  MONTHLY,
+  pass,
+  passUntil,
+  setUpApplications,
+  sleep,
+  UTC,
+} from '../../support/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;
@@ -49,7 +58,6 @@ function billing({
 }
 
 const hour = (count: number) => new Date(Number(DUE) + count * HOUR_MS);
-const passUntil = (time: Date, laterMs = 0) => pass(Number(time) + laterMs - Date.now());
 const problems = async () => (await world.operator.jobs()).map(({ name, incomplete }) => [name, incomplete?.result]);
 const reports = () => [
   ...linesWith(PHRASES.incompleteRun),

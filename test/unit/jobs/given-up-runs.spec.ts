@@ -14,7 +14,7 @@ import { parseArguments } from '../../../lib/cli/usage.js';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import { ArchivingStore } from '../../support/archiving-store.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, pass, setUpApplications, UTC } from './job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const NAME = 'Billing.bill';
@@ -28,7 +28,6 @@ beforeEach(() => void ([store, billed, failing] = [new ArchivingStore(), [], []]
 
 const at = (minute: number) => new Date(Number(DUE) + minute * MINUTE_MS);
 const minuteOf = (time: Date) => (Number(time) - Number(DUE)) / MINUTE_MS;
-const passUntil = (minute: number) => pass(Number(at(minute)) - Date.now());
 const operator = () => new LockManager(store);
 const status = async () => (await operator().jobs())[0]!;
 
@@ -44,9 +43,9 @@ function start(options: WithLockDecoratorOptions = all(), schedule = '* * * * *'
 /** Runs the job for minute 0, and then has no instance until this minute. */
 async function stayAway(minute: number, ...job: Parameters<typeof start>) {
   const first = await start(...job);
-  await passUntil(0.5);
+  await passUntil(at(0.5));
   await first.stop();
-  await passUntil(minute);
+  await passUntil(at(minute));
 }
 
 async function givenUp() {
@@ -65,13 +64,13 @@ describe("With `times: 'all'`", () => {
   it('each failed run fails the check until it is retried or resolved, also if the job is frequent', async () => {
     failing = [0, 1];
     const { health } = await start();
-    await passUntil(0.5);
+    await passUntil(at(0.5));
     expect([(await command('--check')).code, (await health()).incompleteJobs]).toEqual([1, [NAME]]);
-    await passUntil(2.5);
+    await passUntil(at(2.5));
     failing = [];
     expect((await command()).text).toMatch(/is completed for 2030-01-01 03:00:00.*given up too.*03:01:00/s);
     await command('--retry');
-    await passUntil(3.9);
+    await passUntil(at(3.9));
     expect([billed.toSorted(), await givenUp(), (await command('--check')).code]).toEqual([[0, 2, 3], [1], 1]);
     expect((await command('--resolve')).text).toBe('Resolved: 2030-01-01 03:01:00 UTC.\n');
     await pass(MINUTE_MS);
@@ -124,7 +123,7 @@ describe("With `times: 'all'`", () => {
   it('resolving the latest missed time leaves the other ones to `catchUp`', async () => {
     await stayAway(1.5);
     await command('--resolve');
-    await passUntil(5.5);
+    await passUntil(at(5.5));
     await start();
     await pass(10_000);
     expect([billed, await givenUp()]).toEqual([[0, 2, 3, 4, 5], []]);
@@ -147,7 +146,7 @@ describe("With `times: 'all'`", () => {
     async (minute) => {
       failing = [0];
       await start();
-      await passUntil(minute);
+      await passUntil(at(minute));
       failing = [];
       await command('--pause');
       expect((await command('--retry')).text).toContain('This is the run for 2030-01-01 03:00:00 UTC.');
@@ -178,23 +177,23 @@ describe("With `times: 'all'`", () => {
   it('a long series of failures is one range, which outlasts a pause and a restart, but not `--forget`', async () => {
     failing = [0, 1, 2, 3, 4, 5, 6];
     const first = await start();
-    await passUntil(7.5);
+    await passUntil(at(7.5));
     await command('--pause');
     await first.stop();
     const second = await start();
-    await passUntil(9.5);
+    await passUntil(at(9.5));
     expect(await command('--check')).toEqual({ code: 1, text: expect.stringContaining(`${PHRASES.givenUp} 7 runs`) });
     await second.stop();
     await command('--forget');
     await start();
-    await passUntil(10.5);
+    await passUntil(at(10.5));
     expect(await givenUp()).toEqual([]);
   });
 
   it('a store without an archive keeps the runs too', async () => {
     [store, failing] = [new MemoryStore(), [0, 2]];
     await start();
-    await passUntil(3.5);
+    await passUntil(at(3.5));
     expect(await operator().resolveJob(NAME, at(2))).toBe(true);
     expect(await givenUp()).toEqual([0]);
   });
@@ -207,9 +206,9 @@ describe('The command in a report', () => {
     failing = [5];
     await stayAway(4.5, all('90s'));
     await start(all('90s'));
-    await passUntil(5.5);
+    await passUntil(at(5.5));
     const { text: report } = await command();
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     expect(await givenUp()).toEqual(['1 to 3: 3', 5]);
     expect((await follow(report)).text).toMatch(/^Resolved: 2030-01-01 03:05:00 UTC. These runs .*: 3 runs from/);
     expect(await givenUp()).toEqual(['1 to 3: 3']);
@@ -218,7 +217,7 @@ describe('The command in a report', () => {
   it('resolves no run that has joined its range since', async () => {
     failing = [0, 1, 2, 3, 4, 5, 6];
     await start();
-    await passUntil(8.5);
+    await passUntil(at(8.5));
     expect(await givenUp()).toEqual(['0 to 6: 7']);
     const { text: report } = await command();
     expect(report).toContain(`--resolve --at ${at(0).toISOString()}/${at(6).toISOString()}`);
@@ -231,9 +230,9 @@ describe('The command in a report', () => {
   it('resolves no later failure of a job without `catchUp`', async () => {
     failing = [0, 1];
     await start({});
-    await passUntil(0.5);
+    await passUntil(at(0.5));
     const { text: report } = await command();
-    await passUntil(1.5);
+    await passUntil(at(1.5));
     expect(await follow(report)).toEqual({ code: 0, text: expect.stringMatching(/^Resolved: \S+ 03:00:00 UTC\./) });
     expect((await status()).incomplete?.scheduledAt).toEqual(at(1));
   });
@@ -258,14 +257,14 @@ describe("With `times: 'all'`, no run is lost", () => {
     const logs = await store.readLogs();
     store = new ArchivingStore();
     await start();
-    await passUntil(untilMinute);
+    await passUntil(at(untilMinute));
     for (const [log, entries] of logs) await store.logArchive!.replace(log, [], entries, 86_400_000);
   }
 
   it('if an instance has taken the job for new, and has not run it yet', async () => {
     await stayAway(3.2);
     await startWithPartialStore(3.5);
-    await passUntil(4.5);
+    await passUntil(at(4.5));
     expect([billed, await givenUp()]).toEqual([[0, 1, 2, 3, 4], []]);
   });
 
@@ -273,7 +272,7 @@ describe("With `times: 'all'`, no run is lost", () => {
     await stayAway(3.2);
     await startWithPartialStore(5.5);
     expect((await command('--check')).code).toBe(1);
-    await passUntil(7.5);
+    await passUntil(at(7.5));
     expect([billed, await givenUp()]).toEqual([[0, 4, 5, 6, 7], ['1 to 3: 3']]);
   });
 
@@ -282,9 +281,9 @@ describe("With `times: 'all'`, no run is lost", () => {
     const unavailable = new FaultyStore(store);
     for (const method of ['acquire', 'readLogs'] as const) unavailable.fail(method, 'reject');
     await Promise.all([start(all(), undefined, unavailable), start(all(), undefined, unavailable)]);
-    await passUntil(18.5);
+    await passUntil(at(18.5));
     unavailable.heal();
-    await passUntil(20.5);
+    await passUntil(at(20.5));
     expect(billed).toEqual(Array.from({ length: 21 }, (_, minute) => minute));
   });
 
@@ -292,23 +291,23 @@ describe("With `times: 'all'`, no run is lost", () => {
     await stayAway(3.5);
     const { app } = await start();
     void app.get(SchedulerRegistry).getCronJobs().values().next().value!.stop();
-    await passUntil(4.5);
+    await passUntil(at(4.5));
     expect([billed, (await command('--check')).code]).toEqual([[0], 1]);
   });
 
   it('if a retry waits while the job is off', async () => {
     failing = [0];
     const { app } = await start();
-    await passUntil(1.5);
+    await passUntil(at(1.5));
     const job = app.get(SchedulerRegistry).getCronJobs().values().next().value!;
     void job.stop();
-    await passUntil(2.5);
+    await passUntil(at(2.5));
     failing = [];
     await operator().retryJob(NAME);
-    await passUntil(4.5);
+    await passUntil(at(4.5));
     expect([billed, (await command('--check')).code]).toEqual([[1], 1]);
     job.start();
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     expect([billed.includes(0), (await command('--check')).code]).toEqual([true, 0]);
   });
 
@@ -322,7 +321,7 @@ describe("Without `times: 'all'`", () => {
   it('the next run ends the report, and the store has no ledger', async () => {
     failing = [0];
     await start({ catchUp: '1d' });
-    await passUntil(1.5);
+    await passUntil(at(1.5));
     expect([(await command('--check')).code, (await store.readLogs()).size]).toEqual([0, 1]);
   });
 
@@ -349,7 +348,7 @@ describe("Without `times: 'all'`", () => {
   ])('the retry of minute %d hides no other missed time', async (minute, expected) => {
     await stayAway(5.5, {});
     await start({});
-    await passUntil(6.5);
+    await passUntil(at(6.5));
     await operator().retryJob(NAME, { at: at(minute) });
     await pass(70_000);
     const { missed } = await status();

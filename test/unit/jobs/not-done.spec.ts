@@ -6,7 +6,7 @@ import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
 import { PHRASES } from '../../support/phrases.js';
-import { jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const { linesWith } = world;
@@ -22,7 +22,6 @@ beforeEach(() => void ([billed, failing, duringRun] = [[], [], () => undefined])
 
 const at = (time: string) => new Date(`2030-01-01T${time}Z`);
 const toText = (time: Date) => time.toISOString().slice(11, 19).replace(/:00$/, '');
-const passUntil = (time: string) => pass(Number(at(time)) - Date.now());
 const status = async () => (await world.operator.jobs())[0]!;
 const notDone = async () =>
   ((await status()).notDone ?? []).map(({ first, last, count, result }) =>
@@ -46,7 +45,7 @@ const reconnect = ({ store }: Instance) => store.heal();
 /** The job runs at 03:00. Then its only instance stops, and the next one starts at this time. */
 async function stayDownUntil(time: string, schedule = HOURLY, options: WithLockDecoratorOptions = {}) {
   const first = await deploy(schedule, options);
-  await passUntil('03:00:02');
+  await passUntil(at('03:00:02'));
   await first.stop();
   jest.setSystemTime(at(time));
 }
@@ -90,7 +89,7 @@ describe('The times that are not done', () => {
   it('get advice that begins with the oldest one, also if it has a report of its own', async () => {
     failing = ['03:00', '05:00'];
     await deploy(HOURLY, { catchUp: { within: '1h', times: 'all', attempts: 1 } });
-    await passUntil('06:05');
+    await passUntil(at('06:05'));
     expect(await command()).toMatch(/To complete them, run .* --at \S+T03:00:00.000Z\/\S+T05:00:00.000Z/);
   });
 
@@ -107,7 +106,7 @@ describe('The times that are not done', () => {
   it('keep the last ten ranges, and an older time is unknown', async () => {
     failing = Array.from({ length: 25 }, (_, index) => `03:00:${10 + 2 * index}`);
     await deploy(EACH_SECOND);
-    await passUntil('03:01:30.500');
+    await passUntil(at('03:01:30.500'));
     expect((await notDone()).slice(-10)).toEqual(failing.slice(-10).map((time) => `${time} ${time} 1 failed`));
     await expect(retry('03:00:10')).rejects.toThrow('unknown whether');
   });
@@ -132,7 +131,7 @@ describe('The times that are not done', () => {
     const counts = async () =>
       (await world.operator.jobs()).map(({ notDone }) => [notDone![0]!.count, notDone![0]!.hasMore]);
     const first = await start();
-    await passUntil('03:00:02');
+    await passUntil(at('03:00:02'));
     await first.stop();
     jest.setSystemTime(at('03:30:10'));
     await start();
@@ -144,7 +143,7 @@ describe('The times that are not done', () => {
     const Reports = jobClass('Reports.send', [WithLock('report', { oncePerTick: true })], () => undefined);
     const sendAll = () => new Date() >= at('03:03') && instance.app.get(Reports).send();
     const instance: Instance = await world.start([Reports, jobClass('Nightly.all', [Cron('* * * * *', UTC)], sendAll)]);
-    await passUntil('03:05:30');
+    await passUntil(at('03:05:30'));
     expect([(await status()).lastSuccess, await notDone(), world.lines]).toEqual([expect.any(Date), [], []]);
   });
 
@@ -159,7 +158,7 @@ describe('The times that are not done', () => {
         jobClass(NAME, [Cron('* * * * *', { ...UTC, name: 'billing' }), lock], bill, [ScheduledTime()]),
       );
     }
-    await passUntil('03:06:30');
+    await passUntil(at('03:06:30'));
     expect([await notDone(), (await status()).givenUp?.length]).toEqual([['03:03 03:03 1 failed'], 1]);
   });
 
@@ -170,9 +169,9 @@ describe('The times that are not done', () => {
     }
     await start('eu', (time) => sleep(100).then(() => toText(time) === '05:00' && Promise.reject(new RangeError())));
     const us = await start('us', () => sleep(4000));
-    await passUntil('05:00:02');
+    await passUntil(at('05:00:02'));
     us.store.fail('appendToLog', 'reject');
-    await passUntil('05:03');
+    await passUntil(at('05:03'));
     const results = (await status()).runs.filter(({ scheduledAt }) => toText(scheduledAt!) === '05:00');
     expect(results.map(({ result }) => result).sort()).toEqual(['done', 'failed']);
   });
@@ -186,15 +185,15 @@ describe('The times that are not done', () => {
       return world.start(jobClass(NAME, [Cron(FREQUENT, UTC), lock], () => sleep(2000), [ScheduledTime()]));
     }
     const [earlier, first] = [await start(earlierPrefix), await start()];
-    await passUntil('03:11');
+    await passUntil(at('03:11'));
     await earlier.stop();
-    await passUntil('03:20:01');
+    await passUntil(at('03:20:01'));
     disconnect(first);
     await start();
-    await passUntil('03:32');
+    await passUntil(at('03:32'));
     expect(await notDone()).toEqual(['03:20 03:20 1 lost']);
     reconnect(first);
-    await passUntil('03:35');
+    await passUntil(at('03:35'));
     expect([await notDone(), await retry('03:20')]).toEqual([[], expect.stringContaining('already completed')]);
   });
 
@@ -215,9 +214,9 @@ describe('The times that are not done', () => {
     await stayDownUntil('05:59', HOURLY, options);
     const second = await deploy(HOURLY, options);
     disconnect(second);
-    await passUntil('06:01');
+    await passUntil(at('06:01'));
     reconnect(second);
-    await passUntil('06:03');
+    await passUntil(at('06:03'));
     expect([billed, await notDone()]).toEqual([['03:00', '06:00'], ['04:00 05:00 2 missed']]);
     expect(linesWith(range('04:00', '05:00'))).toHaveLength(1);
   });
@@ -225,19 +224,19 @@ describe('The times that are not done', () => {
   it('include those before a first registration that an outage has delayed', async () => {
     const instance = await deploy('* * * * *');
     disconnect(instance);
-    await passUntil('03:04:10');
+    await passUntil(at('03:04:10'));
     reconnect(instance);
-    await passUntil('03:06:10');
+    await passUntil(at('03:06:10'));
     expect(await notDone()).toEqual([expect.stringMatching(/^03:00 03:0[34] [45] missed$/)]);
   });
 
   it('are named with both ends after an outage, however frequent the job is', async () => {
     const instance = await deploy(FREQUENT);
-    await passUntil('03:05');
+    await passUntil(at('03:05'));
     disconnect(instance);
-    await passUntil('03:35');
+    await passUntil(at('03:35'));
     reconnect(instance);
-    await passUntil('03:42');
+    await passUntil(at('03:42'));
     expect(linesWith(PHRASES.severalMissed)).toEqual([expect.stringContaining(range('03:10', '03:20'))]);
   });
 
@@ -258,14 +257,14 @@ describe('The times that are not done', () => {
 
   it('are unknown if the store has lost the runs of another instance', async () => {
     const [witness, runner] = [await deploy('* * * * *'), await deploy('* * * * *')];
-    await passUntil('03:00:30');
+    await passUntil(at('03:00:30'));
     disconnect(witness);
-    await passUntil('03:03:30');
+    await passUntil(at('03:03:30'));
     await runner.stop();
     world.memory = new MemoryStore();
-    await passUntil('03:04:10');
+    await passUntil(at('03:04:10'));
     reconnect(witness);
-    await passUntil('03:06:10');
+    await passUntil(at('03:06:10'));
     expect(await notDone()).toEqual([expect.stringMatching(/^03:01 .* unknown$/)]);
     await expect(retry('03:02')).rejects.toThrow('unknown whether');
   });
@@ -273,18 +272,18 @@ describe('The times that are not done', () => {
   it('leave out a run whose completion is stored after `catchUp` has given it up', async () => {
     const options = { catchUp: { within: '90s', times: 'all' } } as const;
     const [runner, other] = [await deploy('* * * * *', options), await deploy('* * * * *', options)];
-    await passUntil('03:00:50');
+    await passUntil(at('03:00:50'));
     disconnect(other);
     runner.store.fail('appendToLog', 'reject');
     duringRun = () => disconnect(runner);
-    await passUntil('03:01:10');
+    await passUntil(at('03:01:10'));
     duringRun = () => undefined;
-    await passUntil('03:02:40');
+    await passUntil(at('03:02:40'));
     reconnect(other);
-    await passUntil('03:04:10');
+    await passUntil(at('03:04:10'));
     expect((await status()).givenUp?.[0]?.scheduledAt).toEqual(at('03:01'));
     reconnect(runner);
-    await passUntil('03:06:10');
+    await passUntil(at('03:06:10'));
     const { givenUp, missed } = await status();
     expect(billed.filter((time) => time === '03:01')).toHaveLength(1);
     expect(
@@ -297,9 +296,9 @@ describe('--retry --at --if-incomplete', () => {
   it('starts no time that is completed or resolved, however long ago', async () => {
     failing = ['03:00:01'];
     await deploy(EACH_SECOND);
-    await passUntil('03:00:05.500');
+    await passUntil(at('03:00:05.500'));
     await command('--resolve', '--at', '2030-01-01T03:00:01Z');
-    await passUntil('03:01:00.500');
+    await passUntil(at('03:01:00.500'));
     expect(await retry('03:00:02')).toContain('already completed');
     expect(await retry('03:00:01')).toContain('marked as resolved');
     expect(await world.operator.retryJob(NAME, { at: at('03:00:02'), ifIncomplete: true })).toBe(false);
@@ -309,27 +308,27 @@ describe('--retry --at --if-incomplete', () => {
 
   it('starts no time whose completion is stored after the request', async () => {
     const runner = await deploy('* * * * *');
-    await passUntil('03:00:50');
+    await passUntil(at('03:00:50'));
     duringRun = () => disconnect(runner);
-    await passUntil('03:01:10');
+    await passUntil(at('03:01:10'));
     duringRun = () => undefined;
     const other = await deploy('* * * * *');
-    await passUntil('03:03:10');
+    await passUntil(at('03:03:10'));
     await world.operator.pauseJob(NAME);
     expect(await retry('03:01')).toContain('Requested');
     await other.stop();
     reconnect(runner);
-    await passUntil('03:04:30');
+    await passUntil(at('03:04:30'));
     await world.operator.resumeJob(NAME);
-    await passUntil('03:06:30');
+    await passUntil(at('03:06:30'));
     expect([billed.filter((time) => time === '03:01'), await notDone()]).toEqual([['03:01'], []]);
   });
 
   it('starts no time of which only the completion marker is stored', async () => {
     const runner = await deploy('* * * * *');
-    await passUntil('03:00:30');
+    await passUntil(at('03:00:30'));
     runner.store.fail('appendToLog', 'reject');
-    await passUntil('03:03:30');
+    await passUntil(at('03:03:30'));
     runner.crash();
     expect(await retry('03:02')).toContain('Requested');
     await deploy('* * * * *');
@@ -339,13 +338,13 @@ describe('--retry --at --if-incomplete', () => {
 
   it('starts no time of a pause again after its outcome is dropped', async () => {
     await deploy(EACH_SECOND);
-    await passUntil('03:00:00.500');
+    await passUntil(at('03:00:00.500'));
     await world.operator.pauseJob(NAME);
-    await passUntil('03:00:09.500');
+    await passUntil(at('03:00:09.500'));
     await world.operator.resumeJob(NAME);
     await retry('03:00:05');
     failing = Array.from({ length: 25 }, (_, index) => `03:02:${10 + 2 * index}`);
-    await passUntil('03:03:10.500');
+    await passUntil(at('03:03:10.500'));
     expect(billed).toContain('03:00:05');
     expect(await retry('03:00:05')).toContain('already completed');
     await expect(retry('03:00:06')).rejects.toThrow('unknown whether');
@@ -355,7 +354,7 @@ describe('--retry --at --if-incomplete', () => {
     failing = ['03:00'];
     const runner = await deploy();
     duringRun = () => sleep(50).then(() => runner.store.fail('appendToLog', 'reject'));
-    await passUntil('03:00:01');
+    await passUntil(at('03:00:01'));
     runner.crash();
     [failing, duringRun] = [[], () => undefined];
     await deploy();
@@ -380,7 +379,7 @@ describe('--retry --at --if-incomplete', () => {
 
   it('is not advised if the deliberate repeat of a completed time fails', async () => {
     await deploy();
-    await passUntil('03:00:10');
+    await passUntil(at('03:00:10'));
     failing = ['03:00'];
     await command('--retry', '--at', '2030-01-01T03:00Z');
     await pass(65_000);

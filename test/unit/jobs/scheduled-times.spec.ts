@@ -3,7 +3,7 @@ import { CronTime } from 'cron';
 import { MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from './job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;
@@ -14,7 +14,6 @@ beforeEach(() => void (runs = []));
 
 const billing = (...decorators: unknown[]) => jobClass(NAME, decorators, (time) => runs.push(time), [ScheduledTime()]);
 const hour = (count: number) => new Date(Number(DUE) + count * HOUR_MS);
-const passUntil = (time: Date, laterMs: number) => pass(Number(time) + laterMs - Date.now());
 const status = async () => (await world.operator.jobs())[0]!;
 const holdKey = (ms: number, options = {}) => void world.operator.withLock('billing', options, () => sleep(ms));
 

@@ -8,7 +8,7 @@ import { PHRASES } from '../../support/phrases.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';
 import { steal, withMethods } from '../../support/manual-locks.js';
-import { jobClass, MONTHLY, sleep, UTC } from '../../unit/jobs/job-application.js';
+import { jobClass, MONTHLY, sleep, UTC } from '../../support/job-application.js';
 import { Deployment, type Instance } from './deployment.js';
 import { Prometheus, runPromtool } from './prometheus.js';
 

@@ -14,7 +14,7 @@ import { toNodeTimes } from '../../../lib/stores/redis/open-redlock.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
 import { withMethods } from '../../support/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { DUE } from '../../unit/jobs/job-application.js';
+import { DUE } from '../../support/job-application.js';
 import { promisedNode } from '../../unit/stores/redis/promised.js';
 import { Prometheus } from './prometheus.js';
 

@@ -17,7 +17,7 @@ import { openStore } from '../../stores/fixtures/open-store.js';
 import { eventually } from '../../support/eventually.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { startRedisNodes, stopAll } from '../../support/redis-server.js';
-import { jobClass } from '../../unit/jobs/job-application.js';
+import { jobClass } from '../../support/job-application.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 
 /** The servers have their own clocks, so a day is shortened. */

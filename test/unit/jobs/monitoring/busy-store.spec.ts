@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../../support/archiving-store.js';
 import { Prng } from '../../../verification/simulation/prng.js';
-import { jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+import { jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
 
 const world = setUpApplications();
 const DELAYED = ['acquire', 'release', 'markDone', 'isDone', 'inspect', 'readLogs', 'replace', 'add', 'read'];

@@ -7,11 +7,11 @@ import type { Job } from '../../../../lib/jobs/job.js';
 import type { JobRecord, RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
 import { spanAt } from '../../../../lib/jobs/record/ledger.js';
 import { isSuperseded } from '../../../../lib/jobs/record/renamed-loops.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
 import { DAY, entry, HOUR, record, schedule, T } from '../record-fixtures.js';
 
 const world = setUpApplications();
-const passUntil = (minute: number) => pass(Number(DUE) + minute * 60_000 - Date.now());
+const at = (minute: number) => Number(DUE) + minute * 60_000;
 
 async function start(cronJob: string) {
   const options = { oncePerTick: true, catchUp: { within: '3d', times: 'all' } } as const;
@@ -25,11 +25,11 @@ async function start(cronJob: string) {
 
 async function rename(stopMinute: number, startMinute: number) {
   const old = await start('old');
-  await passUntil(stopMinute);
+  await passUntil(at(stopMinute));
   await old.stop();
-  await passUntil(startMinute);
+  await passUntil(at(startMinute));
   const { health } = await start('new');
-  await passUntil(16.5);
+  await passUntil(at(16.5));
   return health();
 }
 

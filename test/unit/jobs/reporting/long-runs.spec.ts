@@ -8,13 +8,13 @@ import { emptyRecord } from '../../../../lib/jobs/record/job-record.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { longestDurationOf, measured } from '../../../../lib/jobs/record/run-durations.js';
 import { decodeRecord, encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../job-application.js';
+import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
 
 const world = setUpApplications();
 const MINUTE_MS = 60_000;
 const HOURLY = Cron('0 * * * *', UTC);
 
-const passUntil = (minutes: number) => pass(Number(DUE) + minutes * MINUTE_MS - Date.now());
+const at = (minutes: number) => Number(DUE) + minutes * MINUTE_MS;
 const readStatus = async (): Promise<JobStatus> => (await world.operator.jobs())[0]!;
 /** Each run takes the next of these times. */
 const taking = (minutes: number[]) => () => sleep(minutes.shift()! * MINUTE_MS);
@@ -39,9 +39,9 @@ describe('A run that takes far longer than the earlier ones', () => {
     ['a loop', loop],
   ])('is reported once with both durations, until it ends: %s', async (_, create) => {
     const { health } = await world.start(create(taking([1, 20])));
-    await passUntil(60 + 10.5);
+    await passUntil(at(60 + 10.5));
     expect([(await readStatus()).hanging, world.lines]).toEqual([undefined, []]);
-    await passUntil(60 + 15);
+    await passUntil(at(60 + 15));
     const { startedAt, runningMs, usualMs } = (await readStatus()).hanging!;
     const times = [Number(startedAt) - Number(DUE), runningMs, usualMs];
     expect(times.map((ms) => Math.round(ms / MINUTE_MS))).toEqual([60, 15, 1]);
@@ -49,14 +49,14 @@ describe('A run that takes far longer than the earlier ones', () => {
     let said = '';
     expect(await jobs(world.operator, parseArguments(['jobs', '--check'])!, (text) => void (said += text))).toBe(1);
     expect(said).toMatch(/hanging, running.*took at most 1m/s);
-    await passUntil(60 + 22);
+    await passUntil(at(60 + 22));
     expect(world.lines).toEqual([expect.stringMatching(/Backup\.run.*has not ended after 1[12]m.*took at most 1m/)]);
     expect([(await readStatus()).hanging, (await health()).status]).toEqual([undefined, 'up']);
   });
 
   it('is neither the first run, nor one that takes less than three times as long', async () => {
     await world.start(method(taking([15, 44])));
-    await passUntil(60 + 45);
+    await passUntil(at(60 + 45));
     expect(world.lines).toEqual([]);
   });
 });
@@ -64,13 +64,13 @@ describe('A run that takes far longer than the earlier ones', () => {
 describe('A time that was skipped for a long run still needs a person', () => {
   it('if that run fails', async () => {
     const { health } = await world.start(method(() => sleep(65 * MINUTE_MS).then(() => Promise.reject(new Error()))));
-    await passUntil(68);
+    await passUntil(at(68));
     expect((await health()).incompleteJobs).toEqual(['Backup.run']);
   });
 
   it('if the job has `catchUp`, whose window has ended', async () => {
     const { health } = await world.start(method(taking([65]), { catchUp: '1m' }));
-    await passUntil(68);
+    await passUntil(at(68));
     expect((await health()).incompleteJobs).toEqual(['Backup.run']);
   });
 });

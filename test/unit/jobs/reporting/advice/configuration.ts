@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { LockUnavailableError, WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { withMethods } from '../../../../support/manual-locks.js';
 import { onTestFinished } from '../../../../support/on-test-finished.js';
-import { jobClass, pass, UTC } from '../../job-application.js';
+import { jobClass, pass, UTC } from '../../../../support/job-application.js';
 import {
   bill,
   cronJob,

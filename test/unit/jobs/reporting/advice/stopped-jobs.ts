@@ -4,7 +4,7 @@ import { LockManager, type LockStore } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../../../lib/dashboard/job-row.js';
 import { withMethods } from '../../../../support/manual-locks.js';
 import { PHRASES } from '../../../../support/phrases.js';
-import { MONTHLY, pass } from '../../job-application.js';
+import { MONTHLY, pass } from '../../../../support/job-application.js';
 import {
   alertsOf,
   crashDuringRun,

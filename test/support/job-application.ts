@@ -4,7 +4,7 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore, type StoreMethod } from 'nestjs-fenced-lock/testing';
-import { cacheCronSearches } from '../../support/cron-cache.js';
+import { cacheCronSearches } from './cron-cache.js';
 
 cacheCronSearches();
 
@@ -14,6 +14,7 @@ export const MONTHLY = '0 3 1 * *';
 export const UTC = { timeZone: 'UTC' };
 
 export const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
+export const passUntil = (time: Date | number, laterMs = 0) => pass(Number(time) + laterMs - Date.now());
 export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Returns a class with one decorated method, such as `Billing.bill`. */
