@@ -36,9 +36,12 @@ export class LoggedProblems {
    * @param mayNameMisses false while the missed runs and the ranges of a frequent job wait for their shared warning
    */
   note(finding: Finding, problems: readonly Problem[], mayNameMisses: boolean): Problem[] {
-    const news = problems.filter(
-      (each) => each.kind !== 'unnamed range' && this.#noteOne(finding, each, mayNameMisses),
-    );
+    // The ranges of two schedules can overlap, so each one is compared with the earlier checks only.
+    const givenUpUntil = this.#last.get('given-up range') ?? 0;
+    const news = problems.filter((each) => {
+      if (each.kind === 'given-up range') return this.#noteGivenUpRange(each, givenUpUntil);
+      return each.kind !== 'unnamed range' && this.#noteOne(finding, each, mayNameMisses);
+    });
     // A range names only the times that no warning about a single run names, including those of this check.
     return problems.flatMap((each): Problem[] => {
       if (each.kind === 'unnamed range') return mayNameMisses ? this.#noteRange(finding, each) : [];
@@ -60,7 +63,6 @@ export class LoggedProblems {
     if (kind === 'earlier run') return this.#noteEarlierRun(finding, problem);
     if (kind === 'incomplete run') return this.#noteIncompleteRun(problem.run, mayNameMisses);
     if (kind === 'reminder') return this.#runs.size === 0 && this.#noteIncompleteRun(problem.run, mayNameMisses);
-    if (kind === 'given-up range') return this.#noteGivenUpRange(problem);
     if (kind === 'overdue') return !this.#last.has(kind) && this.#noteIdentity(problem) && !problem.isExplained;
     if (kind === 'waiting request') {
       // If the run fails again, that is news, although its report is the same.
@@ -77,8 +79,7 @@ export class LoggedProblems {
   }
 
   /** While nothing runs, a range grows with each scheduled time. It is named again when it has ended. */
-  #noteGivenUpRange({ kind, span, hasEnded }: GivenUpRange): boolean {
-    const namedUntil = this.#last.get(kind) ?? 0;
+  #noteGivenUpRange({ kind, span, hasEnded }: GivenUpRange, namedUntil: number): boolean {
     const isNew = span.first > namedUntil || (hasEnded && span.last > namedUntil);
     if (isNew) this.#last.set(kind, span.last);
     return isNew;
