@@ -254,7 +254,8 @@ describe('LockMonitor', () => {
     const missed = [{ result: 'missed', scheduledAt: at + 60_000 }];
     const overdue = expect.stringContaining(`${PHRASES.noSuccess} since`);
     const notDone = [expect.objectContaining({ first: at + 60_000, count: 1, result: 'missed' })];
-    const unattended = { ...job, missed, incomplete, notDone, advisedAction: 'forget' };
+    const summary = expect.stringContaining('was missed');
+    const unattended = { ...job, missed, incomplete, notDone, summary, advisedAction: 'forget' };
     expect(sent()).toEqual([job, unattended, { ...unattended, overdue }]);
   });
 
