@@ -284,7 +284,7 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
     ({ state, token, at }) => state === 'done' && token > 0 && at > Number(lastSuccess ?? 0),
   );
   const since = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
-  const summary = `${hasLaterRetry ? 'apart from retries of earlier runs, none' : 'no run'} has succeeded ${since}.`;
+  const summary = `${hasLaterRetry ? 'apart from retries of earlier runs, ' : ''}no run has succeeded ${since}.`;
   if (!incomplete || (runs[0]?.result === 'running' && !job.interruptions))
     return `${summary} ${describeLastRun(job, flags)}`;
   const run = `The run for ${describeFirstTime(incomplete)} is not completed`;
