@@ -414,9 +414,10 @@ function recordLogsOf({ record }: CachedJob, id: string): string[] {
 /** Only a job with a present problem and a range pays for this log. The next read of all jobs finds a new series too. */
 function expectsSeries(record: JobRecord): boolean {
   const { times, requests = [], outcomes } = record;
-  if (findOpenSeries(record).length > 0) return true;
+  if (findOpenSeries(record).length > 0 || (record.series && requests.some(isOpenRequest))) return true;
   const hasProblem = requests.some(isOpenRequest) || times.some(({ state }) => state !== 'done' && state !== 'running');
-  return hasProblem && outcomes?.spans.some(isNotDone) === true;
+  const latestTime = times.at(-1)?.time ?? 0;
+  return hasProblem && outcomes?.spans.some((span) => isNotDone(span) && span.first < latestTime) === true;
 }
 
 function namesOf({ record, sharedEvents }: CachedJob): string[] {
