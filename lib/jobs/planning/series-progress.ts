@@ -37,7 +37,7 @@ export function findSeriesEnd(record: JobRecord, series: RetrySeries, own: JobSc
   if (!current || isRunning(record)) return undefined;
   if (scheduleIdOf(current) !== series.schedule) return { reason: 'other schedule' };
   if (isAboutToBeDropped(record, series)) return { reason: 'full list' };
-  const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > series.last;
+  const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > (series.delayedUntil ?? series.last);
   const isCompleted = isRecorded && isOwn(series, own) && findNextTime(record, series, own) === undefined;
   return isCompleted ? { reason: 'completed' } : undefined;
 }

@@ -104,6 +104,9 @@ export interface RetrySeries extends Span {
   /** The id of the schedule that was current at the request. The times of other schedules are left out. */
   readonly schedule: string;
   readonly requestedAt: number;
+  /** The first and the last regular time that became due while a run of the range had the key. */
+  readonly delayedFrom?: number | undefined;
+  readonly delayedUntil?: number | undefined;
   /** When an instance has logged its end. */
   readonly endedAt?: number | undefined;
 }

@@ -193,7 +193,7 @@ function isAnswered(
 function mergeSeries(copies: readonly RetrySeries[]): RetrySeries[] | undefined {
   if (copies.length === 0) return undefined;
   return groupBy(copies, ({ requestedAt, first, last }) => `${requestedAt} ${first} ${last}`)
-    .map((same) => highest(same, ({ endedAt = 0 }) => [endedAt])!)
+    .map((same) => highest(same, ({ endedAt = 0, delayedUntil = 0 }) => [endedAt, delayedUntil])!)
     .sort((one, other) => one.requestedAt - other.requestedAt || one.first - other.first || one.last - other.last)
     .slice(-MOST_SERIES);
 }

@@ -1,3 +1,5 @@
+import type { JobSchedule } from '../job.js';
+import { latestTime } from '../scheduled-times.js';
 import {
   MOST_REQUESTS,
   MOST_SERIES,
@@ -17,8 +19,8 @@ import { findDisplacedRequest, findRequest, findRequests, requested, requestStar
 import type { TimeEntry } from './time-entry.js';
 
 /*
- * A series stores only what an operator has asked for. The outcomes show how far it has come, so any instance can
- * continue it. Each of its runs is recorded as a request, which releases without series understand too.
+ * A series stores only its range, and the regular times that it has delayed. The outcomes show how far it has come, so any
+ * instance can continue it. Each of its runs is recorded as a request, which releases without series understand too.
  */
 
 /** Returns the series that a request for this span would start. */
@@ -55,14 +57,27 @@ export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span
   );
   // A request can outlast the stored outcome of its time.
   const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
-  return within(open, series).flatMap((span) => subtract(span, completed));
+  // The operator has not checked the delayed runs, so none that has started is repeated.
+  const missed = open.filter(({ outcome }) => outcome === 'missed');
+  const delayed = delayedSpanOf(series);
+  const spans = [...within(open, series), ...(delayed ? within(missed, delayed) : [])];
+  return spans.flatMap((span) => subtract(span, completed));
+}
+
+/** Returns the part of the series that includes this span: its range, or the regular times that it has delayed. */
+export function findPartWith(series: RetrySeries, span: Span): Span | undefined {
+  return [series, delayedSpanOf(series)].find((part) => part && contains(part, span));
+}
+
+function delayedSpanOf({ delayedFrom: first, delayedUntil: last }: RetrySeries): Span | undefined {
+  return first === undefined || last === undefined ? undefined : { first, last };
 }
 
 /** Returns the run of the series that has failed or was interrupted. */
 export function findFailedRun({ requests = [] }: JobRecord, series: RetrySeries): RequestedRun | undefined {
   return requests.find(
     ({ time, state, at }) =>
-      (state === 'failed' || state === 'lost') && at >= series.requestedAt && contains(series, spanAt(time)),
+      (state === 'failed' || state === 'lost') && at >= series.requestedAt && findPartWith(series, spanAt(time)),
   );
 }
 
@@ -94,6 +109,22 @@ export function seriesRunStarted(record: JobRecord, execution: Execution, now: n
   const next = requested(withRoomFor(record, time, now), time, now, true);
   const startedAt = Math.max(now, record.series?.at(-1)?.requestedAt ?? 0);
   return requestStarted(next, findRequest(next, time)!, execution, startedAt);
+}
+
+/**
+ * A regular run waits for the key only until the next one is due, so the series takes over the times that have passed during
+ * its run. Only the runs of the range count. Otherwise, the series of a job that outlasts its period would never end.
+ */
+export function seriesRunEnded(
+  record: JobRecord,
+  run: RequestedRun,
+  { timeAfter }: JobSchedule,
+  now: number,
+): JobRecord {
+  const series = findOpenSeries(record).find((each) => contains(each, spanAt(run.time)));
+  if (!series || !timeAfter || timeAfter(run.at) > now) return record;
+  const { delayedFrom = timeAfter(run.at) } = series;
+  return withSeries(record, { ...series, delayedFrom, delayedUntil: latestTime(timeAfter, now) }, now);
 }
 
 /** Moves open requests to the end of the list, because the runs of a series would push their failures out of the record. */

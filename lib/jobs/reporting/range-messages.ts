@@ -29,7 +29,8 @@ type Miss = MissedSpan & { readonly job: WatchedJob };
 
 /** Returns one report for times that several jobs have missed, as after a downtime. */
 export function describeMissedJobs(misses: readonly Miss[], flags: string): string {
-  const entries = joinMisses(misses).map(({ job, first, last }) => `${job.name} (${formatRange({ first, last })})`);
+  const joined = joinMisses(misses);
+  const entries = joined.map(({ job, first, last }) => `${job.name} (${formatRange({ first, last })})`);
   const urgent = new Set(misses.filter(({ job }) => job.needsAction).map(({ job }) => job.name));
   const outlook = misses.every(({ startsAgain }) => startsAgain)
     ? '`catchUp` starts them again.'
@@ -38,7 +39,17 @@ export function describeMissedJobs(misses: readonly Miss[], flags: string): stri
     urgent.size > 0
       ? `Run \`${COMMAND}${flags}\` to see the cause, and what to do about ${[...urgent].join(', ')}.`
       : `${outlook} \`${COMMAND}${flags}\` shows their runs.`;
-  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}`;
+  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}${adviseOnFirstRange(joined, flags)}`;
+}
+
+/** A command for each of hundreds of jobs would hide their names. Begins with a space, or is empty. */
+function adviseOnFirstRange(misses: readonly Miss[], flags: string): string {
+  const range = misses.find(({ job, first, last, startsAgain }) => job.canRetry && first < last && !startsAgain);
+  if (!range) return '';
+  const { job } = range;
+  const advice = adviseOnTimes(job.name, withListedEnd(job, range), true, flags);
+  const others = misses.length > 1 ? ' The same form works for other ranges.' : '';
+  return ` If you need the missed runs of ${job.name}, ${advice}.${others}`;
 }
 
 /** The latest time of a job has its own report, although it usually continues a range or a backlog. */
@@ -76,12 +87,16 @@ export function describeMissedTimes(job: WatchedJob, span: Span, flags: string):
   const run = { scheduledAt: new Date(span.first), result: 'missed', attempts: 0, ...(cause && { cause }) } as const;
   if (span.first === span.last)
     return describeEarlierRun(job, { ...run, ...(!job.canRetry && { resolveOnly: true }) }, flags);
-  // One command also completes the latest time, if that continues the range.
-  const { last } = spansOf(job).find((listed) => contains(listed, span)) ?? span;
   return (
     `${explainEarlierRun(job, run)} The same applies to each scheduled time from ${formatRange(span)}. ` +
-    `${adviseOnSpan(job, { first: span.first, last }, flags)} ${pointToList(job, flags)}`
+    `${adviseOnSpan(job, withListedEnd(job, span), flags)} ${pointToList(job, flags)}`
   );
+}
+
+/** One command also completes the latest time, if that continues the range. */
+function withListedEnd(job: WatchedJob, span: Span): Span {
+  const { last } = spansOf(job).find((listed) => contains(listed, span)) ?? span;
+  return { first: span.first, last };
 }
 
 function adviseOnSpan({ name, canRetry, record }: WatchedJob, span: Span, flags: string): string {

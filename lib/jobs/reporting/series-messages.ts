@@ -3,7 +3,7 @@ import type { SeriesEnd } from '../planning/series-progress.js';
 import { isPaused, MOST_SERIES, scheduleIdOf, type JobRecord, type RetrySeries } from '../record/job-record.js';
 import { overlaps, spanAt, within, type Span } from '../record/ledger.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
-import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
+import { findFailedRun, findPartWith, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
 import { adviseOnTimes, commandFor } from './job-messages.js';
 
@@ -22,10 +22,11 @@ export function describeSeriesEnd(
   const subject = describeSeries(name, series);
   const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
   if (end.reason === 'failure') {
-    const result = end.run.state === 'failed' ? 'has failed' : 'was interrupted';
+    const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
+    const part = findPartWith(series, spanAt(end.run.time))!;
     return (
       `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
-      `To repeat it and continue with the others, ${adviseOnTimes(name, series, true, flags)}. ${list}`
+      `To repeat it and continue with the others, ${adviseOnTimes(name, part, true, flags)}. ${list}`
     );
   }
   if (end.reason === 'full list') {

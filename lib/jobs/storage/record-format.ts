@@ -109,6 +109,8 @@ const ITEMS = {
     last: isTime,
     schedule: isText,
     requestedAt: isTime,
+    delayedFrom: optional(isTime),
+    delayedUntil: optional(isTime),
     endedAt: optional(isTime),
   } satisfies Fields<RetrySeries>,
   obstacle: {

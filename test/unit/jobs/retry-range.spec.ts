@@ -86,6 +86,13 @@ describe('The retry of a range', () => {
     expect(started).toEqual(hours(1, 5));
   });
 
+  it('is advised by the warning that frequent jobs share', async () => {
+    await returnAt(5.2 / 60, { schedule: '* * * * *' });
+    await follow(world.linesWith('These jobs have missed')[0]!);
+    await pass(10_000);
+    expect(started).toEqual(hours(1, 5).map((minute) => minute / 60));
+  });
+
   it('can begin and end anywhere, and leaves out the runs that are completed or resolved', async () => {
     await returnAt(10.2);
     await world.operator.retryJob(NAME, { at: at(4), ifIncomplete: true });
@@ -235,6 +242,54 @@ describe('The retry of a range', () => {
     await pass(240_000);
     expect([started, await notDone()]).toEqual([[1, 2, 4, 3], []]);
     expect(world.lines.filter((line) => /07:00:00 UTC.*(missed|skipped)/.test(line))).toEqual([]);
+  });
+
+  describe('with a run that outlasts several regular times', () => {
+    const minutes = () => started.map((hour) => Math.round(hour * 60));
+
+    async function startLongRun(options: WithLockDecoratorOptions = {}) {
+      const deployment = { schedule: '* * * * *', options };
+      await returnAt(2.5 / 60, deployment);
+      await deploy(deployment);
+      durationMs = 180_000;
+      await retry(0, 1);
+      await pass(10_000);
+    }
+
+    it.each<WithLockDecoratorOptions>([{}, { onBusy: 'rerun' }, { catchUp: '10s' }])(
+      'starts each of them once, with %j',
+      async (options) => {
+        await startLongRun(options);
+        durationMs = 100;
+        await pass(240_000);
+        expect([minutes(), await notDone(), (await status()).retrying]).toEqual([[1, 5, 2, 3, 4, 6], [], undefined]);
+      },
+    );
+
+    it('does not repeat one of them that has failed as a regular run', async () => {
+      await startLongRun();
+      [durationMs, failing] = [100, [5 / 60]];
+      await pass(240_000);
+      expect(minutes()).toEqual([1, 5, 2, 3, 4, 6]);
+    });
+
+    it('stops if it starts one of them that fails, and the command of its warning continues', async () => {
+      await startLongRun();
+      [durationMs, failing] = [100, [3 / 60]];
+      await pass(240_000);
+      failing = [];
+      await follow(world.linesWith('has stopped')[0]!);
+      await pass(10_000);
+      expect([minutes(), await notDone()]).toEqual([[1, 5, 2, 3, 6, 3, 4], []]);
+    });
+
+    it('ends although each further run outlasts a regular time too', async () => {
+      await startLongRun();
+      durationMs = 70_000;
+      await pass(900_000);
+      expect(world.linesWith('has ended without')).toHaveLength(1);
+      expect(minutes()).toEqual([...new Set(minutes())]);
+    });
   });
 
   it('lets a job that is due every two seconds have each of its runs', async () => {
