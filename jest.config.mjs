@@ -94,6 +94,7 @@ const WAITING = [
   'stores/postgres/{overload,replaced-primary}',
   'stores/redis/{replicas/*,pubsub/{many-waiters,queue-model,replaced-primary},valkey}',
   'integration/{hosted,process,site}/*',
+  'integration/cli/retry-range',
   'integration/dashboard/!(actions)',
   'integration/messages/!(stopped-consumers)',
   'integration/{bull,instruments,restart,sample-billing,sample-line-endings,sample-page}',
