@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { LockReentryError } from '../../../lib/common/errors.js';
 import { manualLocks, watch } from '../../support/manual-locks.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 
 const SHARE = { reentrant: true } as const;
 
@@ -14,6 +15,31 @@ describe('Re-entry', () => {
       await expect(locks.withLock('a', () => undefined)).rejects.toMatchObject({ code: 'LOCK_REENTRY', key: 'a' });
       expect(store.calls.acquire).toBe(1);
     });
+  });
+
+  it('is refused at once if the application formats its stack traces, and leaves that format', async () => {
+    const { store, locks } = manualLocks();
+    const original = Reflect.get(Error, 'prepareStackTrace');
+    onTestFinished(() => void (Error.prepareStackTrace = original));
+    Error.prepareStackTrace = () => 'without names';
+    await locks.withLock('a', async () => {
+      await expect(locks.acquire('a', { wait: '1m' })).rejects.toBeInstanceOf(LockReentryError);
+    });
+    expect([store.calls.acquire, new Error().stack]).toEqual([1, 'without names']);
+  });
+
+  it('does not take a helper of the application for a holder that awaits the call', async () => {
+    const { locks } = manualLocks();
+    async function runUnderLock() {
+      const result = await locks.withLock('a', { wait: '1m' }, () => 'done');
+      return { result };
+    }
+    let detached!: Promise<unknown>;
+    await locks.withLock('a', async () => {
+      detached = runUnderLock();
+      await new Promise((resolve) => setImmediate(resolve));
+    });
+    expect(await detached).toEqual({ result: 'done' });
   });
 
   it('keeps the shared signal of a call that throws until the last holder has ended', async () => {
