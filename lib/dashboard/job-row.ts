@@ -7,6 +7,7 @@ import {
   explainOverdue,
   isOfCurrentSchedule,
   isRetriedInSeries,
+  isUnknown,
 } from '../jobs/reporting/job-messages.js';
 import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
 import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
@@ -100,7 +101,7 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   if (incomplete.retry === 'delayed' || (incomplete.harmless && !overdue)) return undefined;
   if (incomplete.blockedBy) return 'resolve';
   if (isUnattended(job)) return 'forget';
-  if (isRetriedInSeries(job)) return undefined;
+  if (isRetriedInSeries(job) || isUnknown(job)) return undefined;
   if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
   // An instance counts the range at its next check, and a retry is possible from then on.
   if (incomplete.range && !incomplete.range.count && !incomplete.resolveOnly) return undefined;

@@ -1,7 +1,7 @@
 import { formatTime } from '../common/errors.js';
 import { formatSpacedDuration } from '../common/format-duration.js';
 import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
-import { describeRuns, isRetriedInSeries, type ReportedJob } from '../jobs/reporting/job-messages.js';
+import { describeRuns, isRetriedInSeries, isUnknown, type ReportedJob } from '../jobs/reporting/job-messages.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 
 const RESULTS: Readonly<Record<IncompleteRun['result'], string>> = {
@@ -25,6 +25,8 @@ export function summarizeProblem(job: ReportedJob): string | undefined {
     const [present, usual] = [hanging.runningMs, hanging.usualMs].map((ms) => formatSpacedDuration(ms));
     return `The run${placeOf(running)} has not ended after ${present}, although recent runs took at most ${usual}.`;
   }
+  if (incomplete && !incomplete.retry && isUnknown(job))
+    return `The result of the run for ${formatTime(incomplete.scheduledAt)} is unknown, so only your own data shows whether it is completed.`;
   // The buttons act on this run, so the sentence names it also if the job is overdue.
   if (incomplete) return `${describeRun(job, incomplete)}${describeOutlook(job, incomplete)}.`;
   if (!overdue) return undefined;

@@ -35,7 +35,7 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
 }
 
 /** Whether the store may have lost a completion of the incomplete run, so that `--if-incomplete` refuses it. */
-function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean {
+export function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean {
   if (isLoop) return false;
   const { scheduledAt, range, requested, resolveOnly } = incomplete!;
   return (

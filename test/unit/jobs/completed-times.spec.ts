@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { MemoryStore, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import type { StoreMethod } from 'nestjs-fenced-lock/testing';
 import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
 
@@ -79,6 +80,8 @@ describe('A retry with `ifIncomplete`', () => {
     expect((await world.operator.jobs())[0]!.notDone).toMatchObject([{ first: at('03:01'), result: 'unknown' }]);
     await expect(retry('03:01')).rejects.toThrow('unknown whether');
     expect(world.linesWith('--if-incomplete')).toEqual([]);
+    const { summary, advisedAction } = toJobRow((await world.operator.recentJobs())[0]!, '');
+    expect([summary, advisedAction]).toEqual([expect.stringContaining('is unknown'), undefined]);
     expect(world.linesWith(`--resolve --at ${at('03:01').toISOString()}`)).toHaveLength(1);
     expect(await world.operator.resolveJob(NAME, at('03:01'))).toBe(true);
     expect((await world.operator.jobs())[0]!.notDone).toBeUndefined();
