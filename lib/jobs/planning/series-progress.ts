@@ -56,7 +56,10 @@ export function findSeriesRun(record: JobRecord, own: JobSchedule, now: number):
 }
 
 function findNextTime(record: JobRecord, series: RetrySeries, { timeAfter }: JobSchedule): number | undefined {
-  const span = timeAfter && findRemainingSpans(record, series).find(({ first, last }) => timeAfter(first - 1) <= last);
+  if (!timeAfter) return undefined;
+  const spans = findRemainingSpans(record, series).filter(({ first, last }) => timeAfter(first - 1) <= last);
+  // The delayed regular runs come first. Otherwise, their spans would pile up, and push the range out of the record.
+  const span = spans.find(({ first }) => first > series.last) ?? spans[0];
   return span && timeAfter(span.first - 1);
 }
 

@@ -86,7 +86,7 @@ export interface RequestedRun {
   readonly time: number;
   readonly requestedAt: number;
   readonly state: (typeof REQUEST_STATES)[number];
-  /** When it has started, or else when it was requested. */
+  /** When it has failed or was lost, or else when it has started, or else when it was requested. */
   readonly at: number;
   /** The fencing token of its execution, or 0. */
   readonly token: number;
@@ -104,7 +104,7 @@ export interface RetrySeries extends Span {
   /** The id of the schedule that was current at the request. The times of other schedules are left out. */
   readonly schedule: string;
   readonly requestedAt: number;
-  /** The first and the last regular time that became due while a run of the range had the key. */
+  /** The first and the last regular time that became due during one run of the range. They start before its next run. */
   readonly delayedFrom?: number | undefined;
   readonly delayedUntil?: number | undefined;
   /** When an instance has logged its end. */

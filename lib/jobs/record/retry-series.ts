@@ -64,9 +64,12 @@ export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span
   return spans.flatMap((span) => subtract(span, completed));
 }
 
-/** Returns the part of the series that includes this span: its range, or the regular times that it has delayed. */
-export function findPartWith(series: RetrySeries, span: Span): Span | undefined {
-  return [series, delayedSpanOf(series)].find((part) => part && contains(part, span));
+/** Returns the spans whose missed regular runs a series is going to start, including those behind its present run. */
+export function findDelayedSpans(record: JobRecord): Span[] {
+  return findSeriesUnderWay(record).flatMap((series) => {
+    const run = findRequests(record, 'running').find(({ time }) => contains(series, spanAt(time)));
+    return run ? { first: run.at + 1, last: Infinity } : (delayedSpanOf(series) ?? []);
+  });
 }
 
 function delayedSpanOf({ delayedFrom: first, delayedUntil: last }: RetrySeries): Span | undefined {
@@ -77,7 +80,7 @@ function delayedSpanOf({ delayedFrom: first, delayedUntil: last }: RetrySeries):
 export function findFailedRun({ requests = [] }: JobRecord, series: RetrySeries): RequestedRun | undefined {
   return requests.find(
     ({ time, state, at }) =>
-      (state === 'failed' || state === 'lost') && at >= series.requestedAt && findPartWith(series, spanAt(time)),
+      (state === 'failed' || state === 'lost') && at >= series.requestedAt && contains(series, spanAt(time)),
   );
 }
 
@@ -123,8 +126,11 @@ export function seriesRunEnded(
 ): JobRecord {
   const series = findOpenSeries(record).find((each) => contains(each, spanAt(run.time)));
   if (!series || !timeAfter || timeAfter(run.at) > now) return record;
-  const { delayedFrom = timeAfter(run.at) } = series;
-  return withSeries(record, { ...series, delayedFrom, delayedUntil: latestTime(timeAfter, now) }, now);
+  return withSeries(
+    record,
+    { ...series, delayedFrom: timeAfter(run.at), delayedUntil: latestTime(timeAfter, now) },
+    now,
+  );
 }
 
 /** Moves open requests to the end of the list, because the runs of a series would push their failures out of the record. */

@@ -1,9 +1,10 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime, type JobRecord } from '../record/job-record.js';
-import type { Span } from '../record/ledger.js';
+import { contains, type Span } from '../record/ledger.js';
 import { outcomeOf } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
+import { findDelayedSpans } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
 import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
@@ -79,7 +80,7 @@ export function findProblems(finding: Finding): Problem[] {
 
 function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
   return earlier
-    .filter((run) => !startsOnRequest(record, run))
+    .filter((run) => !startsOnRequest(record, run) && !isDelayedBySeries(record, run))
     .filter((run) => run.retry === 'requested' || !(isInGivenUpRange(record, run) || isResolved(record, run)))
     .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
 }
@@ -160,4 +161,8 @@ function isResolved(record: JobRecord, { scheduledAt }: IncompleteRun): boolean 
 function startsOnRequest(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
   const state = findRequest(record, Number(scheduledAt))?.state;
   return attempts > 0 && (state === 'waiting' || state === 'running');
+}
+
+function isDelayedBySeries(record: JobRecord, run: IncompleteRun): boolean {
+  return isMissed(run) && findDelayedSpans(record).some((span) => contains(span, spanOf(run)));
 }

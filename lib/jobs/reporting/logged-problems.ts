@@ -81,7 +81,7 @@ export class LoggedProblems {
   /** While nothing runs, a range grows with each scheduled time. It is named again when it has ended. */
   #noteGivenUpRange({ kind, span, hasEnded }: GivenUpRange, namedUntil: number): boolean {
     const isNew = span.first > namedUntil || (hasEnded && span.last > namedUntil);
-    if (isNew) this.#last.set(kind, span.last);
+    if (isNew) this.#last.set(kind, Math.max(span.last, this.#last.get(kind) ?? 0));
     return isNew;
   }
 

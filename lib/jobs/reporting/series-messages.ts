@@ -3,7 +3,7 @@ import type { SeriesEnd } from '../planning/series-progress.js';
 import { isPaused, MOST_SERIES, scheduleIdOf, type JobRecord, type RetrySeries } from '../record/job-record.js';
 import { overlaps, spanAt, within, type Span } from '../record/ledger.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
-import { findFailedRun, findPartWith, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
+import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
 import { adviseOnTimes, commandFor } from './job-messages.js';
 
@@ -23,10 +23,9 @@ export function describeSeriesEnd(
   const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
   if (end.reason === 'failure') {
     const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
-    const part = findPartWith(series, spanAt(end.run.time))!;
     return (
       `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
-      `To repeat it and continue with the others, ${adviseOnTimes(name, part, true, flags)}. ${list}`
+      `To repeat it and continue with the others, ${adviseOnTimes(name, series, true, flags)}. ${list}`
     );
   }
   if (end.reason === 'full list') {
@@ -55,7 +54,7 @@ export function describeSeriesOf(job: NamedJob, flags: string): string[] {
 function describeOutlook(record: JobRecord): string {
   if (isPaused(record)) return 'It continues when you resume the job.';
   if (record.schedules[0]!.isOff) return 'It continues when the application enables the job again.';
-  return `Its runs start one after the other, on ${NEEDS_INSTANCE}.`;
+  return `Its runs start one after the other, between the regular runs. That needs ${NEEDS_INSTANCE}, which notices the request within a minute.`;
 }
 
 export function describeSeriesHandover(name: string, series: RetrySeries, flags: string): string {

@@ -6,6 +6,7 @@ import { spanAt, subtract, type Span } from '../record/ledger.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
+import { findDelayedSpans } from '../record/retry-series.js';
 
 /* Which of the times that are not done still need a warning. */
 
@@ -92,7 +93,8 @@ function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob,
   const requested = (record.requests ?? []).filter(({ state }) => state === 'waiting' || state === 'running');
   // Only the warning about a range says that the schedule has changed.
   const givenUp = span.schedule === scheduleIdOf(own) ? (record.ledger?.open ?? []) : [];
-  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp];
+  const delayed = span.outcome === 'missed' ? findDelayedSpans(record) : [];
+  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp, ...delayed];
 }
 
 /** Returns the first time of the span that must not be named yet. */

@@ -193,6 +193,16 @@ describe('The retry of a range', () => {
     expect(started).toEqual([3, 1, 2]);
   });
 
+  it('does not repeat a run that fails after the range was requested again', async () => {
+    await returnAt(5.2);
+    [durationMs, failing] = [8000, [1]];
+    await retry(0, 9);
+    await pass(5000);
+    await retry(0, 9);
+    await pass(30_000);
+    expect(started).toEqual([1]);
+  });
+
   it('stops and names the rest before further failures push its range out of the list', async () => {
     await returnAt(1, { schedule: '*/10 * * * * *' });
     durationMs = 4000;
@@ -262,7 +272,8 @@ describe('The retry of a range', () => {
         await startLongRun(options);
         durationMs = 100;
         await pass(240_000);
-        expect([minutes(), await notDone(), (await status()).retrying]).toEqual([[1, 5, 2, 3, 4, 6], [], undefined]);
+        expect([minutes(), await notDone(), (await status()).retrying]).toEqual([[1, 5, 3, 4, 2, 6], [], undefined]);
+        expect(world.linesWith('Skipped')).toEqual([]);
       },
     );
 
@@ -270,17 +281,39 @@ describe('The retry of a range', () => {
       await startLongRun();
       [durationMs, failing] = [100, [5 / 60]];
       await pass(240_000);
-      expect(minutes()).toEqual([1, 5, 2, 3, 4, 6]);
+      expect(minutes()).toEqual([1, 5, 3, 4, 2, 6]);
     });
 
-    it('stops if it starts one of them that fails, and the command of its warning continues', async () => {
+    it('goes on with a warning if one of them fails', async () => {
       await startLongRun();
       [durationMs, failing] = [100, [3 / 60]];
       await pass(240_000);
-      failing = [];
-      await follow(world.linesWith('has stopped')[0]!);
+      expect([minutes(), await notDone()]).toEqual([[1, 5, 3, 4, 2, 6], [[3 / 60, 3 / 60]]]);
+      expect(world.lines).toContainEqual(expect.stringMatching(/03:03:00 UTC.*has failed/));
+    });
+
+    it.each([false, true])('warns that they do not start only if that run fails: %s', async (fails) => {
+      await returnAt(59 / 60, { schedule: '*/20 * * * *' });
+      [durationMs, failing] = [22 * 60_000, fails ? [20 / 60] : []];
+      await retry(0, 1);
       await pass(10_000);
-      expect([minutes(), await notDone()]).toEqual([[1, 5, 2, 3, 6, 3, 4], []]);
+      durationMs = 100;
+      await pass(24 * 60_000);
+      const isNamed = world.lines.some((line) => /04:00:00 UTC.*does not start again/.test(line));
+      expect([minutes().includes(60), isNamed]).toEqual([!fails, fails]);
+    });
+
+    it('starts no run of a later downtime', async () => {
+      const deployment = { schedule: '* * * * *' };
+      const first = await returnAt(3.7 / 60, deployment);
+      durationMs = 20_000;
+      await retry(0, 1);
+      await pass(30_000);
+      await first.stop();
+      jest.setSystemTime(at(9.8 / 60));
+      await deploy(deployment);
+      await pass(150_000);
+      expect(minutes()).toEqual([1, 4, 2, 10, 3, 11, 12]);
     });
 
     it('ends although each further run outlasts a regular time too', async () => {
