@@ -59,8 +59,8 @@ export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span
   const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
   // The operator has not checked the delayed runs, so none that has started is repeated.
   const missed = open.filter(({ outcome }) => outcome === 'missed');
-  const delayed = delayedSpanOf(series);
-  const spans = [...within(open, series), ...(delayed ? within(missed, delayed) : [])];
+  const delayed = delayedSpansOf(series).flatMap((span) => within(missed, span));
+  const spans = [...within(open, series), ...delayed];
   return spans.flatMap((span) => subtract(span, completed));
 }
 
@@ -68,19 +68,22 @@ export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span
 export function findDelayedSpans(record: JobRecord): Span[] {
   return findSeriesUnderWay(record).flatMap((series) => {
     const run = findRequests(record, 'running').find(({ time }) => contains(series, spanAt(time)));
-    return run ? { first: run.at + 1, last: Infinity } : (delayedSpanOf(series) ?? []);
+    return run ? { first: run.at + 1, last: Infinity } : delayedSpansOf(series);
   });
 }
 
-function delayedSpanOf({ delayedFrom: first, delayedUntil: last }: RetrySeries): Span | undefined {
-  return first === undefined || last === undefined ? undefined : { first, last };
+function delayedSpansOf({ delayedFrom: first, delayedUntil: last }: RetrySeries): Span[] {
+  return first === undefined || last === undefined ? [] : [{ first, last }];
 }
 
 /** Returns the run of the series that has failed or was interrupted. */
 export function findFailedRun({ requests = [] }: JobRecord, series: RetrySeries): RequestedRun | undefined {
+  const spans = [series, ...delayedSpansOf(series)];
   return requests.find(
     ({ time, state, at }) =>
-      (state === 'failed' || state === 'lost') && at >= series.requestedAt && contains(series, spanAt(time)),
+      (state === 'failed' || state === 'lost') &&
+      at >= series.requestedAt &&
+      spans.some((span) => contains(span, spanAt(time))),
   );
 }
 

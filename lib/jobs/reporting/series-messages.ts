@@ -23,9 +23,14 @@ export function describeSeriesEnd(
   const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
   if (end.reason === 'failure') {
     const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
+    const goal = end.run.time > series.last ? 'continue with the range' : 'repeat it and continue with the others';
+    const delayed = findRemainingSpans(record, series)
+      .filter(({ first }) => first > series.last)
+      .map((span) => ` For the regular runs that it has delayed, ${adviseOnTimes(name, span, true, flags)}.`)
+      .join('');
     return (
       `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
-      `To repeat it and continue with the others, ${adviseOnTimes(name, series, true, flags)}. ${list}`
+      `To ${goal}, ${adviseOnTimes(name, series, true, flags)}.${delayed} ${list}`
     );
   }
   if (end.reason === 'full list') {

@@ -284,12 +284,18 @@ describe('The retry of a range', () => {
       expect(minutes()).toEqual([1, 5, 3, 4, 2, 6]);
     });
 
-    it('goes on with a warning if one of them fails', async () => {
+    it.each([1, 3])('stops at the failure of minute %i, and the commands in the log complete all', async (minute) => {
       await startLongRun();
-      [durationMs, failing] = [100, [3 / 60]];
+      [durationMs, failing] = [100, [minute / 60]];
       await pass(240_000);
-      expect([minutes(), await notDone()]).toEqual([[1, 5, 3, 4, 2, 6], [[3 / 60, 3 / 60]]]);
-      expect(world.lines).toContainEqual(expect.stringMatching(/03:03:00 UTC.*has failed/));
+      expect(minutes()).toEqual(minute === 1 ? [1, 5, 6] : [1, 5, 3, 6]);
+      failing = [];
+      const warnings = world.linesWith('has failed').join(' ');
+      for (const flags of new Set(warnings.match(/--retry --at \S+ --if-incomplete/g)))
+        await command(...flags.split(' '));
+      await pass(10_000);
+      expect(await notDone()).toEqual([]);
+      expect(minutes().toSorted()).toEqual([minute, ...hours(1, 6)].toSorted());
     });
 
     it.each([false, true])('warns that they do not start only if that run fails: %s', async (fails) => {
