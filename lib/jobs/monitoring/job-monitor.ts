@@ -107,7 +107,7 @@ export class JobMonitor implements RunObserver {
     if (JOB_KINDS[label.kind].isLoop && !this.jobs.ownJobs.find(job.id)) this.jobs.ownJobs.refresh();
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
-    if (plan.start) this.check(label, RELEASE_MS);
+    if (plan.start || this.#canEndSeries(job)) this.check(label, RELEASE_MS);
     // A tick has noticed the end of a pause. Write that to the history before a new pause replaces it in the record.
     if (job.record.pause && job.record.schedules[0]?.since !== this.#agendaOf(job.id).registeredAt) this.check(label);
     this.#follow(job, plan);
@@ -291,6 +291,12 @@ export class JobMonitor implements RunObserver {
       own.switch?.isOn && !JOB_KINDS[own.job.kind].isLoop && this.#announce(own, record, listed.events),
     ]);
     if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
+  }
+
+  /** A series can end only between two runs, and the periodic check may always come during one. */
+  #canEndSeries({ id, record }: KnownJob): boolean {
+    const own = this.jobs.ownJobs.find(id);
+    return own !== undefined && findOpenSeries(record).some((series) => findSeriesEnd(record, series, own.schedule));
   }
 
   /** The log comes before the record, so that no series ends in silence. */

@@ -104,7 +104,7 @@ export interface RetrySeries extends Span {
   /** The id of the schedule that was current at the request. The times of other schedules are left out. */
   readonly schedule: string;
   readonly requestedAt: number;
-  /** The first and the last regular time that became due during one run of the range. They start before its next run. */
+  /** The first and the last regular time that one run of the range has delayed. They start before its next run. */
   readonly delayedFrom?: number | undefined;
   readonly delayedUntil?: number | undefined;
   /** When an instance has logged its end. */

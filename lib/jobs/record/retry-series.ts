@@ -12,7 +12,7 @@ import {
 } from './job-record.js';
 import type { Execution } from './job-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from './ledger.js';
-import { findOutcomes } from './outcome-facts.js';
+import { findNotDoneSpans, findOutcomes } from './outcome-facts.js';
 import { isNotDone } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
@@ -58,8 +58,8 @@ export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span
   // A request can outlast the stored outcome of its time.
   const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
   // The operator has not checked the delayed runs, so none that has started is repeated.
-  const missed = open.filter(({ outcome }) => outcome === 'missed');
-  const delayed = delayedSpansOf(series).flatMap((span) => within(missed, span));
+  const unstarted = open.filter(({ outcome }) => outcome === 'missed' || outcome === 'skipped');
+  const delayed = delayedSpansOf(series).flatMap((span) => within(unstarted, span));
   const spans = [...within(open, series), ...delayed];
   return spans.flatMap((span) => subtract(span, completed));
 }
@@ -134,6 +134,25 @@ export function seriesRunEnded(
     { ...series, delayedFrom: timeAfter(run.at), delayedUntil: latestTime(timeAfter, now) },
     now,
   );
+}
+
+/**
+ * A delayed run starts late, so it can have the key at the next regular time too. The series takes that time over, unless the
+ * run has outlasted its period, and so would have displaced a run anyway.
+ */
+export function delayedRunEnded(
+  record: JobRecord,
+  { time, at }: Pick<RequestedRun, 'time' | 'at'>,
+  { timeAfter }: JobSchedule,
+  now: number,
+): JobRecord {
+  const series = findOpenSeries(record).find((each) => within(delayedSpansOf(each), spanAt(time)).length > 0);
+  if (!series || !timeAfter || now - at >= timeAfter(time) - time) return record;
+  const next = timeAfter(at);
+  // The span must not grow over a downtime, because nobody has asked for its runs.
+  const between = { first: timeAfter(series.delayedUntil!), last: at };
+  const passesOpenTimes = between.first <= at && within(findNotDoneSpans(record), between).length > 0;
+  return next > now || passesOpenTimes ? record : withSeries(record, { ...series, delayedUntil: next }, now);
 }
 
 /** Moves open requests to the end of the list, because the runs of a series would push their failures out of the record. */

@@ -52,7 +52,9 @@ export function describeSeriesOf(job: NamedJob, flags: string): string[] {
     (series) => `${describeSeries(name, series)} is under way. ${describeOutlook(record)}`,
   );
   const last = record.series?.at(-1);
-  const run = last && findFailedRun(record, last);
+  // A later request for one of its times can fail too, and that has not stopped a series with nothing left.
+  if (!last || findRemainingSpans(record, last).length === 0) return underWay;
+  const run = findFailedRun(record, last);
   return run ? [...underWay, describeSeriesEnd(job, last, { reason: 'failure', run }, flags)] : underWay;
 }
 

@@ -254,6 +254,15 @@ describe('The retry of a range', () => {
     expect(world.lines.filter((line) => /07:00:00 UTC.*(missed|skipped)/.test(line))).toEqual([]);
   });
 
+  it.each([false, true])('loses no run behind a late one, with waitForCompletion: %s', async (waitForCompletion) => {
+    await returnAt(2.5 / 60, { schedule: '* * * * *', waitForCompletion });
+    durationMs = 45_000;
+    await retry(0, 1);
+    await pass(615_000);
+    const minutes = started.map((hour) => Math.round(hour * 60)).sort((one, other) => one - other);
+    expect([minutes, await notDone(), (await status()).retrying]).toEqual([hours(1, 12), [], undefined]);
+  });
+
   describe('with a run that outlasts several regular times', () => {
     const minutes = () => started.map((hour) => Math.round(hour * 60));
 
@@ -298,6 +307,18 @@ describe('The retry of a range', () => {
       expect(minutes().toSorted()).toEqual([minute, ...hours(1, 6)].toSorted());
     });
 
+    it.each([1, 5])('is not reported as stopped if a retry of minute %i fails after its end', async (minute) => {
+      await startLongRun();
+      [durationMs, failing] = [100, [5 / 60]];
+      await pass(240_000);
+      expect(world.linesWith('has ended without')).toHaveLength(1);
+      failing = [minute / 60];
+      await world.operator.retryJob(NAME, { at: at(minute / 60) });
+      await pass(70_000);
+      expect((await status()).incomplete).toMatchObject({ scheduledAt: at(minute / 60), result: 'failed' });
+      expect(await command()).not.toContain('has stopped');
+    });
+
     it.each([false, true])('warns that they do not start only if that run fails: %s', async (fails) => {
       await returnAt(59 / 60, { schedule: '*/20 * * * *' });
       [durationMs, failing] = [22 * 60_000, fails ? [20 / 60] : []];
@@ -320,6 +341,21 @@ describe('The retry of a range', () => {
       await deploy(deployment);
       await pass(150_000);
       expect(minutes()).toEqual([1, 4, 2, 10, 3, 11, 12]);
+    });
+
+    it('starts no run of a downtime that comes before the delayed runs', async () => {
+      const deployment = { schedule: '* * * * *' };
+      const first = await returnAt(2.5 / 60, deployment);
+      durationMs = 180_000;
+      await retry(0, 1);
+      await pass(10_000);
+      durationMs = 20_000;
+      await pass(185_000);
+      await first.stop();
+      jest.setSystemTime(at(9.8 / 60));
+      await deploy(deployment);
+      await pass(160_000);
+      expect(minutes().toSorted((one, other) => one - other)).toEqual([...hours(1, 5), ...hours(10, 12)]);
     });
 
     it('ends although each further run outlasts a regular time too', async () => {
