@@ -32,7 +32,7 @@ export async function retryRun(
 export async function retryRange(locks: LockManager, job: WatchedJob, at: Date, until: Date): Promise<Outcome> {
   const isRequested = await locks.retryJob(job.name, { at, until, ifIncomplete: true });
   const answer = isRequested
-    ? `Requested. ${describeStartOfSeries(job)} They run one after the other, oldest first, until one fails. \`jobs\` shows the progress.`
+    ? `Requested. ${describeStartOfSeries(job)} They run one after the other, oldest first, until one fails. \`jobs\` lists the runs that are left.`
     : 'Nothing was requested, because this range has no run that can be retried.';
   return { ok: true, message: answer + describeOmissions(job.record, { first: Number(at), last: Number(until) }) };
 }
