@@ -157,9 +157,10 @@ export class JobOverview {
     const isRequested = incomplete?.requested === true && Number(incomplete.scheduledAt) === time;
     const givenUp = job.status.givenUp?.find(({ scheduledAt }) => Number(scheduledAt) === time);
     if (kind === 'resolved') return this.#resolve(job, givenUp && !isRequested ? spanOf(givenUp) : spanAt(time));
-    if (isRequested)
-      return this.#change(job, (record, now) => requested(record, time, now, outcomeOf(record, time) !== 'done'));
     const isLatest = time === latestEntry(job.record, job.now)?.time;
+    // The status shows only one request, which need not be that of the latest time.
+    if (isRequested || (isLatest && hasUnfulfilledRequest(job.record, time)))
+      return this.#change(job, (record, now) => requested(record, time, now, outcomeOf(record, time) !== 'done'));
     return givenUp && (givenUp.range || !isLatest) ? this.#retryGivenUp(job, givenUp) : this.#retryLatest(job, time);
   }
 
@@ -326,6 +327,13 @@ export class JobOverview {
     const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
     return { id, ...state, status, attention: toAttention(state.record, status, hasJob, state.now) };
   }
+}
+
+/** A resolved request counts too, because it may have been resolved by mistake. */
+function hasUnfulfilledRequest(record: JobRecord, time: number): boolean {
+  const request = findRequest(record, time);
+  const isRunning = [request, findTime(record, time)].some((run) => run?.state === 'running');
+  return request !== undefined && !isRunning && outcomeOf(record, time) !== 'done';
 }
 
 function toNamedJobs(states: ReadonlyMap<string, JobState>): NamedJob[] {
