@@ -1,5 +1,5 @@
 import { Facts, PATIENCE_MS } from './facts.js';
-import { isDuring, type Observations } from './observations.js';
+import { includesTime, isDuring, type Observations } from './observations.js';
 import { hasTime, MINUTE } from './story.js';
 
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
@@ -76,6 +76,50 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
       return lives.some(
         ({ schedule, until }) => schedule !== last.schedule && Math.abs(last.until - until) < PATIENCE_MS,
       );
+    },
+  },
+  {
+    name: 'the check passes for some minutes in a downtime, just before the job is overdue',
+    reason: 'Without an instance, the time until the job is overdue stands for its period, so the job looks frequent.',
+    rules: ['the check passes in a downtime'],
+    example: { scenario: 'team', seed: 498 },
+    applies: (at, { runs }) => {
+      const success = runs.findLast(({ result, until }) => result === 'done' && until < at);
+      if (!success) return false;
+      const overdueAt = success.until + 2 * success.life.schedule.everyMs;
+      return at < overdueAt && overdueAt - at < 10 * MINUTE;
+    },
+  },
+  {
+    name: 'the check passes at first after a job is resumed in a downtime',
+    reason: 'Only an instance calculates the times around a pause. The check fails when the job is overdue.',
+    rules: ['the check passes in a downtime'],
+    example: { scenario: 'team', seed: 1021 },
+    applies: (at, { pauses }, facts) => {
+      const missed = facts.owed.findLast((time) => time <= at)!;
+      return pauses.some(({ from, until }) => missed < from && until <= at && !facts.hasInstances(until));
+    },
+  },
+  {
+    name: 'the log calls a retry dropped whose time was resolved in a downtime',
+    reason: 'The record keeps the retry. Nothing starts by itself, but the advised command is accepted.',
+    rules: ['the log names a resolved time'],
+    example: { scenario: 'team', seed: 1535 },
+    applies: (time, { resolved }, facts) =>
+      resolved
+        .filter((times) => includesTime(times, time))
+        .some(({ at }) => facts.lastRequest(time, at) > 0 && !facts.hasInstances(at)),
+  },
+  {
+    name: 'without `catchUp`, a range ends before a run in progress',
+    reason: 'The operator has not checked that run. The log names the shorter range, and the later times stay listed.',
+    rules: ['a range ends without a report'],
+    example: { scenario: 'faults', seed: 63 },
+    applies: (time, { ranges, runs, lists }) => {
+      const range = ranges.findLast(({ listed }) => listed.includes(time))!;
+      const running = runs.find((run) => isDuring(run, range.at) && includesTime(range, run.time) && run.time < time);
+      const staysListed = lists.at(-1)!.ranges.some((times) => includesTime(times, time));
+      return running?.life.mode === 'none' && staysListed;
     },
   },
 ];
