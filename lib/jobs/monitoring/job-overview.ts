@@ -234,7 +234,7 @@ export class JobOverview {
       const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
       const closed = parts.reduce((each, part) => spanResolved(each, part, at), ended);
       return withOutcomes(
-        closed,
+        withResolvedRetry(closed, resolved, at),
         resolved.map((part) => ({ ...part, outcome: 'resolved' })),
         at,
       );
@@ -359,6 +359,13 @@ function findResolvableTimes(record: JobRecord, span: Span): Span[] {
   const running = [...record.times, ...(record.requests ?? [])].filter(({ state }) => state === 'running');
   const runningSpans = running.map(({ time }) => spanAt(time));
   return within(findNotDoneSpans(record), span).flatMap((part) => subtract(part, runningSpans));
+}
+
+/** The decision to retry a time outlasts that retry, and would keep the time open. */
+function withResolvedRetry(record: JobRecord, resolved: readonly Span[], now: number): JobRecord {
+  const { decision } = record;
+  const isResolved = decision?.kind === 'retry' && resolved.some((span) => contains(span, spanAt(decision.time)));
+  return isResolved ? decided(record, { ...decision, kind: 'resolved' }, now) : record;
 }
 
 /** A resolved time is open again once an operator has retried it without a condition. */

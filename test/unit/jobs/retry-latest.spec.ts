@@ -91,3 +91,28 @@ describe.each([undefined, at(2)])('retryJob(name, %j) for a latest time that has
     expect([await retry(), started]).toEqual([false, [2]]);
   });
 });
+
+describe('A retry of the latest time that is resolved after the next time', () => {
+  it.each([false, true])('is not repeated with `ifIncomplete` (downtime: %s)', async (hasDowntime) => {
+    fails = true;
+    const first = await deploy();
+    await pass(15_000);
+    if (hasDowntime) await first.stop();
+    await world.operator.retryJob(NAME);
+    await pass(60_000);
+    fails = false;
+    await pass(HOUR_MS);
+    expect(await world.operator.resolveJob(NAME, at(0))).toBe(true);
+
+    started = [];
+    await deploy();
+    await pass(5000);
+    const isRequested = await world.operator.retryJob(NAME, { at: at(0), ifIncomplete: true });
+    await pass(120_000);
+    expect([isRequested, started, world.linesWith('was dropped')]).toEqual([false, [], []]);
+
+    await world.operator.retryJob(NAME, { at: at(0) });
+    await pass(120_000);
+    expect(started).toEqual([0]);
+  });
+});

@@ -101,16 +101,6 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     },
   },
   {
-    name: 'the log calls a retry dropped whose time was resolved in a downtime',
-    reason: 'The record keeps the retry. Nothing starts by itself, but the advised command is accepted.',
-    rules: ['the log names a resolved time'],
-    example: { scenario: 'team', seed: 1535 },
-    applies: (time, { resolved }, facts) =>
-      resolved
-        .filter((times) => includesTime(times, time))
-        .some(({ at }) => facts.lastRequest(time, at) > 0 && !facts.hasInstances(at)),
-  },
-  {
     name: 'without `catchUp`, a range ends before a run in progress',
     reason: 'The operator has not checked that run. The log names the shorter range, and the later times stay listed.',
     rules: ['a range ends without a report'],
