@@ -77,7 +77,7 @@ export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: un
 export function excludeFromHookOrder(modules: ModulesContainer, token: InjectionToken): void {
   for (const { providers } of modules.values()) {
     const wrapper = providers.get(token);
-    if (wrapper) Object.defineProperty(wrapper, 'hierarchyLevel', { get: () => 0, set: () => {}, configurable: true });
+    if (wrapper) pin(wrapper, 'hierarchyLevel', 0);
   }
 }
 
@@ -96,10 +96,18 @@ export function canOrderHooks(module: NestModule): boolean {
  * Puts a module at one end of the order of lifecycle hooks. Call it before the first hook.
  *
  * Nest has no API for that. It sorts the modules by their `distance`, and calls shutdown hooks in this order in version
- * 10, and in reverse since version 11.
+ * 10, and in reverse since version 11. Since version 12.8, their `hooksPriority` counts before the distance.
  */
 export function moveToEnd(modules: ModulesContainer, type: Type, end: 'startsFirst' | 'startsLast'): void {
+  const rank = end === 'startsFirst' ? Infinity : -Infinity;
   for (const module of modules.values()) {
-    if (module.metatype === type) module.distance = end === 'startsFirst' ? Infinity : -Infinity;
+    if (module.metatype !== type) continue;
+    module.distance = rank;
+    pin(module, 'hooksPriority', rank);
   }
+}
+
+/** Sets a property that Nest assigns later, and ignores that assignment. */
+function pin(owner: object, property: string, value: number): void {
+  Object.defineProperty(owner, property, { get: () => value, set: () => {}, configurable: true });
 }
