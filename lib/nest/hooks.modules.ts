@@ -12,6 +12,7 @@ import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
 import { LeaderElections } from './leader-elections.js';
 import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
+import { ManagerBinder } from './manager-binder.js';
 import { StartupWarnings } from './startup-warnings.js';
 
 /**
@@ -40,7 +41,14 @@ abstract class ShutdownHooks {
 }
 
 @Module({
-  providers: [ApplicationShutdown, SchedulerObserver, LeaderElections, StartupWarnings, ...HOOK_ORDER_CHECK],
+  providers: [
+    ApplicationShutdown,
+    SchedulerObserver,
+    LeaderElections,
+    StartupWarnings,
+    ManagerBinder,
+    ...HOOK_ORDER_CHECK,
+  ],
   exports: [ApplicationShutdown, SchedulerObserver, LeaderElections, StartupWarnings],
 })
 class LockFirstHooksModule extends ShutdownHooks {
