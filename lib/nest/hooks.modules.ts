@@ -3,6 +3,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { toGraphQLError } from './errors/application-filters.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { runQueueJob } from './calls/queue-jobs.js';
+import { EarlyBinder } from './early-binder.js';
 import { moveToEnd } from './internals/container.js';
 import { mapResolverErrors } from './internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
@@ -12,7 +13,6 @@ import { SchedulerObserver } from './internals/scheduler.js';
 import { checkInternals } from './internals/startup-check.js';
 import { LeaderElections } from './leader-elections.js';
 import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
-import { ManagerBinder } from './manager-binder.js';
 import { StartupWarnings } from './startup-warnings.js';
 
 /**
@@ -46,7 +46,7 @@ abstract class ShutdownHooks {
     SchedulerObserver,
     LeaderElections,
     StartupWarnings,
-    ManagerBinder,
+    EarlyBinder,
     ...HOOK_ORDER_CHECK,
   ],
   exports: [ApplicationShutdown, SchedulerObserver, LeaderElections, StartupWarnings],

@@ -40,11 +40,14 @@ export function prepareHandlers(modules: Iterable<NestModule>): void {
  * Gives lock managers to the instances of `useFactory` and `useValue`, into which Nest injects no properties.
  * @throws LockOptionsError for a misuse that would otherwise only fail at the first call.
  */
-export function bindLockManagers(modules: Iterable<NestModule>): void {
+export function bindLockManagers(
+  modules: Iterable<NestModule>,
+  select: (wrapper: InstanceWrapper) => boolean = () => true,
+): void {
   for (const module of modules) {
     for (const collection of [module.controllers, module.providers, module.injectables]) {
       for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
-        if (wrapper.isAlias) continue;
+        if (wrapper.isAlias || !select(wrapper)) continue;
         if (wrapper.isNotMetatype) onProvidedInstance(wrapper, (instance) => bindInstance(instance, module));
         else checkClass((wrapper.metatype as Type | null)?.prototype as object | undefined);
       }

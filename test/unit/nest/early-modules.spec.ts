@@ -3,6 +3,7 @@ import { Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, FencingToken, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 class Migration {
   token: number | undefined;
@@ -65,6 +66,30 @@ describe.each(Object.entries(IMPORTS))('A module from which %s injects', (_impor
     const app = await Test.createTestingModule({ imports }).compile();
     await app.init();
     await app.close();
+    expect(migration.token).toBeGreaterThan(0);
+  });
+});
+
+describe('A lazy module whose factory is slow gets its lock manager', () => {
+  function loadSlowly(loader: LazyModuleLoader, migration: Migration, delayMs: number) {
+    const providers = [{ provide: Migration, useFactory: () => sleep(delayMs, migration) }];
+    return loader.load(() => createModule({ providers }));
+  }
+
+  it.each(['before the hooks', 'beside another one'])('if it is loaded %s', async (moment) => {
+    const migration = new Migration();
+    function useFactory(loader: LazyModuleLoader) {
+      const early = moment === 'before the hooks' ? loadSlowly(loader, migration, 200) : undefined;
+      const loadBoth = () => Promise.all([loadSlowly(loader, new Migration(), 5), loadSlowly(loader, migration, 200)]);
+      return { onModuleInit: () => early ?? loadBoth() };
+    }
+    const imports = [
+      createModule({ global: true, providers: [{ provide: 'loader', inject: [LazyModuleLoader], useFactory }] }),
+      DistributedLockModule.forRoot({ store: new MemoryStore() }),
+    ];
+    const app = await Test.createTestingModule({ imports }).compile();
+    await app.init();
+    await migration.run().finally(() => app.close());
     expect(migration.token).toBeGreaterThan(0);
   });
 });
