@@ -16,7 +16,7 @@ const JOB = 'Billing.bill';
 const RELEASES: Release[] = [
   LAST_RELEASE,
   '0.2.0',
-  ...onlyIfThorough<Release>(['0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.1.0+3']),
+  ...onlyIfThorough<Release>(['0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.1.0+3']),
 ];
 let store: ArchivingStore;
 let runs: number[];
@@ -65,7 +65,7 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
     await pass(18 * MINUTE_MS);
     await next.stop();
     expect(await sharedEntries()).toHaveLength(1);
-    for (const reader of ['today', LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)
+    for (const reader of ['today', LAST_RELEASE, '0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
   });
 
@@ -93,12 +93,13 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
   });
 });
 
-const DIRECTIONS = [LAST_RELEASE, ...onlyIfThorough<Release>(['0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'])].flatMap(
-  (release): [Name, Name][] => [
-    [release, 'today'],
-    ['today', release],
-  ],
-);
+const DIRECTIONS = [
+  LAST_RELEASE,
+  ...onlyIfThorough<Release>(['0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0']),
+].flatMap((release): [Name, Name][] => [
+  [release, 'today'],
+  ['today', release],
+]);
 
 describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to) => {
   it.each(['done', 'failed', 'lost', 'missed'])('a run that is %s keeps its state', async (result) => {
@@ -142,7 +143,7 @@ describe.each(DIRECTIONS)('On a store with an archive, from %s to %s', (from, to
   });
 });
 
-it.each([LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
+it.each([LAST_RELEASE, '0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
   'shows %s the run of a loop that first runs during the deployment',
   async (release) => {
     const old = await start(release, '0 4 1 * *');

@@ -27,7 +27,7 @@ async function startLoop({ WithLock, DistributedLockModule: module }: Package, t
 }
 
 describe('An earlier release', () => {
-  it.each([LAST_RELEASE, '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
+  it.each([LAST_RELEASE, '0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)(
     'completes a loop that has thrown in this one: %s',
     async (name) => {
       const release = await loadRelease(name);

@@ -29,7 +29,7 @@ const JOBS = [
   { name: "with `times: 'all'`", options: ALL_TIMES, caughtUp: ['04:00', '05:00', '06:00', '07:00'] },
 ];
 /** 0.7.3 is the last release without outcomes in its records. */
-const CASES = [LAST_RELEASE, '0.7.3'].flatMap((release) => JOBS.map((job) => ({ release, ...job })));
+const CASES = [LAST_RELEASE, '0.8.0', '0.7.3'].flatMap((release) => JOBS.map((job) => ({ release, ...job })));
 
 describe.each(CASES)('Beside $release, a job $name that has missed four times', ({ release, options, caughtUp }) => {
   const needsEachRun = options === ALL_TIMES;
