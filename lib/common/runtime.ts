@@ -3,7 +3,6 @@ import { randomUUID } from 'node:crypto';
 import { performance as nodePerformance } from 'node:perf_hooks';
 import * as nodeTimers from 'node:timers';
 import { EventLoop } from './event-loop.js';
-import { LONGEST_POOLED_MS, TimerPool } from './timer-pool.js';
 
 /** Two clocks in ms. Leases are measured on the monotonic clock. The wall clock can only shorten them. */
 export interface Clock {
@@ -83,21 +82,12 @@ export function runInBackground<T>(callback: () => T): T {
 // With a longer delay, setTimeout calls back at once.
 const LONGEST_DELAY_MS = 2 ** 31 - 1;
 
-/** Most timers serve several calls. Code that awaits a timer continues in its own context. */
-function startInBackground(setTimeout: typeof real.setTimeout, callback: () => void, delayMs: number): NodeJS.Timeout {
-  return background.runInAsyncScope(() => setTimeout(callback, delayMs));
-}
-
 function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeout'>, now: () => number): Timers {
-  const pool = new TimerPool(
-    (callback, delayMs) => startInBackground(real.setTimeout, callback, delayMs),
-    real.clearTimeout,
-  );
   const start: Timers['start'] = (callback, delayMs, keepAlive = false) => {
     if (delayMs > LONGEST_DELAY_MS) return startLong(callback, delayMs, keepAlive);
     const { setTimeout, clearTimeout } = functions();
-    if (setTimeout === real.setTimeout && delayMs <= LONGEST_POOLED_MS) return pool.start(callback, delayMs, keepAlive);
-    const timer = startInBackground(setTimeout, callback, delayMs);
+    // Most timers serve several calls. Code that awaits a timer continues in its own context.
+    const timer = background.runInAsyncScope(() => setTimeout(callback, delayMs));
     if (!keepAlive) timer.unref();
     return () => clearTimeout(timer);
   };

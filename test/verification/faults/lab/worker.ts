@@ -1,7 +1,6 @@
 /** One worker of the fault lab. It repeatedly acquires a lock, works with it, and reports everything to its parent. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { LONGEST_POOLED_MS } from '../../../../lib/common/timer-pool.js';
 import { TimerWatch } from '../../../support/leaks.js';
 import { machineTime } from '../../../support/machine-time.js';
 import { adapterOf } from './adapters.js';
@@ -107,8 +106,7 @@ async function libraryTimers(): Promise<string[]> {
 
 /** Omits timers that were running before the first lock, such as heartbeats. */
 async function leftovers(): Promise<Leftovers> {
-  // A cancelled timer stays in the pool until it is due.
-  const limitMs = settings.isPatient ? PATIENCE_MS / 2 : MAX_REQUEST_MS + LONGEST_POOLED_MS;
+  const limitMs = settings.isPatient ? PATIENCE_MS / 2 : MAX_REQUEST_MS;
   for (const start = machineTime(); ; await sleep(20)) {
     // Read first, because formatting the stack traces can take longer than the limit on a busy machine.
     const isOverdue = machineTime() - start > limitMs;
@@ -120,7 +118,7 @@ async function leftovers(): Promise<Leftovers> {
 
 /** Returns the code that has started a timer, without the frames of Node and of the runtime, which all timers have. */
 function ownFrames(stack: string): string {
-  const lines = stack.split('\n').filter((line) => !/node:|\/common\/(runtime|timer-pool)\./.test(line));
+  const lines = stack.split('\n').filter((line) => !/node:|\/common\/runtime\./.test(line));
   return lines.slice(0, 2).join('\n');
 }
 
