@@ -45,7 +45,8 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
 
   add(lock: Omit<Held, 'lease' | 'lossListeners'>, ttlMs: number): Held {
     const lease = startDeadline(this.runtime.clock, ttlMs);
-    const held = { ...lock, lease, lossListeners: new Set() } as unknown as Held;
+    // If the spread came first, V8 would give each of these objects its own hidden class.
+    const held = { lease, lossListeners: new Set(), ...lock } as unknown as Held;
     this.#held.set(held.id.lock, held);
     this.#schedule(held);
     return held;

@@ -34,6 +34,8 @@ const REFUSED_PAUSE_MS = 10_000;
 /** If more sessions in a row end sooner than this, the pauses grow as if they had not opened. */
 const STABLE_MS = 1000;
 const TOLERATED_SHORT_SESSIONS = 2;
+/** More than the keys that a busy process locks at one moment. */
+const MOST_RECENT_IDS = 1024;
 /** How long closing a store waits for the server. */
 export const CLOSE_LIMIT_MS = 500;
 
@@ -49,6 +51,8 @@ export class ReconnectingSession {
   readonly #sessionSettings: SessionSettings;
   readonly #cleanup: FenceCleanup;
   readonly #tables: TableRestorer;
+  /** Each step of a lock needs the id of its key, which is a hash. */
+  readonly #recentIds = new Map<string, LockId>();
   readonly runtime: Runtime;
   /** For how long the server keeps an idle session, unless a held lock needs more. */
   readonly idleLimitMs: number;
@@ -94,7 +98,13 @@ export class ReconnectingSession {
   }
 
   idOf(key: string): LockId {
-    return lockId(key, this.namespace);
+    let id = this.#recentIds.get(key);
+    if (!id) {
+      if (this.#recentIds.size >= MOST_RECENT_IDS) this.#recentIds.clear();
+      id = lockId(key, this.namespace);
+      this.#recentIds.set(key, id);
+    }
+    return id;
   }
 
   get isOpen(): boolean {
