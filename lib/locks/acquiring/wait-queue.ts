@@ -18,17 +18,15 @@ export class WaitQueue<Waiter extends QueuedCall> {
    * The owner of the attempt that is in the queue of the store for these calls, as far as known. The next attempt takes
    * its place.
    */
-  queuedOwner: string | undefined = undefined;
+  #queuedOwner: string | undefined = undefined;
   /** The owner of the last exclusive attempt that was refused. The store may keep readers away for it. */
-  writer: string | undefined = undefined;
-  first: Waiter | undefined = undefined;
-  /** The last answer to the first call. The others send no requests, so they fail with the same reason. */
-  lastFailure: FailedAttempt | undefined = undefined;
-  /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
-  isAnswered = false;
+  #writer: string | undefined = undefined;
+  #first: Waiter | undefined = undefined;
+  #lastFailure: FailedAttempt | undefined = undefined;
+  #isAnswered = false;
   readonly #waiters = new Set<Waiter>();
   /** Calls whose wait ended before the first answer. They keep waiting while the first call awaits the store. */
-  readonly overdue: Waiter[] = [];
+  readonly #overdue: Waiter[] = [];
   readonly #timer: DeadlineTimer;
 
   constructor(
@@ -46,9 +44,23 @@ export class WaitQueue<Waiter extends QueuedCall> {
     return this.#waiters.size;
   }
 
+  get first(): Waiter | undefined {
+    return this.#first;
+  }
+
+  /** The last answer to the first call. The others send no requests, so they fail with the same reason. */
+  get lastFailure(): FailedAttempt | undefined {
+    return this.#lastFailure;
+  }
+
+  /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
+  get isAnswered(): boolean {
+    return this.#isAnswered;
+  }
+
   join(waiter: Waiter): void {
     this.#waiters.add(waiter);
-    this.first ??= waiter;
+    this.#first ??= waiter;
   }
 
   leave(waiter: Waiter, hasKey: boolean): void {
@@ -56,7 +68,7 @@ export class WaitQueue<Waiter extends QueuedCall> {
     if (this.#waiters.size === 0) this.#timer.cancel();
     if (this.first !== waiter) return;
     const [next] = this.#waiters;
-    this.first = next;
+    this.#first = next;
     if (!next) return;
     const canShare = hasKey && waiter.isReader && next.isReader;
     // If each reader that joins invited all others again, the work would be quadratic.
@@ -71,14 +83,47 @@ export class WaitQueue<Waiter extends QueuedCall> {
     queueMicrotask(() => nextTick(() => runInBackground(advance)));
   }
 
+  /** An attempt is on its way into the queue of the store. */
+  placeRequested(owner: string): void {
+    this.#queuedOwner = owner;
+  }
+
+  /** No later attempt can take over the place in the queue of the store. */
+  placeEnded(): void {
+    this.#queuedOwner = undefined;
+  }
+
+  /** Returns the owner whose place in the queue of the store the caller must take over or leave. */
+  takePlace(): string | undefined {
+    const owner = this.#queuedOwner;
+    this.placeEnded();
+    return owner;
+  }
+
+  writerWaits(owner: string): void {
+    this.#writer = owner;
+  }
+
+  /** Returns the owner for which the store may keep readers away. The caller must withdraw it. */
+  takeWriter(): string | undefined {
+    const owner = this.#writer;
+    this.#writer = undefined;
+    return owner;
+  }
+
+  /** Makes a call whose wait is over due again after the first answer. */
+  keepUntilAnswer(waiter: Waiter): void {
+    this.#overdue.push(waiter);
+  }
+
   recordAnswer(failure: FailedAttempt | undefined): void {
-    this.lastFailure = failure;
-    this.isAnswered = true;
+    this.#lastFailure = failure;
+    this.#isAnswered = true;
     this.#endOverdue();
   }
 
   #endOverdue(): void {
-    if (this.overdue.length > 0) for (const waiter of this.overdue.splice(0)) waiter.onDue();
+    if (this.#overdue.length > 0) for (const waiter of this.#overdue.splice(0)) waiter.onDue();
   }
 
   /** Returns the calls with `mode: 'shared'` that wait before the first exclusive one. */
