@@ -142,19 +142,9 @@ export class LeaderElector implements Election {
       try {
         // While the store is unavailable, this waits, and the store logs the outage.
         const call = new LockCall(this.#context, this.#keys, this.#settings);
-        const heldLock = (await call.acquire()) as HeldLock;
-        if (signal.aborted) return void (await heldLock.release());
-        const lock = (this.#lock = new LeaderLock(heldLock));
-        const scope = call.openScope(lock);
-        const term = runInScope(scope, () => this.#lead(lock, startedAt)).finally(() => {
-          closeScope(scope);
-          return heldLock.release();
-        });
-        // The callbacks can still run after a loss of the lock.
-        this.#context.shutdown.waitFor(term);
-        if ((await term) === 'ended') {
+        if ((await call.acquire((lock) => this.#startTerm(call, lock as HeldLock, startedAt))) === 'ended') {
           this.#failures.clear();
-          if (!lock.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
+          if (!this.#lock!.loss && !signal.aborted) await pause(runtime, STEP_DOWN_PAUSE_MS, signal);
           continue;
         }
       } catch (error) {
@@ -162,6 +152,21 @@ export class LeaderElector implements Election {
       }
       if (!signal.aborted) await pause(runtime, this.#failures.count(startedAt), signal);
     }
+  }
+
+  /** Leads in the scope of the lock, and releases the lock at the end. */
+  async #startTerm(call: LockCall, heldLock: HeldLock, startedAt: number): Promise<'ended' | 'failed'> {
+    // A listener of the event `granted` can have stopped the election.
+    if (this.#stopped.signal.aborted) return heldLock.release().then(() => 'failed');
+    const lock = (this.#lock = new LeaderLock(heldLock));
+    const scope = call.openScope(lock);
+    const term = runInScope(scope, () => this.#lead(lock, startedAt)).finally(() => {
+      closeScope(scope);
+      return heldLock.release();
+    });
+    // The callbacks can still run after a loss of the lock.
+    this.#context.shutdown.waitFor(term);
+    return term;
   }
 
   /** Resolves when the leadership and both callbacks have ended, with `failed` if `onLeadershipAcquired` has failed. */

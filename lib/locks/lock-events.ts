@@ -192,7 +192,6 @@ export class LockEventReporter implements StoreObserver {
   }
 
   ended(lock: HeldLock, loss: LockLostError | undefined): void {
-    if (!lock.isReported) return;
     if (!loss) return this.emitter.emit('released', () => this.#lockEvent(lock));
     const { reason } = loss;
     if (reason === 'expired' && !lock.autoRenew) this.emitter.emit('overrun', () => this.#lockEvent(lock));

@@ -213,6 +213,8 @@ export interface LockSettings extends OptionSettings {
   readonly usesFirstKeyOnly?: boolean;
   /** An earlier attempt of the same call has caused the event `busy` already. */
   readonly wasRefused?: boolean;
+  /** The `@WithLock` method of the call. The label can't say that, because methods with the same key share it. */
+  readonly methodName?: string;
 }
 
 export const LOCK_OPTIONS = Object.keys(OPTION_RULES) as (keyof WithLockOptions)[];
@@ -261,6 +263,13 @@ export function asFixedOptions<Options extends WithLockOptions>(options: Options
   return options;
 }
 
+const METHOD_NAME = Symbol('method name');
+
+/** Returns options that give their settings a `methodName`. It is hidden from a mock that compares the options. */
+export function withMethodName(options: WithLockOptions, methodName: string): WithLockOptions {
+  return Object.defineProperty({ ...options }, METHOD_NAME, { value: methodName });
+}
+
 /**
  * Checks options, and adds defaults.
  * @throws LockOptionsError with the option, its value and what is accepted.
@@ -288,6 +297,7 @@ export function toLockSettings(
     const { setting, check } = OPTION_RULES[name];
     settings[setting] = (check(value as never) ?? defaults[setting]) as never;
   }
+  if (METHOD_NAME in options) settings.methodName = options[METHOD_NAME] as string;
   checkCombination(options);
   fixedOptions.get(options)?.set(defaults, settings);
   return settings;

@@ -36,7 +36,7 @@ export type LockSummary = Pick<Lock, 'key' | 'keys' | 'mode' | 'slots' | 'held'>
 
 /**
  * How the application uses a lock.
- * - `unused`: no caller has received it. It is released without any events, and without `minHold`.
+ * - `unused`: no caller has received it. It ends without events and warnings, and without `minHold`.
  * - `acquired`: a caller has it.
  * - `scoped`: its work runs in a `LockScope`, as with `withLock`, so the async context of that work has the lock.
  * - `awaitsMark`: that work has `once`, and will be marked as done. Without the mark, a release would let it run twice.
@@ -200,6 +200,11 @@ export class HeldLock extends Lock implements LivingLock {
     return this.#context.completedWork.add(this, name, { ...this.#settings, aliases: [], usesFirstKeyOnly: true });
   }
 
+  /** Resolves with whether the store has answered. Unlike `renew`, this is no check by the work, and never rejects. */
+  async requestRenewal(): Promise<boolean> {
+    return (await this.#life.renewal.renewNow()) === undefined;
+  }
+
   /** Keeps the lock for a re-entered call. Returns the release function of that call. */
   addHolder(): () => Promise<boolean> {
     const holders = (this.#innerHolders ??= new InnerHolders());
@@ -321,6 +326,11 @@ export class HeldLock extends Lock implements LivingLock {
   /** Whether a successful renewal is overdue. */
   get isLate(): boolean {
     return this.#lease.isLate(now(this.#context.clock));
+  }
+
+  /** Whether the lock is valid and renewed, but a third of its ttl has passed since the last renewal. */
+  get isStale(): boolean {
+    return this.#lease.isStale(now(this.#context.clock)) && this.#life.isValid;
   }
 
   /** When the request that got the lock was sent. */

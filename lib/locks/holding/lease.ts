@@ -39,6 +39,11 @@ export class Lease {
     return this.settings.autoRenew && lateAt <= at.monotonic;
   }
 
+  /** Whether the lock is renewed, and a renewal is due or under way. */
+  isStale(at: Timestamp): boolean {
+    return this.settings.autoRenew && monotonicEnd(this.#startsAt, this.intervalMs, at) <= at.monotonic;
+  }
+
   /** How much earlier than due a renewal may be sent. */
   get renewalToleranceMs(): number {
     return this.intervalMs * TOLERANCE_FACTOR;

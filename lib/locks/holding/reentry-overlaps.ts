@@ -18,13 +18,6 @@ interface ReenteredCall {
 
 type CallsByMode = Record<LockSettings['mode'], Set<ReenteredCall>>;
 
-const methodNames = new WeakMap<Work, string>();
-
-/** Says which method `work` calls. The label can't, because methods with the same key have the same one. */
-export function nameWork(work: Work, method: string): void {
-  methodNames.set(work, method);
-}
-
 /** Warns about re-entered calls that run side by side, although their own locks would exclude each other. */
 export class ReentryOverlaps {
   readonly #running = new WeakMap<Lock, CallsByMode>();
@@ -48,7 +41,7 @@ export class ReentryOverlaps {
   }
 
   #report({ work, settings }: ReenteredCall, key: string): void {
-    const method = work && methodNames.get(work);
+    const method = settings.methodName;
     // A callback is a new function in each call, but its source stays the same.
     const origin = method ?? work?.toString() ?? settings.label;
     if (this.#reported.has(origin)) return;

@@ -99,15 +99,15 @@ function losingFirstLock(store: LockStore): LockStore {
 }
 
 describe('A lock that is lost before its caller has it', () => {
-  it('does not delay a shutdown, although nobody releases it', async () => {
+  it('is replaced by a new one, and does not delay a shutdown', async () => {
     const { locks, runtime } = manualLocks(losingFirstLock);
-    expect((await locks.acquire('a')).held).toBe(false);
+    expect(await (await locks.acquire('a')).release()).toBe(true);
     const shutdown = watch(locks.shutdown());
     await runtime.advance(0);
     expect(shutdown.outcome).toEqual({ value: undefined });
   });
 
-  it('ends the term of a leader, which then takes part again', async () => {
+  it('begins no term of a leader, which takes part again', async () => {
     const { locks, runtime } = manualLocks(losingFirstLock);
     const calls: string[] = [];
     const election = await locks.elect('a', {
@@ -115,7 +115,7 @@ describe('A lock that is lost before its caller has it', () => {
       onLeadershipLost: () => calls.push('stops'),
     });
     await runtime.advance(0);
-    expect(calls).toEqual(['aborted', 'stops', 'leads']);
+    expect(calls).toEqual(['leads']);
     expect(election.isLeader).toBe(true);
   });
 });

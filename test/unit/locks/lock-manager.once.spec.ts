@@ -136,7 +136,7 @@ describe('LockManager with the option once', () => {
     expect((await memory.inspect('migrate')).locked).toBe(false);
   });
 
-  it('does not run the work if the lease expires before the store has answered', async () => {
+  it('asks for the key again if the lease expires before the store has answered', async () => {
     const { locks, store, runtime, memory } = manualLocks();
     const attempt = locks.acquire('migrate', { ...ONCE, autoRenew: false });
     store.fail('isDone', 'late');
@@ -144,7 +144,8 @@ describe('LockManager with the option once', () => {
     expect((await memory.inspect('migrate')).locked).toBe(true);
     await runtime.advance(29_900);
     store.heal();
-    await expect(attempt).rejects.toThrow('after the lease had expired');
+    expect((await attempt).remaining).toBeGreaterThan(29_000);
+    expect(store.calls).toMatchObject({ acquire: 2, isDone: 4 });
   });
 
   it('refuses a store without marks, invalid names, and complete() without a name', async () => {

@@ -42,15 +42,17 @@ describe('A call of a loop', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
   });
 
-  it('does not start if its lock is lost while the store marks its start', async () => {
-    const { store } = await startLoop(billOne, { options: { ttl: 30 } });
+  it('starts under a new lock if the first is lost while the store marks its start', async () => {
+    const aborted: boolean[] = [];
+    const work = (_: string, signal: AbortSignal) => aborted.push(signal.aborted);
+    const { store } = await startLoop(billOne, { options: { ttl: 30 }, work });
     store.fail('markDone', 'late');
     await pass(10_100);
     await world.operator.forceRelease('a');
     await pass(11_000);
     store.heal();
     await pass(100);
-    expect(started).toEqual([]);
+    expect([started, aborted]).toEqual([['a'], [false]]);
   });
 
   it('does not start if the mark of its start shows that its lock is lost', async () => {

@@ -59,8 +59,9 @@ describe('A request for an earlier time', () => {
     expect([starts, world.linesWith('TypeError')]).toEqual([[november], []]);
   });
 
-  it('does not start if the lock is lost while the store records it', async () => {
-    const { store } = await requestSlowly();
+  it('starts under a new lock if the first is lost while the store records it', async () => {
+    const aborted: boolean[] = [];
+    const { store } = await requestSlowly((signal) => aborted.push(signal.aborted));
     store.fail('appendToLog', 'late');
     store.heal('acquire');
     await passUntil(() => world.operator.isLocked(KEY));
@@ -68,7 +69,7 @@ describe('A request for an earlier time', () => {
     await pass(11_000);
     store.heal();
     await pass(1000);
-    expect(starts).toEqual([]);
+    expect([starts, aborted]).toEqual([[LAST_MONTH], [false]]);
   });
 });
 

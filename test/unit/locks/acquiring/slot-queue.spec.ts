@@ -162,7 +162,7 @@ describe('A slot that was requested for a call that has given up', () => {
     expect([world.store.calls.renew, world.warnings]).toEqual([0, []]);
   });
 
-  it('stays lost for the next call, if the store has reported its loss', async () => {
+  it('is not given to the next call, if the store has reported its loss', async () => {
     let grants = 0;
     const world = manualLocks((memory) =>
       withMethods(memory, {
@@ -172,6 +172,6 @@ describe('A slot that was requested for a call that has given up', () => {
         },
       }),
     );
-    expect(await inheritSlot(world, true)).toMatchObject({ held: false, loss: { reason: 'disconnected' } });
+    expect([(await inheritSlot(world, true)).held, grants]).toEqual([true, 2]);
   });
 });

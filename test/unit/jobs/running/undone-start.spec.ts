@@ -1,0 +1,136 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Cron, Interval } from '@nestjs/schedule';
+import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { KEY, NAME, setUpBilling } from '../billing-job.js';
+import { setUpInvoices } from '../invoice-loop.js';
+
+const world = setUpApplications();
+const billing = setUpBilling(world);
+const invoices = setUpInvoices(world);
+const TTL_MS = 6000;
+const LAST_MONTH = new Date('2029-12-01T03:00Z');
+
+type Instance = Awaited<ReturnType<typeof world.start>>;
+
+/** Lets time pass without any timer or promise, as code does that computes. Leases also follow the wall clock. */
+const compute = (ms: number) => jest.setSystemTime(Date.now() + ms);
+
+/** Blocks the process once, when the store has the start of a run. Returns the events of the locks from now on. */
+function blockAfterStart({ app }: Instance, blockMs: number) {
+  const appendToLog = world.memory.appendToLog.bind(world.memory);
+  const spy = jest.spyOn(world.memory, 'appendToLog').mockImplementation(async (log, ...rest) => {
+    await appendToLog(log, ...rest);
+    if (!log.endsWith(' running')) return;
+    spy.mockRestore();
+    compute(blockMs);
+  });
+  return recordEvents(app.get(LockManager));
+}
+
+function recordEvents(locks: LockManager) {
+  const events: string[] = [];
+  for (const name of ['granted', 'lost', 'released', 'unavailable'] as const) locks.on(name, () => events.push(name));
+  return events;
+}
+
+describe.each([
+  ['goes stale', TTL_MS / 2],
+  ['expires', TTL_MS + 1000],
+])('If a lock %s while the start is stored, the method still runs once with a fresh lock:', (_, blockMs) => {
+  function setUp() {
+    const leases: number[] = [];
+    const work = () => void leases.push(LockManager.current()!.remaining);
+    async function expectOneRun(events: string[]) {
+      expect(leases).toEqual([5938]);
+      expect(events).toEqual(['granted', 'released']);
+      expect((await world.operator.jobs()).map(({ incomplete }) => incomplete)).toEqual([undefined]);
+    }
+    return { leases, work, expectOneRun };
+  }
+
+  it.each<[string, WithLockDecoratorOptions]>([
+    ['a cron job', {}],
+    ['a job with one attempt of `catchUp`', { catchUp: { within: '3d', attempts: 1 } }],
+    ['a job with `once`', { once: 'january' }],
+    ['a job with `oncePerTick: false`', { oncePerTick: false }],
+  ])('%s', async (_name, options) => {
+    const { work, expectOneRun } = setUp();
+    const events = blockAfterStart(await billing.start(options, work), blockMs);
+    await pass(200_000);
+    await expectOneRun(events);
+    expect(world.lines).toEqual([]);
+  });
+
+  it('an interval', async () => {
+    const { work, expectOneRun } = setUp();
+    const events = blockAfterStart(await world.start(jobClass(NAME, [Interval(60_000), WithLock(KEY)], work)), blockMs);
+    await pass(100_000);
+    await expectOneRun(events);
+    expect(world.lines).toEqual([]);
+  });
+
+  it('a call of a loop', async () => {
+    const { work, expectOneRun } = setUp();
+    const events = blockAfterStart(await invoices.startLoop((bill) => bill('a'), { work }), blockMs);
+    await pass(200_000);
+    await expectOneRun(events);
+    expect(world.lines).toEqual([]);
+  });
+
+  it('a run that `catchUp` starts', async () => {
+    const { work, expectOneRun } = setUp();
+    const options = { catchUp: { within: '3d', attempts: 1 } } as const;
+    const first = await billing.start(options);
+    await pass(5000);
+    await first.stop();
+    await pass(3_600_000);
+    const events = blockAfterStart(await billing.start(options, work), blockMs);
+    await pass(200_000);
+    await expectOneRun(events);
+  });
+
+  it.each([
+    ['the retry of the latest run', undefined],
+    ['the retry of a range', { at: DUE, until: DUE, ifIncomplete: true }],
+  ] as const)('%s', async (_name, range) => {
+    const { work, expectOneRun } = setUp();
+    const instance = await billing.start({}, () => billing.failOnce() || work());
+    await pass(100_000);
+    const events = blockAfterStart(instance, blockMs);
+    await (range ? world.operator.retryJob(NAME, range) : world.operator.retryJob(NAME));
+    await pass(200_000);
+    await expectOneRun(events);
+  });
+
+  it('a request for an earlier time', async () => {
+    const { leases, work, expectOneRun } = setUp();
+    const instance = await billing.start({}, work);
+    await pass(100_000);
+    leases.length = 0;
+    const events = blockAfterStart(instance, blockMs);
+    await world.operator.retryJob(NAME, { at: LAST_MONTH });
+    await pass(200_000);
+    await expectOneRun(events);
+    expect(billing.starts).toEqual([DUE, LAST_MONTH]);
+  });
+});
+
+it('Jobs of the same second that compute for a third of their ttl all begin with a fresh lock', async () => {
+  const leases: number[] = [];
+  const work = () => {
+    leases.push(LockManager.current()!.remaining);
+    compute(TTL_MS / 3);
+  };
+  const names = ['A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'];
+  const { store } = await world.start(
+    names.map((name) => jobClass(`${name}.run`, [Cron(MONTHLY, UTC), WithLock(name)], work)),
+  );
+  // One answer continues all runs.
+  store.fail('appendToLog', 'late');
+  await pass(10_100);
+  store.heal();
+  await pass(5000);
+  expect(leases).toHaveLength(names.length);
+  expect(Math.min(...leases)).toBeGreaterThan(3900);
+});
