@@ -62,6 +62,11 @@ export function queueMicrotask(callback: () => void): void {
   void Promise.resolve().then(callback);
 }
 
+/** Calls back after all promises that can settle have settled, also if the caller runs in a callback of `nextTick`. */
+export function afterPromises(callback: () => void): void {
+  queueMicrotask(() => nextTick(callback));
+}
+
 /** Jest can install fake timers before it loads any module. Then the real `process.nextTick` is not available. */
 function isFake(scheduler: object): boolean {
   return 'clock' in scheduler || '_isMockFunction' in scheduler;

@@ -290,7 +290,10 @@ export interface QueueEntry {
   readonly joinsQueue?: boolean;
   /** Whether to join at the front of the queue. */
   readonly atFront?: boolean;
-  /** The caller's previous attempt, which this one replaces in the queue or, without `joinsQueue`, removes. */
+  /**
+   * The caller's previous attempt, which this one replaces in the queue or, without `joinsQueue`, removes. In a store
+   * with `batch`, that attempt can still be unanswered. Answer the two in the order in which you carry them out.
+   */
   readonly previousOwner?: string | undefined;
   /** Called when the attempt may have received the key. Another `acquire` then returns the grant. */
   wake?(): void;
@@ -317,17 +320,6 @@ export interface RenewalRequest {
   renewalAnswered(isOwner: boolean): void;
   /** Reports that the outcome is unknown. */
   renewalFailed(error: unknown): void;
-}
-
-/** Reports the result of a single renewal to its request. */
-export function answerRenewal(
-  request: Pick<RenewalRequest, 'renewalAnswered' | 'renewalFailed'>,
-  renewal: Promise<boolean>,
-): void {
-  renewal.then(
-    (isOwner) => request.renewalAnswered(isOwner),
-    (error: unknown) => request.renewalFailed(error),
-  );
 }
 
 /** What a store knows about a key. */

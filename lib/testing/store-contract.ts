@@ -3,6 +3,7 @@ import { upgradeStore } from '../deprecated/store-methods.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { ContractContext } from './contract/contract-context.js';
 import { optionalCases } from './contract/optional.cases.js';
+import { queueCases } from './contract/queue.cases.js';
 import { requiredCases } from './contract/required.cases.js';
 import { sharedCases } from './contract/shared.cases.js';
 
@@ -24,7 +25,7 @@ export interface StoreContractOptions {
  * ```
  */
 export function defineStoreContract({ test, createStore, elapse = (ms) => sleep(ms) }: StoreContractOptions): void {
-  for (const [name, run] of Object.entries({ ...requiredCases, ...optionalCases, ...sharedCases })) {
+  for (const [name, run] of Object.entries({ ...requiredCases, ...optionalCases, ...queueCases, ...sharedCases })) {
     test(name, async () => {
       const store = upgradeStore(await createStore());
       try {

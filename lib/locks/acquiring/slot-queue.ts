@@ -1,6 +1,6 @@
 import { LockBusyError } from '../../common/errors.js';
 import { slotKeys } from '../../common/lock-key.js';
-import { nextTick, queueMicrotask, runInBackground } from '../../common/runtime.js';
+import { afterPromises, runInBackground } from '../../common/runtime.js';
 import type { Stoppable } from './abort-listeners.js';
 import { isFailedAttempt, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
@@ -133,12 +133,10 @@ export class SlotQueue {
   #sendSoon(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    queueMicrotask(() =>
-      nextTick(() => {
-        this.#isScheduled = false;
-        runInBackground(() => this.#send());
-      }),
-    );
+    afterPromises(() => {
+      this.#isScheduled = false;
+      runInBackground(() => this.#send());
+    });
   }
 
   #search(settings: LockSettings): void {

@@ -1,5 +1,5 @@
 import { DeadlineTimer } from '../../common/deadline-timer.js';
-import { nextTick, queueMicrotask, runInBackground, type Runtime } from '../../common/runtime.js';
+import { afterPromises, runInBackground, type Runtime } from '../../common/runtime.js';
 import type { FailedAttempt } from './acquirer.js';
 
 /** What a queue needs from its calls. `Waiter` describes the members. */
@@ -78,9 +78,8 @@ export class WaitQueue<Waiter extends QueuedCall> {
       if (this.first === next) this.#endOverdue();
       for (const reader of readers) void reader.joinHolders();
     };
-    // After all settled promises: a call that has just got the key may release it at once, and several calls may give
-    // up together.
-    queueMicrotask(() => nextTick(() => runInBackground(advance)));
+    // A call that has just got the key may release it at once, and several calls may give up together.
+    afterPromises(() => runInBackground(advance));
   }
 
   /** An attempt is on its way into the queue of the store. */

@@ -1,6 +1,7 @@
 import type { LossReason } from '../../common/errors.js';
 import { allTrue } from '../../common/promises.js';
-import { answerRenewal, type LockStore, type RenewalRequest, type SharedLocks } from '../../stores/lock-store.js';
+import type { LockStore, RenewalRequest, SharedLocks } from '../../stores/lock-store.js';
+import { answerRenewal } from '../../stores/support/answer-renewal.js';
 
 /** What the store needs to know about a held lock. */
 export interface StoredLock extends Pick<RenewalRequest, 'key' | 'owner' | 'hasEnded'> {

@@ -17,8 +17,8 @@ import {
   toStoreHealth,
   type StoreHealth,
   type StoreObserver,
-  answerRenewal,
 } from '../lock-store.js';
+import { answerRenewal } from '../support/answer-renewal.js';
 import { describeUncoveredReplicas } from '../support/replica-coverage.js';
 import { mergeLogs, replicatedArchive, type LogArchive, type SharedLogs } from '../support/shared-logs.js';
 import { TokenProposer } from '../support/token-proposer.js';

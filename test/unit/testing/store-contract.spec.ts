@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { startDeadline, type Deadline } from '../../../lib/common/deadline.js';
-import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../../../lib/stores/lock-store.js';
+import type { AcquireResult, KeyPage, KeyQuery, LockState, QueueEntry } from '../../../lib/stores/lock-store.js';
 import type { SharedLogs } from '../../../lib/stores/support/shared-logs.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { defineStoreContract, ManualRuntime } from '../../../lib/testing/index.js';
@@ -43,6 +43,26 @@ function folding(fold: (key: string) => string): StoreClass {
 
 /** Each store has one bug, and must fail at least the given test. */
 const MUTANTS: [description: string, failing: string, StoreClass][] = [
+  [
+    'keeps the place of an attempt that a claim has replaced before its answer',
+    'an attempt replaces a previous one that is still unanswered',
+    class extends MemoryStore {
+      readonly #places = new Set<string>();
+      batch<T>(callback: () => T): T {
+        return callback();
+      }
+      leaveQueue(_key: string, owner: string): void {
+        this.#places.delete(owner);
+      }
+      override async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
+        if (!entry && this.#places.size > 0) return { acquired: false };
+        const result = await super.acquire(key, owner, ttlMs);
+        if (result.acquired || !entry?.joinsQueue) return result;
+        this.#places.add(owner);
+        return { ...result, queued: true };
+      }
+    },
+  ],
   [
     'releases without checking the owner',
     'refuses a release by another owner',

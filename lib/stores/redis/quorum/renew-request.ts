@@ -1,6 +1,7 @@
 import { RENEWALS_PER_TTL } from '../../../common/deadline.js';
 import { LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
-import { type RenewalRequest, answerRenewal } from '../../lock-store.js';
+import type { RenewalRequest } from '../../lock-store.js';
+import { answerRenewal } from '../../support/answer-renewal.js';
 import { fenceName, lockName } from '../node/key-names.js';
 import type { LockNode, RenewalBatch, BatchRenewalHandler, NodeRequest } from '../node/lock-node.js';
 import { FENCE_RETENTION_MS } from '../node/lua.js';
