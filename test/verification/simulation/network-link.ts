@@ -36,7 +36,7 @@ export class NetworkLink {
     this.#transmit(() => {
       const reply = serve();
       this.push(() => onReply(reply));
-    }, delayMs);
+    }, delayMs + this.process.aheadMs);
   }
 
   /** Sends something from the server to the process without a request. */

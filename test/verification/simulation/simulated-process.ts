@@ -13,6 +13,8 @@ export class SimulatedProcess implements Runtime {
   /** The error of the wall clock, in ms. */
   skewMs = 0;
   pendingTimers = 0;
+  /** Whether all callbacks of a pause run before any promise, as for the replies of one packet. */
+  readsAtOnce = false;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -20,6 +22,7 @@ export class SimulatedProcess implements Runtime {
   #pausedMs = 0;
   #suspendedSince: number | undefined;
   #suspendedMs = 0;
+  #computesUntil = 0;
   #backlog: (() => void)[] = [];
   #ids = 0;
 
@@ -30,7 +33,7 @@ export class SimulatedProcess implements Runtime {
     private readonly timeline: Timeline,
     private readonly prng: Prng,
   ) {
-    this.clock = { monotonic: () => this.#monotonic, wall: () => EPOCH_MS + timeline.nowMs * clockRate + this.skewMs };
+    this.clock = { monotonic: () => this.#monotonic, wall: () => EPOCH_MS + this.#nowMs * clockRate + this.skewMs };
     this.timers = { start: (callback, delayMs) => this.#startTimer(callback, delayMs) };
     // All ids have the same length, as in production, so none is part of another.
     const id = (): string => `${name}#${String(++this.#ids).padStart(ID_DIGITS, '0')}`;
@@ -67,8 +70,27 @@ export class SimulatedProcess implements Runtime {
     this.pause(ms);
   }
 
+  /**
+   * Lets time pass within the running callback, as code does that never yields. The clocks of this process jump ahead of
+   * the timeline, and the process pauses until the timeline has caught up.
+   */
+  compute(ms: number): void {
+    const endsAt = (this.#computesUntil = this.#nowMs + ms);
+    this.#pausedSince ??= this.timeline.nowMs;
+    this.timeline.schedule(this.aheadMs, () => endsAt === this.#computesUntil && this.#resume());
+  }
+
+  /** How far the running code is ahead of the timeline. What it sends leaves that much later. */
+  get aheadMs(): number {
+    return this.#nowMs - this.timeline.nowMs;
+  }
+
+  get #nowMs(): number {
+    return Math.max(this.timeline.nowMs, this.#computesUntil);
+  }
+
   get #monotonic(): number {
-    return ((this.#suspendedSince ?? this.timeline.nowMs) - this.#suspendedMs) * this.clockRate;
+    return ((this.#suspendedSince ?? this.#nowMs) - this.#suspendedMs) * this.clockRate;
   }
 
   #resume(): void {
@@ -79,6 +101,7 @@ export class SimulatedProcess implements Runtime {
     this.#suspendedSince = undefined;
     const backlog = this.#backlog;
     this.#backlog = [];
+    if (this.readsAtOnce) return this.run(() => backlog.forEach((callback) => callback()));
     while (backlog.length > 0) {
       const [callback] = backlog.splice(this.prng.below(backlog.length), 1);
       // Separate events, so that the promises of one callback settle before the next one runs.

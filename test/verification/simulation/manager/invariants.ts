@@ -297,6 +297,8 @@ export class CallChecker {
 export class CheckedStore extends RedlockStore {
   onRenewed: (key: string) => void = () => undefined;
   report: Report = () => undefined;
+  /** The owners for which a renewal was requested. */
+  readonly renewingOwners = new Set<string>();
   readonly #released = new Set<string>();
 
   constructor(...args: ConstructorParameters<typeof RedlockStore>) {
@@ -345,6 +347,7 @@ export class CheckedStore extends RedlockStore {
   }
 
   #checkRenewal(key: string, owner: string): void {
+    this.renewingOwners.add(owner);
     if (this.#released.has(`${key} ${owner}`)) this.report(`${owner} renews ${key} after its release`);
   }
 

@@ -42,6 +42,10 @@ export interface Mutation {
   readonly hotKey?: true;
   /** Each instance holds locks on several keys beside other locks, for longer than their ttl, so renewals form batches. */
   readonly severalKeys?: true;
+  /** Jobs make several calls at once, and take time without yielding, under their locks and after them. */
+  readonly computes?: true;
+  /** Other calls can compute between the look at the lease and the work. */
+  readonly yieldsBeforeWork?: true;
   /** Some locks have 20 times the default ttl, and `minHold` can exceed that. */
   readonly longTtl?: true;
   /** Instances don't run jobs, but elect a leader. */
@@ -70,6 +74,11 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
   { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
   { name: 'manager with claims at a hot key on one Redis', nodes: 1, runs: 100, hotKey: true },
+  { name: 'manager with work that computes', runs: 100, computes: true },
+  { name: 'manager with work that computes at a hot key', runs: 100, computes: true, hotKey: true },
+  { name: 'manager with work that computes, and once', runs: 50, computes: true, once: true },
+  { name: 'manager with work that computes, and slots', runs: 50, computes: true, slots: true },
+  { name: 'manager with work that computes, and readers', runs: 50, computes: true, shared: true },
   { name: 'manager with a long ttl and a longer minHold', runs: 100, longTtl: true },
   { name: 'manager with several keys beside other locks on one Redis', nodes: 1, runs: 100, severalKeys: true },
   { name: 'manager with several keys beside other locks on three nodes', nodes: 3, runs: 50, severalKeys: true },
@@ -233,6 +242,12 @@ export const MUTATIONS: readonly Scenario[] = [
   { name: 'manager with late timers', runs: 100, runtime: withLateTimers },
   { name: 'manager with lost timers', runs: 100, runtime: withLostTimers },
   { name: 'manager, minHold that never ends', runs: 100, Node: EndlessMinHoldNode },
+  {
+    name: 'manager, a promise between the lease check and the work',
+    runs: 100,
+    computes: true,
+    yieldsBeforeWork: true,
+  },
   { name: 'manager with leaked listeners', runs: 100, connection: withLeakedListeners },
   { name: 'manager with once, mark written at the grant', runs: 100, once: true, marksWork: 'at the grant' },
   { name: 'manager with once, mark left by failed work', runs: 100, once: true, marksWork: 'after a failure' },
