@@ -328,9 +328,10 @@ export class HeldLock extends Lock implements LivingLock {
     return this.#lease.isLate(now(this.#context.clock));
   }
 
-  /** Whether the lock is valid and renewed, but a third of its ttl has passed since the last renewal. */
+  /** Whether the lock is valid, but should be renewed before work begins under it. */
   get isStale(): boolean {
-    return this.#lease.isStale(now(this.#context.clock)) && this.#life.isValid;
+    const { clock, client } = this.#context;
+    return this.#lease.isStale(now(clock), client.sessionRemainingMs) && this.#life.isValid;
   }
 
   /** When the request that got the lock was sent. */

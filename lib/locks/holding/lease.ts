@@ -39,9 +39,10 @@ export class Lease {
     return this.settings.autoRenew && lateAt <= at.monotonic;
   }
 
-  /** Whether the lock is renewed, and a renewal is due or under way. */
-  isStale(at: Timestamp): boolean {
-    return this.settings.autoRenew && monotonicEnd(this.#startsAt, this.intervalMs, at) <= at.monotonic;
+  /** Whether the lock is renewed, and has used up a third of its ttl or of its session since the last renewal. */
+  isStale(at: Timestamp, sessionRemainingMs: number): boolean {
+    const freshMs = Math.min(this.intervalMs, sessionRemainingMs / (RENEWALS_PER_TTL - 1));
+    return this.settings.autoRenew && monotonicEnd(this.#startsAt, freshMs, at) <= at.monotonic;
   }
 
   /** How much earlier than due a renewal may be sent. */

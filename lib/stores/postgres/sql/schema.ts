@@ -17,7 +17,7 @@ export interface LockId {
   readonly waiters: AdvisoryId;
 }
 
-/** Computes one hash for both ids, because this runs several times for each lock. */
+/** Computes one hash for both ids, because this runs for nearly each lock. */
 export function lockId(key: string, namespace?: string): LockId {
   const digest = sha256('lock', namespace, key);
   return { lock: signed64(digest, 0), waiters: signed64(digest, 1) };

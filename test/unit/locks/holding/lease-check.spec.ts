@@ -71,6 +71,22 @@ describe('Work whose lease is stale', () => {
     expect(leases).toEqual([29_698]);
   });
 
+  it('is also judged by a session of the store that is shorter than the ttl', async () => {
+    let sessionEndsAt = 6000;
+    const { runtime, leases, callBehindBlock } = setUp((memory) =>
+      withMethods(memory, {
+        sessionRemainingMs: () => sessionEndsAt - runtime.clock.monotonic(),
+        renew: (...args) => {
+          sessionEndsAt = runtime.clock.monotonic() + 6000;
+          return memory.renew(...args);
+        },
+      }),
+    );
+    callBehindBlock(2000);
+    await runtime.advance(0);
+    expect(leases).toEqual([6000]);
+  });
+
   it('begins without a renewal with `autoRenew: false`', async () => {
     const { runtime, store, leases, callBehindBlock } = setUp();
     callBehindBlock(25_000, { autoRenew: false });
