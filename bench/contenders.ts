@@ -1,5 +1,6 @@
 import { openServerQueue } from './contenders/bare-handoff.js';
 import { openBareRedis, openBareScripts } from './contenders/bare-redis.js';
+import { CALLBACK_PEERS } from './contenders/callback-peers.js';
 import type { Contender } from './contenders/contender.js';
 import {
   openAcquire,
@@ -71,6 +72,7 @@ export function findContender(id: string): Contender {
     ...INSTANT_OTHER,
     WITH_FALLBACK,
     ...PEERS,
+    ...CALLBACK_PEERS,
     ...HANDOFF_CONTENDERS,
   ];
   const contender = all.find((candidate) => candidate.id === id);

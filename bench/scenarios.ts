@@ -14,6 +14,11 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATime(settings),
   },
   {
+    name: 'callback',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/uncontended.js')).protectCallbacks(settings),
+  },
+  {
     name: 'overhead',
     nodes: 1,
     run: async (settings) => (await import('./scenarios/overhead.js')).measureOverhead(settings),

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../test/support/machine-time.js';
 import { findContender } from './contenders.js';
-import { lockNewKeys, lockOwnKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
+import { lockNewKeys, lockSameKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
 import { sampler, type Sample, type Sampler } from './measure.js';
 import type {
   Competition,
@@ -23,7 +23,7 @@ const samplers = new Map<LockClient, Sampler>();
 const TASKS: WorkerTasks = { takeSample, competeForTime };
 
 async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sample> {
-  const lockKeys = workload.keys === 'new' ? lockNewKeys : lockOwnKeys;
+  const lockKeys = workload.keys === 'new' ? lockNewKeys : lockSameKeys;
   const take = samplers.get(client) ?? sampler(workload, lockKeys(client));
   samplers.set(client, take);
   return take();

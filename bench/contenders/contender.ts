@@ -45,17 +45,25 @@ export const POLL_MS = 50;
 /** Far more keys than concurrent operations, so that a slow operation never meets the next one on its key. */
 export const KEY_COUNT = 8192;
 
-/** Returns an operation that locks the client's own keys one after another, and then begins again. */
-export function lockOwnKeys(client: LockClient, keyCount = KEY_COUNT): Operation {
+/** All rows lock keys of the form `order:<id>`. The id has nothing that a key template would escape. */
+export const KEY_PREFIX = 'order:';
+
+/** Returns an operation that locks the same keys one after another, and then begins again. */
+export function lockSameKeys(client: LockClient, keyCount = KEY_COUNT): Operation {
   // Created here, so that the time for it is not measured.
-  const keys = Array.from({ length: keyCount }, (_, index) => `bench:${client.name}:${index}`);
+  const keys = Array.from({ length: keyCount }, (_, index) => `${KEY_PREFIX}${index}`);
   return (index) => client.lock(keys[index % keyCount]!);
 }
 
-/** Returns an operation that locks another key each time, as an application with keys such as `order:<id>` does. */
+/** Returns an operation that locks another key each time. Each row has its own process, and so its own keys. */
 export function lockNewKeys(client: LockClient): Operation {
-  const prefix = `bench:${client.name}:`;
+  const prefix = `${KEY_PREFIX}${process.pid}-`;
   return (index) => client.lock(`${prefix}${index}`);
+}
+
+/** Returns the argument for a method that has the rest of the key in its decorator. */
+export function idOf(key: string): string {
+  return key.slice(KEY_PREFIX.length);
 }
 
 /**
@@ -89,7 +97,7 @@ export async function openChecked(contender: Omit<Contender, 'id'>, options: Cli
   return contender.open(options);
 }
 
-const CHECKED_KEY = `bench:exclusion:${process.pid}`;
+const CHECKED_KEY = `${KEY_PREFIX}exclusion-${process.pid}`;
 /** Longer than the interval of contenders that poll. */
 const HOLD_MS = 100;
 

@@ -2,7 +2,7 @@
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { DistributedLockModuleOptions, LockManager as LockManagerType } from 'nestjs-fenced-lock';
-import { TTL_MS, type ClientOptions, type LockClient, type OpenClient } from './contender.js';
+import { idOf, KEY_PREFIX, TTL_MS, type ClientOptions, type LockClient, type OpenClient } from './contender.js';
 
 export type Build = typeof import('nestjs-fenced-lock');
 
@@ -19,8 +19,8 @@ export const { kubernetes } = await importStore<typeof import('nestjs-fenced-loc
 
 @Injectable()
 class DecoratedService {
-  @WithLock('{0}')
-  async lock(_key: string, work?: () => Promise<void>): Promise<void> {
+  @WithLock(`${KEY_PREFIX}{0}`)
+  async lock(_id: string, work?: () => Promise<void>): Promise<void> {
     await work?.();
   }
 }
@@ -94,7 +94,7 @@ export const openDecorated: OpenClient = async (options) => {
   return {
     name: 'nestjs-fenced-lock, @WithLock',
     role: 'ours',
-    lock: (key, work) => service.lock(key, work),
+    lock: (key, work) => service.lock(idOf(key), work),
     close,
   };
 };

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import type { Redis } from 'ioredis';
 import { plainCommands } from './bare-redis.js';
 import { connectAll } from './connections.js';
-import type { ClientOptions, Contender, LockClient } from './contender.js';
+import { idOf, KEY_PREFIX, type ClientOptions, type Contender, type LockClient } from './contender.js';
 import { acquireClient, startApplication, thisBuild, type Build } from './fenced-lock.js';
 
 const PROPOSED_TOKEN = /\r\n(\d{16})\r\n/;
@@ -29,15 +29,14 @@ type UnnamedClient = Omit<LockClient, 'name'>;
 
 async function openDecorated(client: Redis, { WithLock, DistributedLockModule }: Build): Promise<UnnamedClient> {
   class Service {
-    @WithLock('bench:{0}')
-    async lock(_id: number): Promise<void> {}
+    @WithLock(`${KEY_PREFIX}{0}`)
+    async lock(_id: string): Promise<void> {}
   }
   @Module({ imports: [DistributedLockModule.forRoot({ nodes: [client] })], providers: [Service] })
   class ApplicationModule {}
   const app = await NestFactory.createApplicationContext(ApplicationModule, { logger: ['warn', 'error'] });
   const service = app.get(Service);
-  let id = 0;
-  return { role: 'ours', lock: () => service.lock(id++), close: () => app.close() };
+  return { role: 'ours', lock: (key) => service.lock(idOf(key)), close: () => app.close() };
 }
 
 /** A real server answers the login and the checks at the start. */
@@ -65,7 +64,7 @@ function withInstantSocket(
 
 /** Grants each lock with the token that it proposes, and confirms each release. */
 function replyTo(command: string): string {
-  if (!command.includes('bench:')) return '-ERR this socket answers only the locks of the benchmark\r\n';
+  if (!command.includes(KEY_PREFIX)) return '-ERR this socket answers only the locks of the benchmark\r\n';
   if (command.endsWith('NX\r\n')) return '+OK\r\n';
   return `:${PROPOSED_TOKEN.exec(command)?.[1] ?? 1}\r\n`;
 }

@@ -50,7 +50,7 @@ const sesamecareRedlock = ioredisPeer(
   },
 );
 
-function redlockOptions(options: ClientOptions): object {
+export function redlockOptions(options: ClientOptions): object {
   return {
     retryCount: options.waits ? -1 : 0,
     ...polling(options, (ms) => ({ retryDelay: ms, retryJitter: ms / 2 })),
@@ -65,7 +65,8 @@ function lockWithRedlock5(redlock: any): Lock {
   };
 }
 
-const redisSemaphore = ioredisPeer('redis-semaphore', 'redis-semaphore 5.8.0', (clients, options) => {
+/** Its mutex refreshes itself by default. */
+export const redisSemaphore = ioredisPeer('redis-semaphore', 'redis-semaphore 5.8.0', (clients, options) => {
   const { Mutex, RedlockMutex } = require('redis-semaphore');
   const mutexOptions = {
     lockTimeout: TTL_MS,
@@ -184,7 +185,7 @@ export const MAIN_PEERS: readonly Contender[] = [redlock5, redisSemaphore];
 export const FASTEST_PEERS: readonly Contender[] = [verrou, redisKit];
 
 /** `id` is the name in the dependencies of bench/package.json. */
-function peer(
+export function peer(
   id: string,
   name: string,
   open: (options: ClientOptions) => Promise<Pick<LockClient, 'lock' | 'close'>>,
@@ -200,7 +201,7 @@ function peer(
 }
 
 /** Creates a peer that locks with ioredis clients. */
-function ioredisPeer(
+export function ioredisPeer(
   id: string,
   name: string,
   createLock: (clients: readonly Redis[], options: ClientOptions) => Promise<Lock> | Lock,
@@ -212,7 +213,7 @@ function ioredisPeer(
 }
 
 /** Imports a package that can't be loaded with `require`. */
-async function importEsModule(id: string): Promise<any> {
+export async function importEsModule(id: string): Promise<any> {
   return import(pathToFileURL(require.resolve(id)).href);
 }
 

@@ -1,6 +1,6 @@
 import {
   KEY_COUNT,
-  lockOwnKeys,
+  lockSameKeys,
   openChecked,
   runContenders,
   type Contender,
@@ -26,7 +26,7 @@ export async function compareOnServer(
     const { results } = await runContenders(contenders, async (contender): Promise<Benchmark> => {
       const client = await openChecked(contender, { urls: [], waits: false });
       clients.push(client);
-      return { name: client.name, role: client.role, takeSample: sampler(workload, lockOwnKeys(client, keyCount)) };
+      return { name: client.name, role: client.role, takeSample: sampler(workload, lockSameKeys(client, keyCount)) };
     });
     return await measure({ ...comparison, benchmarks: results }, settings);
   } finally {

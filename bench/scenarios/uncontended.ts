@@ -1,4 +1,5 @@
 import { BARE_REDIS, BARE_SCRIPTS, DECORATED, FENCED_LOCK } from '../contenders.js';
+import { CALLBACK_PEERS } from '../contenders/callback-peers.js';
 import type { ClientOptions, Contender } from '../contenders/contender.js';
 import { FASTEST_PEERS, MAIN_PEERS, PEERS } from '../contenders/peers.js';
 import { measure, type Benchmark, type Comparison } from '../measure.js';
@@ -19,6 +20,16 @@ export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
     about:
       'The plain commands are `SET NX PX`, and a script that deletes the key if it still has the same owner. ' +
       'The scripts on a bare client show what the fencing token itself costs.',
+    rounds: 40,
+  });
+}
+
+export function protectCallbacks(settings: ScenarioSettings): Promise<Table> {
+  return lockFreeKeys(settings, [BARE_REDIS, DECORATED, ...CALLBACK_PEERS], ONE_AT_A_TIME, {
+    title: 'One free lock around a callback',
+    about:
+      'Each package runs a callback under its lock, and is ready to renew the lock unless its row says otherwise. ' +
+      'redis-semaphore takes no callback, but refreshes its mutex.',
     rounds: 40,
   });
 }

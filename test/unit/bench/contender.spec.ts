@@ -4,7 +4,7 @@ import {
   checkExclusion,
   KEY_COUNT,
   lockNewKeys,
-  lockOwnKeys,
+  lockSameKeys,
   openChecked,
   runContenders,
   type Contender,
@@ -100,8 +100,8 @@ describe('The keys of a contender', () => {
     return keys;
   };
 
-  it('repeat with lockOwnKeys', async () => {
-    expect(await lockedKeys(lockOwnKeys)).toEqual(['bench:client 1:0', 'bench:client 1:1', 'bench:client 1:0']);
+  it('repeat with lockSameKeys', async () => {
+    expect(await lockedKeys(lockSameKeys)).toEqual(['order:0', 'order:1', 'order:0']);
   });
 
   it('never repeat with lockNewKeys', async () => {
