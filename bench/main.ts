@@ -23,6 +23,7 @@ import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';
 import { beginMeasurement, describeMeasurements } from './measurement.js';
 import { findOtherBuild } from './other-build.js';
+import { CITED_RUNS, combineRuns } from './repeated-runs.js';
 import { readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
 import { BUILDS, SCENARIOS } from './scenarios.js';
@@ -90,7 +91,9 @@ if (json) console.log(JSON.stringify({ machine, smoke, tables, failed }, undefin
 async function run(scenario: Scenario): Promise<void> {
   const start = performance.now();
   try {
-    const table = await runInProcess(scenario);
+    const runs: [Table, ...Table[]] = [await runInProcess(scenario)];
+    while (write && scenario.isCited && runs.length < CITED_RUNS) runs.push(await runInProcess(scenario));
+    const table = combineRuns(runs);
     tables[scenario.name] = table;
     // Saved after each scenario, because a later one may fail.
     if (write) save(scenario.name, table);

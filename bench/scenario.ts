@@ -10,6 +10,8 @@ export interface Scenario {
   readonly server?: 'postgres' | 'etcd' | 'zookeeper' | 'kubernetes';
   /** Whether `--smoke` skips it, because another scenario runs the same code. `--only` still selects it. */
   readonly skipInSmoke?: boolean;
+  /** Whether the README or the summary of the report cites it. Then `--write` repeats it, because one run can mislead. */
+  readonly isCited?: boolean;
   /** Loads the scenario's code with `import()`, so that reading the list of scenarios doesn't run it. */
   readonly run: (settings: ScenarioSettings) => Promise<Table>;
 }

@@ -10,6 +10,7 @@ import type { Scenario } from './scenario.js';
 export const SCENARIOS: readonly Scenario[] = [
   {
     name: 'lone-1',
+    isCited: true,
     nodes: 1,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATime(settings),
   },
@@ -37,12 +38,14 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'steady',
+    isCited: true,
     nodes: 1,
     skipInSmoke: true,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockSteadily(settings),
   },
   {
     name: 'steady-new-keys',
+    isCited: true,
     nodes: 1,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadily(settings),
   },
@@ -53,12 +56,14 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'hot-key',
+    isCited: true,
     nodes: 3,
     server: 'postgres',
     run: async (settings) => (await import('./scenarios/hot-key.js')).competeBehindDelay(settings),
   },
   {
     name: 'many-keys',
+    isCited: true,
     nodes: 3,
     server: 'postgres',
     run: async (settings) => (await import('./scenarios/many-keys.js')).competeForManyKeys(settings),
