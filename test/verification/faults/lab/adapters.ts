@@ -1,3 +1,4 @@
+import { LONGEST_BACKOFF_MS } from '../../../../lib/locks/acquiring/wait-strategy.js';
 import type { OpenLibrary } from './lock-library.js';
 import {
   leaseFromReply,
@@ -28,7 +29,7 @@ export interface Adapter {
   readonly renewsAfterMs: number;
   /** How long a node that restarted without data grants nothing, in ms. */
   readonly quarantineMs: number;
-  /** How long the key of a killed holder stays locked at most, in ms. */
+  /** How long the key of a killed holder stays unused at most, in ms. */
   readonly lockedAfterKillMs: number;
   /** The npm package, for other libraries. */
   readonly package?: string;
@@ -111,7 +112,8 @@ export const ADAPTERS: readonly Adapter[] = [
     name: 'ours, Postgres',
     backend: 'postgres',
     open: onPostgres,
-    lockedAfterKillMs: 0,
+    // The server frees the key at once, but sends no notification. So the others find it with their next attempt.
+    lockedAfterKillMs: LONGEST_BACKOFF_MS,
   },
   { ...ours, id: 'ours-fallback', name: 'ours, 3 nodes and fallback', backend: 'both', nodes: 3, open: withFallback },
   {
