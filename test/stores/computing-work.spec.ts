@@ -36,13 +36,20 @@ describe.each([
     expect(losses).toEqual(Array(6).fill(undefined));
   });
 
-  it('although the previous holder computes for longer than the ttl after its release', async () => {
+  it('and in its turn, although the previous holder computes for longer than the ttl after its release', async () => {
     const { locks, losses } = await setUp();
     const key = randomUUID();
     // Only a process that has waited before sends a claim with its release.
     await Promise.all([1, 2, 3].map(() => locks.withLock(key, OPTIONS, () => locks.inspect(key))));
     const first = locks.withLock(key, OPTIONS, () => locks.inspect(key)).then(() => blockEventLoop(1100));
-    await Promise.all([first, locks.withLock(key, OPTIONS, (lock) => losses.push(lock.loss))]);
-    expect(losses).toEqual([undefined]);
+    const order: number[] = [];
+    const others = [2, 3, 4].map((number) =>
+      locks.withLock(key, OPTIONS, (lock) => {
+        losses.push(lock.loss);
+        order.push(number);
+      }),
+    );
+    await Promise.all([first, ...others]);
+    expect([losses, order]).toEqual([Array(3).fill(undefined), [2, 3, 4]]);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
-import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { LockManager, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
 import { setUpInvoices } from '../invoice-loop.js';
@@ -17,13 +17,13 @@ type Instance = Awaited<ReturnType<typeof world.start>>;
 const compute = (ms: number) => jest.setSystemTime(Date.now() + ms);
 
 /** Blocks the process once, when the store has the start of a run. Returns the events of the locks from now on. */
-function blockAfterStart({ app }: Instance, blockMs: number) {
+function blockAfterStart({ app }: Instance, blockMs: number, block = compute) {
   const appendToLog = world.memory.appendToLog.bind(world.memory);
   const spy = jest.spyOn(world.memory, 'appendToLog').mockImplementation(async (log, ...rest) => {
     await appendToLog(log, ...rest);
     if (!log.endsWith(' running')) return;
     spy.mockRestore();
-    compute(blockMs);
+    block(blockMs);
   });
   return recordEvents(app.get(LockManager));
 }
@@ -87,7 +87,8 @@ describe.each([
     await pass(3_600_000);
     const events = blockAfterStart(await billing.start(options, work), blockMs);
     await pass(200_000);
-    await expectOneRun(events);
+    // The monitor plans the run again, so it can have a further lock.
+    await expectOneRun([...new Set(events)]);
   });
 
   it.each([
@@ -133,4 +134,56 @@ it('Jobs of the same second that compute for a third of their ttl all begin with
   await pass(5000);
   expect(leases).toHaveLength(names.length);
   expect(Math.min(...leases)).toBeGreaterThan(3900);
+});
+
+it('A run whose lock has expired does not start again after the next run is due', async () => {
+  const starts: Date[] = [];
+  const decorators = [Cron('*/10 * * * * *', UTC), WithLock(KEY)];
+  const instance = await world.start(jobClass(NAME, decorators, (time) => starts.push(time), [ScheduledTime()]));
+  blockAfterStart(instance, 15_000, (ms) => jest.advanceTimersByTime(ms));
+  await pass(30_000);
+  expect(starts).not.toContainEqual(DUE);
+  expect(starts.length).toBeGreaterThan(0);
+});
+
+describe('A run with `wait` whose start is being stored is completed in a shutdown:', () => {
+  async function stopDuring(method: 'appendToLog' | 'markDone', { store, stop }: Instance) {
+    await pass(9000);
+    store.fail(method, 'late');
+    await pass(1050);
+    const stopped = stop();
+    await new Promise(setImmediate);
+    store.heal();
+    await stopped;
+  }
+
+  it('a cron job', async () => {
+    await stopDuring('appendToLog', await billing.start({ wait: '1m' }));
+    expect(billing.starts).toEqual([DUE]);
+  });
+
+  it('a call of a loop', async () => {
+    await stopDuring('markDone', await invoices.startLoop((bill) => bill('a'), { options: { wait: '1m' } }));
+    expect(invoices.started).toEqual(['a']);
+  });
+});
+
+it('A call of a loop that would share the lock of its interval fails instead of being skipped', async () => {
+  const errors: unknown[] = [];
+  const Accounts = jobClass(
+    'Accounts.settle',
+    [WithLock(KEY, { reentrant: true, oncePerTick: true })],
+    () => undefined,
+  );
+  const Tasks = jobClass('Tasks.tick', [Interval(60_000)], () =>
+    app.get(LockManager).withLock(KEY, () =>
+      app
+        .get(Accounts)
+        .settle()
+        .catch((error: unknown) => errors.push(error)),
+    ),
+  );
+  const { app } = await world.start([Accounts, Tasks]);
+  await pass(61_000);
+  expect(errors).toMatchObject([{ name: 'LockReentryError' }]);
 });

@@ -152,7 +152,7 @@ describe('Work whose lease is stale', () => {
     expect([leases, (await memory.inspect('b')).locked]).toEqual([[], false]);
   });
 
-  it('begins at once in a re-entered call', async () => {
+  it('begins without a renewal in a re-entered call', async () => {
     const { locks, runtime, store, leases, work } = setUp();
     await locks.withLock('b', () => {
       runtime.pause(15_000);
@@ -257,6 +257,13 @@ describe('Work whose lock has ended before it began', () => {
     sessionMs = Infinity;
     expect([(await locks.resume(ticket)).held, store.calls.acquire]).toEqual([true, 1]);
   });
+});
+
+it('A re-entered callback does not run on the stack of its caller', async () => {
+  const { locks } = setUp();
+  const descend = (depth: number): Promise<number> =>
+    locks.withLock('b', { reentrant: true }, () => (depth === 2000 ? depth : descend(depth + 1)));
+  expect(await descend(0)).toBe(2000);
 });
 
 it.each([15_000, 40_000])('Leaders begin with a fresh lease behind one that computes for %d ms', async (blockMs) => {
