@@ -12,7 +12,7 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { NodeAdapter } from '@nestjs/platform-node';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
-import { ApplicationShutdown } from '../../lib/nest/application-shutdown.js';
+import { ApplicationShutdown } from '../../lib/nest/lifecycle/application-shutdown.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { eventually } from '../support/eventually.js';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import * as api from 'nestjs-fenced-lock';
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
-import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
+import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/lifecycle/application-shutdown.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { PHRASES } from '../../support/phrases.js';

@@ -12,7 +12,7 @@ import {
   type LockDefaults,
 } from 'nestjs-fenced-lock';
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
-import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/application-shutdown.js';
+import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/lifecycle/application-shutdown.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisServer } from '../../support/redis-server.js';
 import { jobClass, pass, setUpApplications, sleep } from '../../support/job-application.js';

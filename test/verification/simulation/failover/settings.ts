@@ -1,5 +1,5 @@
 import { toDefaultSettings } from '../../../../lib/locks/lock.options.js';
-import { DEFAULT_TIMEOUT_MS } from '../../../../lib/nest/application-shutdown.js';
+import { DEFAULT_TIMEOUT_MS } from '../../../../lib/nest/lifecycle/application-shutdown.js';
 import { toFailoverSettings, type FailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
 import { toNodeTimes } from '../../../../lib/stores/redis/open-redlock.js';
 import type { Prng } from '../prng.js';

@@ -1,7 +1,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
-import { afterLazyLoad, type InstanceWrapper } from './internals/container.js';
-import { bindLockManagers } from './lock-explorer.js';
+import { afterLazyLoad, type InstanceWrapper } from '../internals/container.js';
+import { bindLockManagers } from '../lock-explorer.js';
 
 /**
  * Gives lock managers to the existing instances of `useFactory` and `useValue`, because Nest can call their hooks before

@@ -1,21 +1,21 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
-import { waitAtMost } from '../common/promises.js';
-import { systemRuntime } from '../common/runtime.js';
-import { currentTick } from '../jobs/job.js';
-import type { Shutdown, ShutdownPhase } from '../locks/shutdown/shutdown.js';
-import { OpenRequests } from './calls/open-requests.js';
-import { findQueueJob } from './calls/queue-jobs.js';
+import { waitAtMost } from '../../common/promises.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { currentTick } from '../../jobs/job.js';
+import type { Shutdown, ShutdownPhase } from '../../locks/shutdown/shutdown.js';
+import { OpenRequests } from '../calls/open-requests.js';
+import { findQueueJob } from '../calls/queue-jobs.js';
 import { watchExit } from './exit-warning.js';
-import { instancesOf } from './internals/container.js';
-import { onMicroservice } from './internals/microservices.js';
-import { closeQueueWorker, isQueueProcessor } from './internals/queue-workers.js';
-import { isStartedInWatchMode } from './internals/watch-mode.js';
+import { instancesOf } from '../internals/container.js';
+import { onMicroservice } from '../internals/microservices.js';
+import { closeQueueWorker, isQueueProcessor } from '../internals/queue-workers.js';
+import { isStartedInWatchMode } from '../internals/watch-mode.js';
 import { LateRefusals } from './late-refusals.js';
-import { hasRouteWithOnce, lockedMethodsOf } from './lock-explorer.js';
-import { currentDelivery } from './messages/delivery.js';
-import { MessageServer } from './messages/message-server.js';
+import { hasRouteWithOnce, lockedMethodsOf } from '../lock-explorer.js';
+import { currentDelivery } from '../messages/delivery.js';
+import { MessageServer } from '../messages/message-server.js';
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
 export const DEFAULT_TIMEOUT_MS = 7000;

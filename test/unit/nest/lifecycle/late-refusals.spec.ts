@@ -2,8 +2,8 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Logger } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, LockShutdownError, MemoryStore, type Lock } from 'nestjs-fenced-lock';
-import { lockManagerToken } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
-import { watch } from '../../support/manual-locks.js';
+import { lockManagerToken } from '../../../../lib/nest/decorators/inject-lock-manager.decorator.js';
+import { watch } from '../../../support/manual-locks.js';
 
 let [infos, warnings]: [string[], string[]] = [[], []];
 

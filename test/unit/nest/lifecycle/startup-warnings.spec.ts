@@ -7,7 +7,7 @@ import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { TracerProvider } from '@opentelemetry/sdk-trace';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
-import { onTestFinished } from '../../support/on-test-finished.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 
 const inMemory = (options = {}) => DistributedLockModule.forRoot({ store: new MemoryStore(), ...options });
 

@@ -1,8 +1,8 @@
-import { pause, waitAtMost } from '../common/promises.js';
-import { systemRuntime } from '../common/runtime.js';
-import { describeLocks } from '../locks/lock-warnings.js';
-import type { Shutdown } from '../locks/shutdown/shutdown.js';
-import { createLogger } from './logger.js';
+import { pause, waitAtMost } from '../../common/promises.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { describeLocks } from '../../locks/lock-warnings.js';
+import type { Shutdown } from '../../locks/shutdown/shutdown.js';
+import { createLogger } from '../logger.js';
 
 const logger = createLogger('DistributedLockModule');
 

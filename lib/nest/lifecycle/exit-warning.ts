@@ -1,4 +1,4 @@
-import type { Shutdown } from '../locks/shutdown/shutdown.js';
+import type { Shutdown } from '../../locks/shutdown/shutdown.js';
 
 /**
  * All applications of a process share one listener, because Node warns of more than ten. The references are weak, because

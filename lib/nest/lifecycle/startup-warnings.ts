@@ -1,8 +1,8 @@
 import { Injectable } from '@nestjs/common';
-import { MemoryStore } from '../stores/memory.store.js';
-import type { Telemetry } from '../telemetry/telemetry.js';
-import type { LockModuleSettings } from './distributed-lock.options.js';
-import { createLogger } from './logger.js';
+import { MemoryStore } from '../../stores/memory.store.js';
+import type { Telemetry } from '../../telemetry/telemetry.js';
+import type { LockModuleSettings } from '../distributed-lock.options.js';
+import { createLogger } from '../logger.js';
 
 const MEMORY_IN_PRODUCTION =
   'Locks are in a MemoryStore, although NODE_ENV is production. They exclude only calls in this process, so a second instance ' +

@@ -3,9 +3,9 @@ import { Controller, SetMetadata, type Type } from '@nestjs/common';
 import { MessagePattern, Payload, Server } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
-import { ApplicationShutdown } from '../../../lib/nest/application-shutdown.js';
-import { PROCESSOR_METADATA } from '../../../lib/nest/internals/queue-workers.js';
-import { watch } from '../../support/manual-locks.js';
+import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
+import { PROCESSOR_METADATA } from '../../../../lib/nest/internals/queue-workers.js';
+import { watch } from '../../../support/manual-locks.js';
 
 type Work = () => unknown;
 

@@ -1,13 +1,13 @@
 import { Injectable } from '@nestjs/common';
-import { LockOptionsError } from '../common/errors.js';
-import { formatDuration } from '../common/format-duration.js';
-import { startPause, systemRuntime } from '../common/runtime.js';
-import type { LeaderCallbacks, LeaderElectionOptions } from '../locks/leader-election.js';
-import type { LockManager } from '../manager/lock-manager.js';
-import { LONGEST_LABEL } from '../locks/lock.options.js';
-import { electionOf } from './decorators/leader-election.decorator.js';
-import type { InstanceWrapper } from './internals/container.js';
-import { createLogger } from './logger.js';
+import { LockOptionsError } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
+import { startPause, systemRuntime } from '../../common/runtime.js';
+import type { LeaderCallbacks, LeaderElectionOptions } from '../../locks/leader-election.js';
+import type { LockManager } from '../../manager/lock-manager.js';
+import { LONGEST_LABEL } from '../../locks/lock.options.js';
+import { electionOf } from '../decorators/leader-election.decorator.js';
+import type { InstanceWrapper } from '../internals/container.js';
+import { createLogger } from '../logger.js';
 
 const logger = createLogger('DistributedLockModule');
 

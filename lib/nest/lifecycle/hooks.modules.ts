@@ -1,18 +1,18 @@
 import { Inject, Module } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { toGraphQLError } from './errors/application-filters.js';
+import { toGraphQLError } from '../errors/application-filters.js';
 import { ApplicationShutdown } from './application-shutdown.js';
-import { runQueueJob } from './calls/queue-jobs.js';
+import { runQueueJob } from '../calls/queue-jobs.js';
 import { EarlyBinder } from './early-binder.js';
-import { moveToEnd } from './internals/container.js';
-import { mapResolverErrors } from './internals/graphql-resolvers.js';
-import { HOOK_ORDER_CHECK } from './internals/hook-order-check.js';
-import { observeEmitters } from './internals/listeners.js';
-import { wrapProcessors } from './internals/queue-workers.js';
-import { SchedulerObserver } from './internals/scheduler.js';
-import { checkInternals } from './internals/startup-check.js';
+import { moveToEnd } from '../internals/container.js';
+import { mapResolverErrors } from '../internals/graphql-resolvers.js';
+import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
+import { observeEmitters } from '../internals/listeners.js';
+import { wrapProcessors } from '../internals/queue-workers.js';
+import { SchedulerObserver } from '../internals/scheduler.js';
+import { checkInternals } from '../internals/startup-check.js';
 import { LeaderElections } from './leader-elections.js';
-import { hasListenerWhoseErrorsEscape } from './lock-explorer.js';
+import { hasListenerWhoseErrorsEscape } from '../lock-explorer.js';
 import { StartupWarnings } from './startup-warnings.js';
 
 /**
