@@ -237,7 +237,7 @@ describe('A dashboard', () => {
         LockDashboardModule.forRoot({ allowUnguarded: true }),
       ],
     }).compile();
-    const app = module.createNestApplication(new ExpressAdapter() as never, { logger: false });
+    const app = module.createNestApplication<INestApplication>(new ExpressAdapter() as never, { logger: false });
     app.enableVersioning({ type: VersioningType.HEADER, header: 'x-version', defaultVersion: '2' });
     await app.listen(0, '127.0.0.1');
     try {

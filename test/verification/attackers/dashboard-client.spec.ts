@@ -54,7 +54,9 @@ interface Application {
 async function start({ options = guarded, adapter, store = new MemoryStore(), prefix }: Application = {}) {
   const imports = [DistributedLockModule.forRoot({ store }), LockDashboardModule.forRoot(options)];
   const testModule = await Test.createTestingModule({ imports }).compile();
-  const app = testModule.createNestApplication((adapter?.() ?? new ExpressAdapter()) as never, { logger: false });
+  const app = testModule.createNestApplication<INestApplication>((adapter?.() ?? new ExpressAdapter()) as never, {
+    logger: false,
+  });
   apps.push(app);
   // The most permissive setting there is: other sites may read what an operator can.
   app.enableCors({ origin: true, credentials: true });
