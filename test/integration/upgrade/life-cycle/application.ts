@@ -1,0 +1,145 @@
+import { Controller, Get, Module, type DynamicModule, type LoggerService, type Type } from '@nestjs/common';
+import { Interval, ScheduleModule } from '@nestjs/schedule';
+import type * as Locks from 'nestjs-fenced-lock';
+import { writeSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const HOOKS = [
+  'onModuleInit',
+  'onApplicationBootstrap',
+  'onModuleDestroy',
+  'beforeApplicationShutdown',
+  'onApplicationShutdown',
+] as const;
+
+export type Hook = (typeof HOOKS)[number];
+
+/** Writes at once, because a signal can end the process. */
+export function note(line: string): void {
+  writeSync(1, `${line}\n`);
+}
+
+export function noteOutcome(name: string, promise: Promise<unknown>): Promise<void> {
+  return promise.then(
+    () => note(`${name}: done`),
+    (error: Error) => note(`${name}: ${error.name}`),
+  );
+}
+
+export const logger: LoggerService = {
+  log: () => undefined,
+  warn: (message) => note(`warning: ${String(message)}`),
+  error: (message) => note(`error: ${String(message)}`),
+};
+
+export interface Options {
+  /** Distinguishes the applications, or the lock managers, of one process. */
+  readonly name?: string;
+  /** Runs in each hook of the feature module. */
+  readonly inHook?: (hook: Hook) => unknown;
+  readonly hasScheduler?: boolean;
+}
+
+export interface Application {
+  readonly module: Type;
+  /** Resolves when a locked call has begun, which ends 300 ms later. */
+  startWork(): Promise<void>;
+  /** Resolves when the scheduler has called a locked method. */
+  readonly jobHasRun: Promise<void>;
+}
+
+/** Returns an application that notes each hook, each locked call, each leadership, and the end of its lock store. */
+export function defineApplication(locks: typeof Locks, options: Options = {}): Application {
+  const { name = 'main', inHook, hasScheduler = true } = options;
+  const manager = { manager: name };
+  let work: Work;
+  let onJob: () => void;
+
+  class Store extends locks.MemoryStore {
+    async close(): Promise<void> {
+      note(`${name} store closed`);
+    }
+  }
+
+  class Work {
+    constructor() {
+      work = this;
+    }
+
+    @locks.WithLock('work', manager)
+    async run(onStart: () => void): Promise<void> {
+      onStart();
+      await sleep(300);
+      note(`${name} work ended`);
+    }
+
+    @Interval(50)
+    @locks.WithLock('job', manager)
+    async poll(): Promise<void> {
+      onJob();
+    }
+  }
+
+  @locks.LeaderElection('leader', manager)
+  class Leader {
+    onLeadershipAcquired(): void {
+      note(`${name} leads`);
+    }
+  }
+
+  @Controller()
+  class Routes {
+    @Get()
+    @locks.WithLock('route', manager)
+    async get(): Promise<void> {
+      process.emit('message', 'request', undefined);
+      await sleep(500);
+      note(`${name} request ended`);
+    }
+  }
+
+  /** Its provider comes from a factory, so that Nest can't inject the lock manager. */
+  function moduleWithHooks(place: string, metadata: Omit<DynamicModule, 'module'> = {}): DynamicModule {
+    class Hooks {
+      @locks.WithLock(`hook of ${place}`, manager)
+      async call(): Promise<void> {}
+    }
+    for (const hook of HOOKS) {
+      async function run(this: Hooks, signal = 'no signal'): Promise<void> {
+        await noteOutcome(`${name} ${place} ${hook}, ${signal}, locked call`, this.call());
+        if (place === 'feature') await inHook?.(hook);
+      }
+      Object.assign(Hooks.prototype, { [hook]: run });
+    }
+    // Nest 10 identifies a module by its name.
+    const module = Object.defineProperty(class {}, 'name', { value: `${name} ${place}` });
+    return { module, ...metadata, providers: [{ provide: Hooks, useFactory: () => new Hooks() }] };
+  }
+
+  @Module({
+    imports: [
+      moduleWithHooks('early global', { global: true }),
+      ...(hasScheduler ? [ScheduleModule.forRoot()] : []),
+      locks.DistributedLockModule.forRoot({ name, store: new Store() }),
+      moduleWithHooks('feature', { imports: [moduleWithHooks('nested')] }),
+      moduleWithHooks('late global', { global: true }),
+    ],
+    providers: [Work, Leader],
+    controllers: [Routes],
+  })
+  class Root {
+    onApplicationBootstrap(): void {
+      note(`${name} root started`);
+    }
+
+    onApplicationShutdown(): void {
+      note(`${name} root shut down`);
+    }
+  }
+
+  return {
+    module: Root,
+    startWork: () => new Promise((resolve) => void noteOutcome(`${name} work`, work.run(resolve))),
+    jobHasRun: new Promise((resolve) => (onJob = resolve)),
+  };
+}
