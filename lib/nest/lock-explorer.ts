@@ -1,4 +1,5 @@
 import type { Type } from '@nestjs/common';
+import type { ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
@@ -14,7 +15,11 @@ import { isQueueProcessor } from './internals/queue-workers.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { checkMessageHandler } from './internals/startup-check.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
+import { explainHiddenManager } from './manager-injection.js';
 import { roleOf } from './method-role.js';
+
+/** The prototypes of the classes that have no misuse. */
+const checkedClasses = new WeakSet<object>();
 
 /**
  * Makes Nest pass the response to route handlers with `@WithLock`, and tell scheduled methods when it calls them for a
@@ -37,34 +42,36 @@ export function prepareHandlers(modules: Iterable<NestModule>): void {
 }
 
 /**
- * Gives lock managers to the instances of `useFactory` and `useValue`, into which Nest injects no properties.
+ * Gives lock managers to the instances of `useFactory` and `useValue`, into which Nest injects no properties. It can
+ * be called again for the same modules.
  * @throws LockOptionsError for a misuse that would otherwise only fail at the first call.
  */
-export function bindLockManagers(
-  modules: Iterable<NestModule>,
-  select: (wrapper: InstanceWrapper) => boolean = () => true,
-): void {
-  for (const module of modules) {
+export function bindLockManagers(modules: ModulesContainer, selected: Iterable<NestModule>): void {
+  for (const module of selected) {
     for (const collection of [module.controllers, module.providers, module.injectables]) {
       for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
-        if (wrapper.isAlias || !select(wrapper)) continue;
-        if (wrapper.isNotMetatype) onProvidedInstance(wrapper, (instance) => bindInstance(instance, module));
+        if (wrapper.isAlias) continue;
+        if (wrapper.isNotMetatype) onProvidedInstance(wrapper, (instance) => bindInstance(instance, module, modules));
         else checkClass((wrapper.metatype as Type | null)?.prototype as object | undefined);
       }
     }
   }
 }
 
-function bindInstance<T>(instance: T, module: NestModule): T {
+function bindInstance<T>(instance: T, module: NestModule, modules: ModulesContainer): T {
   if (typeof instance !== 'object' || instance === null) return instance;
   const classPrototype = Object.getPrototypeOf(instance) as object | null;
   checkClass(classPrototype);
   for (const locked of lockedMethodsOf(classPrototype)) {
     const { manager, managerProperty } = locked;
-    const value: unknown = findProvider(module, lockManagerToken(manager))?.instance;
+    const provider = findProvider(module, lockManagerToken(manager));
+    // Before Nest 11.2, a lazy load can be creating this provider again. The instance of its module has the same manager.
+    const value: unknown = provider?.instance ?? Reflect.get(provider?.host?.instance ?? {}, managerProperty);
     if (value === undefined) {
-      throw misuse(locked, `its module can't inject the lock manager; add ${importOf(manager)} to your root module.`);
+      const remedy = explainHiddenManager(modules, manager) ?? `add ${importOf(manager)} to your root module.`;
+      throw misuse(locked, `its module can't inject the lock manager; ${remedy}`);
     }
+    if (Object.getOwnPropertyDescriptor(instance, managerProperty)?.value === value) continue;
     if (!Object.isExtensible(instance)) {
       throw misuse(locked, "its instance is frozen or sealed, so it can't get a lock manager; don't freeze it.");
     }
@@ -75,6 +82,7 @@ function bindInstance<T>(instance: T, module: NestModule): T {
 
 /** @throws LockOptionsError for a misuse that is visible only when all decorators of a class have run. */
 function checkClass(classPrototype: object | null | undefined): void {
+  if (!classPrototype || checkedClasses.has(classPrototype)) return;
   for (const prototype of prototypeChain(classPrototype)) {
     for (const [name, parameters] of lockParameters(prototype)) {
       const method = describeMethod(prototype, name);
@@ -102,7 +110,7 @@ function checkClass(classPrototype: object | null | undefined): void {
       }
       if (
         onBusy === 'postpone' &&
-        (locked.name !== 'process' || !isQueueProcessor(Object.create(classPrototype!) as object))
+        (locked.name !== 'process' || !isQueueProcessor(Object.create(classPrototype) as object))
       ) {
         const remedy =
           "`onBusy: 'postpone'` works only on the method `process` of a class with `@Processor` of @nestjs/bullmq; move the lock there, or use `wait`.";
@@ -127,6 +135,7 @@ function checkClass(classPrototype: object | null | undefined): void {
       throw misuse(locked, remedy);
     }
   }
+  checkedClasses.add(classPrototype);
 }
 
 /** Warns of keys that several scheduled methods share, or several classes that inherit one method. */

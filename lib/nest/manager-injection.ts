@@ -7,7 +7,14 @@ import {
   managerProperty,
   testingImportOf,
 } from './decorators/inject-lock-manager.decorator.js';
-import { findProvider, isTestingModule, modulesOf, type InstanceWrapper } from './internals/container.js';
+import {
+  findModule,
+  findProvider,
+  isTestingModule,
+  modulesOf,
+  type InstanceWrapper,
+  type NestModule,
+} from './internals/container.js';
 
 /** The names of the lock managers that a class needs. Subclasses inherit them. */
 const MANAGERS = Symbol.for('nestjs-fenced-lock: managers of a class');
@@ -32,13 +39,15 @@ export function injectManager(prototype: object, manager: string | undefined): v
 function checkInstance(this: object, moduleRef: unknown): void {
   if (managersOf(this).every((manager) => managerProperty(manager) in this)) return;
   const modules = modulesOf(moduleRef);
-  if (modules) refuseMissingManagers(modules);
+  // Another module can belong to a lazy load that is still running, or to one that has failed.
+  const module = modules && findModule(modules, moduleRef);
+  if (module) refuseMissingManagers(modules, [module]);
 }
 
 /** @throws LockOptionsError if a class of an application can't inject its lock manager. In a test, only its calls fail. */
-export function refuseMissingManagers(modules: ModulesContainer): void {
+export function refuseMissingManagers(modules: ModulesContainer, selected: Iterable<NestModule>): void {
   if ([...modules.values()].some(isTestingModule)) return;
-  for (const module of modules.values()) {
+  for (const module of selected) {
     const wrappers = [module.controllers, module.providers, module.injectables].flatMap(
       (collection) => [...collection.values()] as InstanceWrapper[],
     );
@@ -46,15 +55,28 @@ export function refuseMissingManagers(modules: ModulesContainer): void {
       if (isNotMetatype || !metatype?.prototype) continue;
       for (const manager of managersOf(metatype.prototype as object)) {
         if (findProvider(module, lockManagerToken(manager))) continue;
+        const remedy =
+          explainHiddenManager(modules, manager) ??
+          `in a test, import ${testingImportOf(manager)} from nestjs-fenced-lock/testing; ` +
+            `in the application, import ${importOf(manager)} in the root module.`;
         throw new LockOptionsError(
           'use of a lock in',
           metatype.name,
-          `its module can't inject the lock manager; in a test, import ${testingImportOf(manager)} from nestjs-fenced-lock/testing; ` +
-            `in the application, import ${importOf(manager)} in the root module.`,
+          `its module can't inject the lock manager; ${remedy}`,
         );
       }
     }
   }
+}
+
+/** Returns the advice for a module that can't inject a lock manager. Undefined if the application has no such manager. */
+export function explainHiddenManager(modules: ModulesContainer, manager: string | undefined): string | undefined {
+  const owners = [...modules.values()].filter(({ exports }) => exports.has(lockManagerToken(manager)));
+  if (owners.length === 0) return undefined;
+  const remedy = `move ${importOf(manager)} into a module with \`exports: [DistributedLockModule]\`, and import that module wherever a class has a lock.`;
+  return owners.some(({ isGlobal }) => isGlobal)
+    ? `before Nest 10.1, a lazy module can't use global modules. Update @nestjs/core, or ${remedy}`
+    : `${importOf(manager)} is not global. Remove \`isGlobal: false\`, or ${remedy}`;
 }
 
 function managersOf(target: object): readonly (string | undefined)[] {

@@ -1,11 +1,13 @@
-import type { InjectionToken, Type } from '@nestjs/common';
+import type { InjectionToken } from '@nestjs/common';
 import { ModuleRef, type LazyModuleLoader, type ModulesContainer } from '@nestjs/core';
 
 export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
 export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
 type Factory = (...dependencies: unknown[]) => unknown;
 
-const FACTORY_MEMBERS = ['isNotMetatype', 'isTransient', 'isDependencyTreeStatic', 'getStaticTransientInstances'];
+const boundFactories = new WeakSet<InstanceWrapper>();
+
+const FACTORY_MEMBERS = ['isNotMetatype', 'isTransient', 'getStaticTransientInstances'];
 
 /** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
 export function instancesOf(modules: Iterable<NestModule>): object[] {
@@ -18,6 +20,11 @@ export function instancesOf(modules: Iterable<NestModule>): object[] {
 export function modulesOf(moduleRef: unknown): ModulesContainer | undefined {
   if (!(moduleRef instanceof ModuleRef)) return undefined;
   return (moduleRef as unknown as { container?: { getModules?(): ModulesContainer } }).container?.getModules?.();
+}
+
+/** Returns the module that a `ModuleRef` stands for. */
+export function findModule(modules: ModulesContainer, moduleRef: unknown): NestModule | undefined {
+  return [...modules.values()].find(({ providers }) => providers.get(ModuleRef)?.instance === moduleRef);
 }
 
 /**
@@ -57,16 +64,23 @@ export function canRecognizeAliases(wrapper: object): boolean {
   return 'isAlias' in wrapper;
 }
 
-/** Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later. */
+/**
+ * Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later.
+ * A further call passes the existing instances again, because a factory can have been running during the first one.
+ */
 export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: unknown) => unknown): void {
   // Nest 10.0 has no `isFactory`. A value has no metatype.
   const isFactory = wrapper.isNotMetatype && Boolean(wrapper.metatype);
-  if (!canBindFactories(wrapper) || !isFactory || (!wrapper.isTransient && wrapper.isDependencyTreeStatic()))
+  // A request-scoped factory has no instance. Nest remembers the result of `isDependencyTreeStatic()`, which is wrong
+  // while a lazy load is still resolving the dependencies.
+  if (!canBindFactories(wrapper) || !isFactory || (!wrapper.isTransient && wrapper.instance != null))
     return void bind(wrapper.instance);
+  for (const transient of wrapper.getStaticTransientInstances()) bind(transient?.instance);
+  if (boundFactories.has(wrapper)) return;
+  boundFactories.add(wrapper);
   // Nest calls the factory again for each request, or for each provider that injects the instance.
   const factory = wrapper.metatype as Factory;
   wrapper.metatype = async (...dependencies: unknown[]) => bind(await factory(...dependencies));
-  for (const transient of wrapper.getStaticTransientInstances()) bind(transient?.instance);
 }
 
 /**
@@ -77,37 +91,33 @@ export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: un
 export function excludeFromHookOrder(modules: ModulesContainer, token: InjectionToken): void {
   for (const { providers } of modules.values()) {
     const wrapper = providers.get(token);
-    if (wrapper) pin(wrapper, 'hierarchyLevel', 0);
+    // Nest assigns the level later.
+    if (wrapper) Object.defineProperty(wrapper, 'hierarchyLevel', { get: () => 0, set: () => {}, configurable: true });
   }
-}
-
-/** Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. */
-export function afterLazyLoad(loader: LazyModuleLoader, hook: () => Promise<void>): void {
-  const load = loader.load.bind(loader);
-  loader.load = (...args) => load(...args).then((loaded) => hook().then(() => loaded));
-}
-
-/** Looks at the class, because `moveToEnd` would create the property on the module itself. */
-export function canOrderHooks(module: NestModule): boolean {
-  return 'distance' in Object.getPrototypeOf(module);
 }
 
 /**
- * Puts a module at one end of the order of lifecycle hooks. Call it before the first hook.
- *
- * Nest has no API for that. It sorts the modules by their `distance`, and calls shutdown hooks in this order in version
- * 10, and in reverse since version 11. Since version 12.8, their `hooksPriority` counts before the distance.
+ * Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. An error of `hook` fails that load.
+ * @param hook gets the loaded module and all that it imports. Other modules can belong to a load that is still running,
+ * or to one that has failed.
  */
-export function moveToEnd(modules: ModulesContainer, type: Type, end: 'startsFirst' | 'startsLast'): void {
-  const rank = end === 'startsFirst' ? Infinity : -Infinity;
-  for (const module of modules.values()) {
-    if (module.metatype !== type) continue;
-    module.distance = rank;
-    pin(module, 'hooksPriority', rank);
-  }
+export function afterLazyLoad(
+  loader: LazyModuleLoader,
+  modules: ModulesContainer,
+  hook: (loaded: readonly NestModule[]) => unknown,
+): void {
+  const load = loader.load.bind(loader);
+  loader.load = async (...args) => {
+    const moduleRef = await load(...args);
+    const module = findModule(modules, moduleRef);
+    await hook(module ? withImports(module) : [...modules.values()]);
+    return moduleRef;
+  };
 }
 
-/** Sets a property that Nest assigns later, and ignores that assignment. */
-function pin(owner: object, property: string, value: number): void {
-  Object.defineProperty(owner, property, { get: () => value, set: () => {}, configurable: true });
+function withImports(module: NestModule): NestModule[] {
+  const found = new Set([module]);
+  // The loop also visits the modules that it adds.
+  for (const { imports } of found) for (const imported of imports) found.add(imported);
+  return [...found];
 }

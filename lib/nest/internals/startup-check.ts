@@ -1,13 +1,6 @@
 import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
-import {
-  canBindFactories,
-  canOrderHooks,
-  canRecognizeAliases,
-  instancesOf,
-  modulesOf,
-  type NestModule,
-} from './container.js';
+import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
 import { canPrependFilter } from './exception-filters.js';
 import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
@@ -38,11 +31,6 @@ interface Requirement {
 }
 
 const REQUIREMENTS: readonly Requirement[] = [
-  {
-    packageName: '@nestjs/core',
-    effect: 'Shutdown hooks can close a database before the work under locks has ended.',
-    isMet: (modules) => [...modules.values()].every(canOrderHooks),
-  },
   {
     packageName: '@nestjs/core',
     effect: 'Locked methods can fail on instances from `useFactory` and `useValue`.',

@@ -1,5 +1,4 @@
-import { Inject, Injectable } from '@nestjs/common';
-import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
@@ -27,7 +26,6 @@ export const DEFAULT_TIMEOUT_MS = 7000;
  * 2. before the first `onApplicationShutdown`, where Nest's database modules close
  * 3. after the last `onApplicationShutdown`, when no consumer delivers work any more
  */
-@Injectable()
 export class ApplicationShutdown {
   private readonly timeouts = new Map<Shutdown, number>();
   /** How long the first step may delay the hooks. A `shutdownTimeout` instead gives each call its own time. */
@@ -41,8 +39,8 @@ export class ApplicationShutdown {
   private phase: ShutdownPhase = 'running';
 
   constructor(
-    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
-    @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
+    private readonly modules: ModulesContainer,
+    private readonly http: HttpAdapterHost,
   ) {
     onMicroservice(modules, (microservice, server) => {
       this.messageServers.push(new MessageServer(server, () => this.longestTimeoutMs));

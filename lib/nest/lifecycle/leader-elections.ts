@@ -1,4 +1,3 @@
-import { Injectable } from '@nestjs/common';
 import { LockOptionsError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { startPause, systemRuntime } from '../../common/runtime.js';
@@ -28,19 +27,19 @@ interface Participant {
  * Starts the elections of `@LeaderElection` after all bootstrap hooks. Before that, a leader may lack connections, and
  * its events may have no listeners.
  */
-@Injectable()
 export class LeaderElections {
   private readonly waiting: Participant[] = [];
   private hasStarted = false;
   private cancelTimer: (() => void) | undefined;
 
-  /** @throws LockOptionsError for a class that can't take part, before any election starts. */
-  async add(providers: readonly InstanceWrapper[], manager: LockManager): Promise<void> {
+  /** @throws LockOptionsError at once for a class that can't take part. Then none of the providers takes part. */
+  add(providers: readonly InstanceWrapper[], manager: LockManager): Promise<void> | undefined {
     const added = toParticipants(providers, manager);
-    if (added.length === 0 || !manager.takesPartInElections) return;
+    if (added.length === 0 || !manager.takesPartInElections) return undefined;
     this.waiting.push(...added);
-    if (this.hasStarted) await this.start();
-    else this.cancelTimer ??= startPause(systemRuntime, () => this.startDuringHooks(), LONGEST_STARTUP_MS);
+    if (this.hasStarted) return this.start();
+    this.cancelTimer ??= startPause(systemRuntime, () => this.startDuringHooks(), LONGEST_STARTUP_MS);
+    return undefined;
   }
 
   /** Must be called after the last bootstrap hook. */
@@ -66,9 +65,8 @@ export class LeaderElections {
 }
 
 function toParticipants(providers: readonly InstanceWrapper[], manager: LockManager): Participant[] {
-  const keys = participants.get(manager) ?? new Map<string, object>();
-  participants.set(manager, keys);
-  return providers.flatMap((provider) => {
+  const keys = new Map(participants.get(manager));
+  const added = providers.flatMap((provider) => {
     const instance = provider.instance as LeaderCallbacks;
     const { key: template, options } = electionOf(instance)!;
     if (provider.isTransient || !provider.isDependencyTreeStatic()) {
@@ -87,6 +85,8 @@ function toParticipants(providers: readonly InstanceWrapper[], manager: LockMana
     keys.set(key, instance);
     return [{ manager, key, options: { label: template.template.slice(0, LONGEST_LABEL), ...options }, instance }];
   });
+  participants.set(manager, keys);
+  return added;
 }
 
 function misuse(instance: object, remedy: string): LockOptionsError {

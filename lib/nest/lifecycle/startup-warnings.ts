@@ -1,4 +1,3 @@
-import { Injectable } from '@nestjs/common';
 import { MemoryStore } from '../../stores/memory.store.js';
 import type { Telemetry } from '../../telemetry/telemetry.js';
 import type { LockModuleSettings } from '../distributed-lock.options.js';
@@ -15,7 +14,6 @@ const NO_PROVIDER =
 const logger = createLogger('DistributedLockModule');
 
 /** Warns of module options that don't do what the application expects, once for all of its lock modules. */
-@Injectable()
 export class StartupWarnings {
   private readonly telemetries: Telemetry[] = [];
   private hasMemoryStore = false;

@@ -17,6 +17,8 @@ describe('a CommonJS application with the oldest supported versions', () => {
     expect(oldest.dependencies).toMatchObject(Object.fromEntries(lowest));
   });
 
+  it('gives a lazy module advice that works', () => app.node('lazy.cjs'));
+
   it('locks with iovalkey', () => app.node('peers.cjs', 'iovalkey', app.redisUrl));
 
   it.each(['session', 'transaction'])('locks on PostgreSQL in %s mode', async (mode) => {

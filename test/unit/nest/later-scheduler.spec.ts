@@ -1,9 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger, type Type } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { Cron, Interval, ScheduleModule, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout, type CronOptions } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
+import { AsyncResource } from 'node:async_hooks';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { SchedulerObserver } from '../../../lib/nest/internals/scheduler.js';
@@ -177,6 +178,74 @@ describe('A later scheduler', () => {
     await compile([Slow]);
     bypassRegistry();
     expect(await runsOfFirstMinute()).toEqual(['slow']);
+  });
+});
+
+describe('A later version that keeps its names, but loses the tick,', () => {
+  class Poller {
+    @Interval(4000)
+    @WithLock('poll')
+    async poll(): Promise<void> {
+      runs.push('poll');
+    }
+  }
+
+  function wrapMethods(wrap: (call: () => unknown) => () => unknown): void {
+    const explorer = providerWith('explore');
+    const original = explorer.wrapFunctionInTryCatchBlocks.bind(explorer);
+    explorer.wrapFunctionInTryCatchBlocks = (...args: unknown[]) => wrap(original(...args));
+  }
+
+  const bindToStart = (): void => wrapMethods((call) => AsyncResource.bind(call));
+
+  function callFromQueue(): void {
+    const queue: (() => unknown)[] = [];
+    setInterval(() => queue.splice(0).forEach((call) => call()), 100);
+    wrapMethods((call) => () => queue.push(call));
+  }
+
+  function keepOwnCallbacks(): void {
+    const addInterval = jest.spyOn(orchestrator, 'addInterval');
+    orchestrator.mountIntervals = () => setInterval(addInterval.mock.calls[0]![0] as () => void, 4000);
+  }
+
+  function fillTablesLater(): void {
+    const [pending, { addCron, addInterval }] = [[] as (() => void)[], orchestrator];
+    orchestrator.addCron = (...args: unknown[]) => pending.push(() => addCron.apply(orchestrator, args));
+    orchestrator.addInterval = (...args: unknown[]) => pending.push(() => addInterval.apply(orchestrator, args));
+    const mountTimeouts = orchestrator.mountTimeouts.bind(orchestrator);
+    orchestrator.mountTimeouts = () => (pending.forEach((add) => add()), mountTimeouts());
+  }
+
+  function bindCallbacksInCron(): void {
+    const { addCallback } = CronJob.prototype;
+    jest.spyOn(CronJob.prototype, 'addCallback').mockImplementation(function (this: CronJob, callback) {
+      addCallback.call(this, AsyncResource.bind(callback as () => void));
+    });
+  }
+
+  it.each([
+    ['runs each method in the async context of the start', bindToStart],
+    ['calls each method from a queue', callFromQueue],
+    ['keeps the callback of an interval for itself', keepOwnCallbacks],
+    ['fills its tables after the search', fillTablesLater],
+  ])('causes a warning for `@Interval` if it %s', async (_, change) => {
+    await compile([Poller]);
+    change();
+    expect(await runsOfFirstMinute()).toEqual(['poll']);
+    expect(warnings).toEqual([expect.stringMatching(/of @nestjs\/schedule is not supported\. A locked `@Interval`/)]);
+  });
+
+  it.each([
+    ['runs each method in the async context of the start', bindToStart, /of @nestjs\/schedule is .*`@Cron`/],
+    ['calls each method from a queue', callFromQueue, /of @nestjs\/schedule is .*`@Cron`/],
+    ['fills its tables after the search', fillTablesLater, /of @nestjs\/schedule is .*nor caught up/],
+    ['is one of `cron` that binds its callbacks', bindCallbacksInCron, /of `cron` or @nestjs\/schedule is .*`@Cron`/],
+  ])('causes a warning for `@Cron` if it %s', async (_, change, warning) => {
+    await compile();
+    change();
+    expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+    expect(warnings).toEqual([expect.stringMatching(warning)]);
   });
 });
 
@@ -362,6 +431,26 @@ describe('The supported scheduler causes no warning about its version', () => {
   it('if jobs have the option `runOnInit` of `cron`', async () => {
     await compile([jobs({ runOnInit: true, disabled: true })]);
     expect(await runsOfFirstMinute()).toEqual(['locked', 'plain']);
+  });
+
+  it('if the application fires a job after a scheduled run', async () => {
+    await compile();
+    await runsOfFirstMinute();
+    await app.get(SchedulerRegistry).getCronJob('locked').fireOnTick();
+    await jest.advanceTimersByTimeAsync(100);
+    expect(runs).toEqual(['locked', 'plain', 'locked']);
+  });
+
+  it('if `@Timeout` has replaced the `@Interval` of a method', async () => {
+    class Once {
+      @Timeout(1000)
+      @Interval(2000)
+      run(): void {
+        runs.push('once');
+      }
+    }
+    await compile([Once]);
+    expect(await runsOfFirstMinute()).toEqual(['once']);
   });
 
   it('if the application imports it twice', async () => {

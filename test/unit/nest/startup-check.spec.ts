@@ -4,7 +4,6 @@ import { BullModule as BullMqModule } from '@nestjs/bullmq';
 import { Controller, Injectable, Logger, type DynamicModule, type ModuleMetadata } from '@nestjs/common';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
 import { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper.js';
-import { Module } from '@nestjs/core/injector/module.js';
 import { DiscoveryModule, ModulesContainer } from '@nestjs/core';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { MessagePattern } from '@nestjs/microservices';
@@ -80,7 +79,6 @@ describe('The check of private members', () => {
   });
 
   it.each([
-    [Module.prototype, 'distance', /core is not supported\. Shutdown hooks/],
     [InstanceWrapper.prototype, 'getStaticTransientInstances', /core is not supported\. .*`useFactory`/],
     [BaseExceptionFilterContext.prototype, 'createContext', /core is not supported\. A filter/],
     [BaseExceptionFilterContext.prototype, 'reflectCatchExceptions', /core is not supported\. A filter/],

@@ -1,0 +1,107 @@
+import { Inject, Module, type FactoryProvider } from '@nestjs/common';
+import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
+import { runQueueJob } from '../calls/queue-jobs.js';
+import { toGraphQLError } from '../errors/application-filters.js';
+import { mapResolverErrors } from '../internals/graphql-resolvers.js';
+import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
+import { HookPhases } from '../internals/hook-phases.js';
+import { observeEmitters } from '../internals/listeners.js';
+import { wrapProcessors } from '../internals/queue-workers.js';
+import { SchedulerObserver } from '../internals/scheduler.js';
+import { checkInternals } from '../internals/startup-check.js';
+import { hasListenerWhoseErrorsEscape } from '../lock-explorer.js';
+import { createLogger } from '../logger.js';
+import { ApplicationShutdown } from './application-shutdown.js';
+import { LeaderElections } from './leader-elections.js';
+import { oncePerApplication } from './once-per-application.js';
+import { ReadyModules } from './ready-modules.js';
+import { StartupWarnings } from './startup-warnings.js';
+
+const logger = createLogger('DistributedLockModule');
+
+/** What all lock modules of an application share. */
+const SHARED = [ApplicationShutdown, ReadyModules, SchedulerObserver, LeaderElections, StartupWarnings];
+
+function provideShared(type: (typeof SHARED)[number]): FactoryProvider {
+  return {
+    provide: type,
+    useFactory: oncePerApplication((modules, http: HttpAdapterHost) => new type(modules, http)),
+    inject: [ModulesContainer, HttpAdapterHost],
+  };
+}
+
+/** Has all that must happen before or after the hooks of all modules. Its own place among them doesn't matter. */
+@Module({ providers: [...SHARED.map(provideShared), ...HOOK_ORDER_CHECK], exports: SHARED })
+export class LockHooksModule {
+  private readonly phases: HookPhases;
+
+  constructor(
+    @Inject(ModulesContainer) modules: ModulesContainer,
+    @Inject(LazyModuleLoader) loader: LazyModuleLoader,
+    @Inject(ReadyModules) readyModules: ReadyModules,
+    @Inject(ApplicationShutdown) shutdown: ApplicationShutdown,
+    @Inject(SchedulerObserver) scheduler: SchedulerObserver,
+    @Inject(LeaderElections) elections: LeaderElections,
+    @Inject(StartupWarnings) warnings: StartupWarnings,
+  ) {
+    this.phases = new HookPhases(modules, {
+      onModuleInit: {
+        before: () => {
+          scheduler.observe({ isLate: this.phases.isStartUnordered });
+          readyModules.start(loader);
+          checkInternals(modules);
+          mapResolverErrors(modules, toGraphQLError);
+          if (hasListenerWhoseErrorsEscape(modules.values())) observeEmitters(modules);
+          shutdown.setStartingUp(true);
+          shutdown.watchRequests();
+          wrapProcessors(modules.values(), runQueueJob);
+          shutdown.watchExit();
+        },
+      },
+      onApplicationBootstrap: {
+        before: () => scheduler.checkDiscovery(),
+        after: () => {
+          shutdown.setStartingUp(false);
+          warnings.applicationStarted();
+          return elections.start();
+        },
+      },
+      // The shutdown begins before its first hook, whichever that is.
+      onModuleDestroy: { before: () => logFailure(shutdown.begin()) },
+      beforeApplicationShutdown: { before: () => logFailure(shutdown.begin()) },
+      onApplicationShutdown: {
+        before: async (signal) => {
+          await logFailure(shutdown.begin());
+          // If a hook has failed in an earlier `close()`, it would keep the lock store open again.
+          await logFailure(shutdown.hasDrained ? shutdown.close(signal) : shutdown.drain());
+        },
+        after: (signal) => logFailure(shutdown.close(signal)),
+      },
+    });
+  }
+
+  onModuleInit(): Promise<void> {
+    return this.phases.hookCalled('onModuleInit');
+  }
+
+  onApplicationBootstrap(): Promise<void> {
+    return this.phases.hookCalled('onApplicationBootstrap');
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.phases.hookCalled('onModuleDestroy');
+  }
+
+  beforeApplicationShutdown(signal?: string): Promise<void> {
+    return this.phases.hookCalled('beforeApplicationShutdown', signal);
+  }
+
+  onApplicationShutdown(signal?: string): Promise<void> {
+    return this.phases.hookCalled('onApplicationShutdown', signal);
+  }
+}
+
+/** A step of the shutdown that fails must not keep the hooks of the application from running. */
+function logFailure(step: Promise<void>): Promise<void> {
+  return step.catch((error: unknown) => logger.error(error));
+}

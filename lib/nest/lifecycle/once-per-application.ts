@@ -1,0 +1,15 @@
+import type { ModulesContainer } from '@nestjs/core';
+
+/**
+ * Makes a factory return its first result for the whole application. Before Nest 11.2, a lazy module creates the
+ * providers of all its imports again, and no shutdown would know the second instance.
+ */
+export function oncePerApplication<T, A extends unknown[]>(
+  create: (modules: ModulesContainer, ...dependencies: A) => T | Promise<T>,
+): (modules: ModulesContainer, ...dependencies: A) => Promise<T> {
+  const results = new WeakMap<ModulesContainer, T>();
+  return async (modules, ...dependencies) => {
+    if (!results.has(modules)) results.set(modules, await create(modules, ...dependencies));
+    return results.get(modules)!;
+  };
+}
