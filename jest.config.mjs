@@ -98,7 +98,7 @@ const WAITING = [
   'integration/dashboard/!(actions)',
   'integration/messages/!(stopped-consumers)',
   'integration/{bull,instruments,restart,sample-billing,sample-line-endings,sample-page}',
-  'integration/libraries/{differential,rollout,types}',
+  'integration/libraries/{changed-members,differential,rollout,types}',
   'integration/packed-package/!(nest12-esm)',
   'integration/topologies/!(contract)',
   'integration/upgrade/life-cycle',

@@ -3,6 +3,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -16,8 +17,9 @@ export const drizzle: Library = {
     const client = db.$client;
     // A synchronous transaction would commit at the first `await`.
     if (db.resultKind === 'sync' && client) {
+      checkPatches(db).require(db.session?.client !== undefined);
       return openSqlite(client, db, (handle) =>
-        derive(withSession(db, derive(db.session, { client: handle })), { $client: handle }),
+        db.session ? derive(withSession(db, derive(db.session, { client: handle })), { $client: handle }) : db,
       );
     }
     const pool = client?.pool ?? client;
@@ -32,6 +34,13 @@ export const drizzle: Library = {
     };
   },
 };
+
+function checkPatches(db: any): PatchCheck {
+  const patches = new PatchCheck('drizzle-orm', hasMethods(db, 'selectDistinct', '$with'));
+  const [relationalBuilder] = Object.values<object>(db.query ?? {});
+  patches.require(relationalBuilder === undefined || 'session' in relationalBuilder);
+  return patches;
+}
 
 function sessionOf(tx: any): SqlSession {
   if (tx.resultKind === 'sync') {
@@ -53,7 +62,9 @@ async function transaction(db: any, run: (guard: Guard) => Promise<void>, option
   try {
     await db.transaction((tx: any) => {
       if (isPgClient(tx.session?.client)) removeListener = ignoreConnectionErrors(tx.session.client);
-      return run(new SqlGuard({ session: sessionOf(tx), handle: db, connect: (gate) => handleOf(tx, gate) }));
+      const patches = checkPatches(tx);
+      const connect = (gate: StatementGate): object => (tx.session ? handleOf(tx, gate) : tx);
+      return run(new SqlGuard({ session: sessionOf(tx), handle: db, patches, sessionOfWork: sessionOf, connect }));
     }, ifAny(options));
   } finally {
     removeListener?.();

@@ -2,6 +2,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
 import { intercept } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -23,16 +24,19 @@ function sessionOf(trx: any): SqlSession {
 }
 
 function createGuard(db: object, trx: any): Guard {
+  const patches = new PatchCheck('knex', hasMethods(trx, 'withUserParams'));
   return new SqlGuard({
     session: sessionOf(trx),
     handle: db,
-    connect: (gate) => routeKnex(trx, gate),
+    patches,
+    connect: (gate) => routeKnex(trx, gate, patches),
     isEndedByWork: () => trx.isCompleted(),
   });
 }
 
 /** Routes the statements of a transaction and of its nested transactions through the gate, and returns it. */
-export function routeKnex(trx: any, gate: StatementGate): object {
+export function routeKnex(trx: any, gate: StatementGate, patches: PatchCheck): object {
+  patches.requireMethods(trx.client, ['transaction']);
   const query = gate.shared((call, args) => {
     const [, statement] = args;
     // The own `COMMIT` and `ROLLBACK` of Knex are plain text. They must not fail, because Knex would return the
@@ -41,7 +45,8 @@ export function routeKnex(trx: any, gate: StatementGate): object {
   });
   intercept(trx.client, {
     query,
-    transaction: (call, [work, ...rest]) => call([(nested: unknown) => work(routeKnex(nested, gate)), ...rest]),
+    transaction: (call, [work, ...rest]) =>
+      call([(nested: unknown) => work(routeKnex(nested, gate, patches)), ...rest]),
   });
   return trx;
 }

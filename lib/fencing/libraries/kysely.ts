@@ -2,9 +2,12 @@ import { hasMethods } from '../fence.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
 import { forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, type Library } from './library.js';
+
+const COPYING_METHODS = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'];
 
 export const kysely: Library = {
   recognizes: (db) => hasMethods(db, 'executeQuery', 'selectFrom'),
@@ -41,20 +44,29 @@ function sessionOf(trx: any): SqlSession {
 }
 
 function createGuard(db: object, trx: any): Guard {
-  return new SqlGuard({ session: sessionOf(trx), handle: db, connect: (gate) => routeKysely(trx, gate) });
+  const patches = new PatchCheck('kysely', hasMethods(trx, 'replaceInto'));
+  return new SqlGuard({
+    session: sessionOf(trx),
+    handle: db,
+    patches,
+    sessionOfWork: sessionOf,
+    connect: (gate) => routeKysely(trx, gate, patches),
+  });
 }
 
 /** Routes the statements of a transaction through the gate, also those of its copies with other plugins, and returns it. */
-export function routeKysely(trx: any, gate: StatementGate): object {
-  const route = (executor: object): object => {
+export function routeKysely(trx: any, gate: StatementGate, patches: PatchCheck): object {
+  const route = (each: object): object => {
     const copy: Interceptor = (call, args) => route(call(args));
-    intercept(executor, {
+    intercept(each, {
       executeQuery: gate.shared(gate.asynchronous),
       stream: gate.shared(gate.synchronous),
-      ...forMethods(['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'], copy),
+      ...forMethods(COPYING_METHODS, copy),
     });
-    return executor;
+    return each;
   };
-  route(trx.getExecutor());
+  const executor = trx.getExecutor?.();
+  patches.requireMethods(executor, ['stream', ...COPYING_METHODS]);
+  route(executor);
   return trx;
 }

@@ -2,16 +2,21 @@ import { hasMethods, type Claim } from '../fence.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import { routeKnex } from './knex.js';
 import { routeKysely } from './kysely.js';
 import { refuseOptions, sqlClaim, type Library } from './library.js';
+import { knowsEntities } from './mikro-orm/entities.js';
 import { EntityReload } from './mikro-orm/entity-reload.js';
 import { EntitySnapshot } from './mikro-orm/entity-snapshot.js';
 import { MissingRows } from './mikro-orm/missing-rows.js';
 import { QueryRefresh } from './mikro-orm/query-refresh.js';
 import { mayChangeTenant, RowSecurity } from './mikro-orm/row-security.js';
 import { UncertainCollections } from './mikro-orm/uncertain-collections.js';
+
+const OUTDATED_ENTITIES =
+  'fencedTransaction() no longer updates each entity that was loaded before it. So its work can overwrite the changes of an earlier holder.';
 
 export const mikroOrm: Library = {
   recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
@@ -94,12 +99,16 @@ class MikroOrmGuard extends SqlGuard {
     private readonly em: any,
     private readonly earlier: Freshness | undefined,
   ) {
+    // MikroORM also chooses the version of its Knex or Kysely.
+    const patches = new PatchCheck('@mikro-orm/core', hasMethods(em, 'getComparator', 'upsertMany'));
+    patches.require(knowsEntities(em), OUTDATED_ENTITIES);
     super({
       session: sessionOf(em),
       handle: em.config,
+      patches,
       connect(gate) {
         const trx = em.getTransactionContext();
-        (hasMethods(trx, 'getExecutor') ? routeKysely : routeKnex)(trx, gate);
+        (hasMethods(trx, 'selectFrom') ? routeKysely : routeKnex)(trx, gate, patches);
         // After these, the entity manager would send its statements to the pool.
         intercept(em, forMethods(['commit', 'rollback'], gate.ending));
         return em;

@@ -4,6 +4,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlDialect, type SqlSession } from '../sql-session.js';
 import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, isolationClause, sqlClaim, type Library } from './library.js';
@@ -71,10 +72,15 @@ class PostgresJsGuard extends SqlGuard {
   #isAbandoned = false;
 
   constructor(sql: object, tx: object) {
+    const isBun = hasMethods(sql, 'beginDistributed');
+    const isReal = (isBun || hasMethods(sql, 'largeObject')) && hasMethods(tx, 'file');
+    const patches = new PatchCheck(isBun ? 'Bun' : 'postgres', isReal);
     super({
       session: sessionOf(tx),
       handle: sql,
-      connect: (gate) => handleOf(tx, gate),
+      patches,
+      sessionOfWork: sessionOf,
+      connect: (gate) => handleOf(tx, gate, patches),
       isEndedByWork: (error) => hasCode(error, 'TRANSACTION_ROLLED_BACK'),
     });
   }
@@ -96,17 +102,21 @@ class PostgresJsGuard extends SqlGuard {
   }
 }
 
-function handleOf(tx: any, gate: StatementGate): object {
+function handleOf(tx: any, gate: StatementGate, patches: PatchCheck): object {
   const nest: Interceptor = async (call, args) => {
     gate.check();
     const withHandle =
       (work: any): unknown =>
       (nested: unknown) =>
-        work(handleOf(nested, gate));
+        work(handleOf(nested, gate, patches));
     return call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each)));
   };
   const methods = createHandle(tx, {
-    unsafe: (call, args) => checkAtStart(call(args), args[0], gate),
+    unsafe(call, args) {
+      const query: unknown = call(args);
+      patches.requireMethods(query, ['reject']);
+      return checkAtStart(query, args[0], gate);
+    },
     // The argument is a path, which can begin like a statement.
     file: (call, args) => checkAtStart(call(args), undefined, gate),
     ...forMethods(['savepoint', 'begin'], nest),

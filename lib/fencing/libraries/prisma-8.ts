@@ -4,6 +4,7 @@ import { hasMethods } from '../fence.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -61,12 +62,19 @@ function sessionOf(tx: any): SqlSession {
 }
 
 function createGuard(db: object, tx: object): Guard {
+  const patches = new PatchCheck('@prisma/orm-postgres', hasMethods(tx, 'toSql'));
   return new SqlGuard({
     session: sessionOf(tx),
     handle: db,
+    patches,
+    sessionOfWork: sessionOf,
     connect(gate) {
       // `tx` inherits from an object of this transaction alone, which also runs the statements of `tx.orm`.
-      route(Object.getPrototypeOf(tx), gate);
+      const scope = Object.getPrototypeOf(tx);
+      const prepared = ['preparedStatementExecute', 'preparedStatementQuery'].map((name) => keyOf(scope, name));
+      patches.requireMethods(scope, ['execute', 'query', 'transaction', ...prepared]);
+      patches.requireMethods(scope[keyOf(scope, 'activitySource')], ['startActivity']);
+      route(scope, gate);
       return tx;
     },
   });
@@ -84,16 +92,15 @@ function route(scope: any, gate: StatementGate): object {
     gate.check();
     return call([(nested: object) => work(route(nested, gate)), ...rest]);
   };
-  const keyOf = (name: string): PropertyKey => findSymbol(scope, name) ?? name;
   intercept(scope, {
     execute,
     query,
     startActivity,
     transaction,
-    [keyOf('preparedStatementExecute')]: execute,
-    [keyOf('preparedStatementQuery')]: query,
+    [keyOf(scope, 'preparedStatementExecute')]: execute,
+    [keyOf(scope, 'preparedStatementQuery')]: query,
   });
-  intercept(scope[keyOf('activitySource')], { startActivity });
+  intercept(scope[keyOf(scope, 'activitySource')], { startActivity });
   return scope;
 }
 
@@ -111,6 +118,10 @@ async function* readRows(rows: AsyncIterable<unknown>, text: unknown, gate: Stat
 /** A prepared statement has its text, and a raw one has the parts of its template. */
 function textOf(plan: any): unknown {
   return plan?.sql ?? plan?.ast?.parts;
+}
+
+function keyOf(scope: object, name: string): PropertyKey {
+  return findSymbol(scope, name) ?? name;
 }
 
 /** Prisma doesn't register its symbols, so only their descriptions identify them. */

@@ -4,6 +4,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -11,6 +12,9 @@ import { ifAny, sqlClaim, type Library } from './library.js';
 const CANNOT_BE_PREPARED = '1295';
 /** The code of Prisma for a deadlock in a query of a model. */
 const WRITE_CONFLICT = 'P2034';
+
+const UNKNOWN_SCHEMA =
+  'fencedTransaction() no longer finds the schema of the adapter. Without the option `schema`, it can claim in another table of tokens, and accept a stale token.';
 
 export const prisma: Library = {
   recognizes: (db) => hasMethods(db, '$queryRawUnsafe'),
@@ -40,13 +44,15 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
   // A transaction shares its methods with its client, so this call needs a copy of the client. An empty extension makes
   // one. An extension for queries would also copy their arguments, which loses methods such as `toJSON()`.
   const client = db.$extends?.({}) ?? db;
-  const runWith = (Class: typeof SqlGuard, tx: object): Promise<void> => {
+  const runWith = (Class: typeof SqlGuard, tx: any): Promise<void> => {
+    const patches = new PatchCheck('@prisma/client', typeof tx._clientVersion === 'string');
+    patches.require(db._engineConfig !== undefined, UNKNOWN_SCHEMA);
     const connect = (gate: StatementGate): object => {
       if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
       return tx;
     };
     const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];
-    return run(new Class({ session: sessionOf(tx), handle: db, connect, rollbackCodes }));
+    return run(new Class({ session: sessionOf(tx), handle: db, patches, connect, rollbackCodes }));
   };
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
   const callback = (tx: any): Promise<void> =>
@@ -83,14 +89,14 @@ async function runInSavepoint(tx: any, run: (tx: object) => Promise<void>): Prom
 
 /** Needs no mark of its own, because `runInSavepoint` has one. */
 class GuardInSavepoint extends SqlGuard {
-  override mark(): Promise<void> {
+  protected override setMark(): Promise<void> {
     return Promise.resolve();
   }
 }
 
 class PrismaGuard extends SqlGuard {
-  override async mark(): Promise<void> {
-    await super.mark().catch((cause: unknown) => {
+  protected override async setMark(): Promise<void> {
+    await super.setMark().catch((cause: unknown) => {
       if (!hasCode(cause, CANNOT_BE_PREPARED)) throw cause;
       const remedy =
         'on MySQL, `fencedTransaction` needs a version with nested transactions, such as 7.10. Upgrade Prisma, or call `claimFence` in `$transaction()`.';

@@ -2,6 +2,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { refuseOptions, sqlClaim, unsupportedDatabase, type Library } from './library.js';
@@ -48,8 +49,13 @@ async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Pr
     return transaction;
   };
   const isEndedByWork = (): boolean => Boolean(transaction.finished);
+  const handle = transaction.sequelize;
+  const patches = new PatchCheck(
+    'sequelize',
+    hasMethods(handle, 'showAllSchemas') && hasMethods(transaction, 'afterCommit'),
+  );
   try {
-    await run(new SqlGuard({ session: sessionOf(transaction), handle: transaction.sequelize, connect, isEndedByWork }));
+    await run(new SqlGuard({ session: sessionOf(transaction), handle, patches, connect, isEndedByWork }));
   } finally {
     restore?.();
   }

@@ -3,6 +3,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, objectToPool, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, unsupportedDatabase, type Library } from './library.js';
@@ -53,6 +54,10 @@ function begin(db: any, options: LibraryOptions, run: (manager: any) => Promise<
   return isolationLevel === undefined ? db.transaction(run) : db.transaction(isolationLevel, run);
 }
 
+function checkPatches(runner: unknown): PatchCheck {
+  return new PatchCheck('typeorm', hasMethods(runner, 'dropForeignKeys'));
+}
+
 function openPool(db: any, dataSource: any): Database {
   return {
     handle: dataSource,
@@ -63,6 +68,7 @@ function openPool(db: any, dataSource: any): Database {
         new SqlGuard({
           session: sessionOf(manager),
           handle: dataSource,
+          patches: checkPatches(manager.queryRunner),
           connect(gate) {
             restore = routeConnection(manager.queryRunner, gate);
             return manager;
@@ -116,7 +122,13 @@ function openSqlite(db: any, dataSource: any): Database {
     isInTransaction: () => runner.isTransactionActive,
     transaction: (run, options) =>
       begin(db, options, (manager) => {
-        const guard = new SqlGuard({ session: sessionOf(manager), handle: dataSource, connect: createManager });
+        const guard = new SqlGuard({
+          session: sessionOf(manager),
+          handle: dataSource,
+          patches: checkPatches(runner),
+          sessionOfWork: sessionOf,
+          connect: createManager,
+        });
         return run(guard).catch(beginIfEnded);
       }),
   };

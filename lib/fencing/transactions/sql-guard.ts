@@ -4,6 +4,7 @@ import { claimInSql } from '../sql-claim.js';
 import { evaluate } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
+import type { PatchCheck } from './patch-check.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
 
 const MARK = 'fence_claimed';
@@ -39,6 +40,10 @@ export interface SqlGuardOptions {
   readonly handle: object;
   /** Routes the statements of the work through the gate, and returns what the work gets. */
   connect(gate: StatementGate): object;
+  /** Set if `connect` patches private members. By the time of the mark, a statement must have passed the gate. */
+  readonly patches?: PatchCheck;
+  /** Sends the mark in the way of the work. Needed for that check if `session` bypasses the gate. */
+  readonly sessionOfWork?: (tx: object) => SqlSession;
   /** Whether the last check has failed with this error because the work has called a method that ends the transaction. */
   isEndedByWork?(error: unknown): boolean;
   /** Replaces the default of `StatementGate`. */
@@ -73,9 +78,15 @@ export class SqlGuard implements Guard {
   }
 
   async mark(): Promise<void> {
-    const { session } = this.options;
+    await this.setMark();
+    // This checks the main patch by its effect, whichever member the driver uses.
+    this.options.patches?.require(this.gate.hasSeenStatement);
+  }
+
+  protected async setMark(): Promise<void> {
+    const { session, patches, sessionOfWork } = this.options;
     this.#mark = session.dialect === 'postgres' ? await this.#choosePostgresMark() : SAVEPOINT;
-    await session.run(this.#mark.set, [], false);
+    await (patches?.isReal && sessionOfWork ? sessionOfWork(this.tx) : session).run(this.#mark.set, [], false);
   }
 
   close(isWork: () => boolean): Promise<void> {

@@ -32,6 +32,7 @@ export class StatementGate {
   failure: Failure | undefined;
   /** The error of the last failed statement, if the library shows it. PostgreSQL doesn't repeat it for later ones. */
   lastError: unknown;
+  #hasSeenStatement = false;
   /** Set when the gate closes. */
   #isWork: (() => boolean) | undefined;
   #lastStatement: Promise<void> = Promise.resolve();
@@ -46,6 +47,10 @@ export class StatementGate {
     return this.#isWork !== undefined;
   }
 
+  get hasSeenStatement(): boolean {
+    return this.#hasSeenStatement;
+  }
+
   /** Resolves when no accepted statement waits for its turn. */
   close(isWork: () => boolean): Promise<void> {
     this.#isWork = isWork;
@@ -54,6 +59,7 @@ export class StatementGate {
 
   /** Throws if the statement must not be sent. */
   check(statement?: unknown): void {
+    if (statement !== undefined) this.#hasSeenStatement = true;
     if (this.isClosed) {
       const remedy =
         'this statement was not sent, because no claim would protect it. Await all statements in the work of `fencedTransaction`.';

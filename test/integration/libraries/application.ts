@@ -1,13 +1,19 @@
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { copyFile, readFile, rename } from 'node:fs/promises';
+import { existsSync, readFileSync } from 'node:fs';
+import { copyFile, readFile, rename, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { oncePerRun } from '../../support/once-per-run.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
+const FLAGS = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps'];
 const FILES = ['package.json', 'package-lock.json'];
+
+/** By the name of the package. */
+export const CURRENT_VERSIONS: Readonly<Record<string, string>> = JSON.parse(
+  readFileSync(new URL('versions/current/package.json', import.meta.url), 'utf8'),
+).dependencies;
 
 /** Loads a library of the test application. */
 export type Load = NodeJS.Require;
@@ -27,10 +33,19 @@ export async function installLibraries(application = 'application'): Promise<Loa
   return createRequire(join(folder, 'package.json'));
 }
 
+/** Installs the latest version of each library in `versions/current`, once in each run. */
+export async function installLatestLibraries(): Promise<Load> {
+  const folder = await oncePerRun('latest libraries', async (empty) => {
+    const dependencies = Object.fromEntries(Object.keys(CURRENT_VERSIONS).map((name) => [name, 'latest']));
+    await writeFile(join(empty, 'package.json'), JSON.stringify({ type: 'module', dependencies }));
+    await runCommand('npm', ['install', '--prefix', empty, ...FLAGS, '--prefer-online'], empty);
+  });
+  return createRequire(join(folder, 'package.json'));
+}
+
 async function install(source: string, draft: string, folder: string): Promise<void> {
   for (const file of FILES) await copyFile(join(source, file), join(draft, file));
-  const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps', '--prefer-offline'];
-  await runCommand('npm', ['ci', '--prefix', draft, ...flags], draft);
+  await runCommand('npm', ['ci', '--prefix', draft, ...FLAGS, '--prefer-offline'], draft);
   await rename(draft, folder).catch((error: unknown) => {
     // Another run of Jest may have been faster.
     if (!existsSync(folder)) throw error;

@@ -3,14 +3,14 @@ import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { inPlainNode } from '../../support/plain-node.js';
 import { PostgresServer } from '../../support/postgres-server.js';
 import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
-import { installLibraries } from './application.js';
+import { installLatestLibraries, installLibraries } from './application.js';
 import { checksOf } from './differential/guard-checks.js';
 import { driver } from './differential/query-builders.js';
 import type { Server } from './differential/subject.js';
 import { programsOf, runsOn, SUBJECTS } from './differential/subjects.js';
 import { startMongoReplicaSet, startMysql, type Database } from './servers.js';
 
-const VERSIONS = allIfThorough(['current', 'previous']);
+const VERSIONS = allIfThorough(['current', 'previous', 'latest']);
 /** The programs that must fail. Otherwise two runs that both fail by mistake would count as equal. */
 const FAILING = /^an error|^a duplicate key|^a record that is not found|^`rollback\(\)`/;
 
@@ -18,7 +18,11 @@ const manifests: Record<string, string> = {};
 let servers: Record<Server, Database>;
 
 beforeAll(async () => {
-  const loads = await Promise.all(VERSIONS.map((version) => installLibraries(`versions/${version}`)));
+  const loads = await Promise.all(
+    VERSIONS.map((version) =>
+      version === 'latest' ? installLatestLibraries() : installLibraries(`versions/${version}`),
+    ),
+  );
   for (const [index, version] of VERSIONS.entries()) manifests[version] = loads[index]!.resolve('./package.json');
   const [postgres, mysql, mongodb] = await Promise.all([
     PostgresServer.start(),
@@ -35,7 +39,7 @@ describe.each(VERSIONS)('fencedTransaction with the %s major version', (version)
   );
   const pairs = Object.entries(SUBJECTS)
     // The subject `Prisma` has the versions before 8.
-    .filter(([library]) => version === 'current' || library !== 'Prisma 8')
+    .filter(([library]) => version !== 'previous' || library !== 'Prisma 8')
     .flatMap(([library, subject]) => subject.servers.map((server) => [library, server] as const))
     // `sql.spec.ts` always runs the libraries on MySQL too.
     .filter(([library, server]) => IS_THOROUGH || server !== 'mysql' || SUBJECTS[library] === driver);
@@ -54,5 +58,7 @@ describe.each(VERSIONS)('fencedTransaction with the %s major version', (version)
     for (const name of Object.keys(checksOf(library)).filter((each) => runsOn(server, each))) {
       it(name, async () => expect(await runner('check', name)).toBe('passed'));
     }
+
+    it('has caused no warning about its version', async () => expect(await runner('takeVersionWarnings')).toEqual([]));
   });
 });

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type SqlDialect } from 'nestjs-fenced-lock';
@@ -29,6 +29,11 @@ let load: Load;
 beforeAll(async () => {
   load = await installLibraries();
 }, INSTALL_LIMIT_MS);
+
+const emitWarning = jest.spyOn(process, 'emitWarning');
+afterEach(() => {
+  expect(emitWarning.mock.calls.splice(0).join()).not.toContain(PHRASES.unsupportedVersion);
+});
 
 async function read(library: Library, tx: unknown): Promise<number> {
   const result = await library.query(tx, 'SELECT total FROM counter');

@@ -170,7 +170,9 @@ it('Guarded writes work with the database clients of Bun', async () => {
   const server = await PostgresServer.start();
   onTestFinished(() => server.stop());
   const command = [programs().bun, 'test', '--timeout=60000', './guarded-writes.test.ts'] as const;
-  expect(await run(command, app.folder, { DATABASE_URL: server.url })).toMatch(/ [1-9]\d* pass\n 0 fail/);
+  const output = await run(command, app.folder, { DATABASE_URL: server.url });
+  expect(output).toMatch(/ [1-9]\d* pass\n 0 fail/);
+  expect(output).not.toContain('This version of Bun');
 });
 
 it('The manual names the tested versions, and the signals that the application listens to', async () => {

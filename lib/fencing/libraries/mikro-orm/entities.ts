@@ -1,3 +1,5 @@
+import { hasMethods } from '../../fence.js';
+
 /** Returns the properties of an entity, without the columns of its embeddables. */
 export function propertiesOf(entity: any): any[] {
   return entity.__helper.__meta.props.filter((property: any) => !property.embedded);
@@ -64,4 +66,24 @@ export function changedColumns(em: any, entity: any, current = entity): Set<stri
   // Version 7 identifies a type by its class, and version 6 by its name.
   const type = 'uniqueName' in meta ? meta.class : meta.className;
   return new Set(Object.keys(comparator.diffEntities(type, original, comparator.prepareEntity(current))));
+}
+
+/** Whether the private members with which the guard updates loaded entities agree with the public methods for them. */
+export function knowsEntities(em: any): boolean {
+  const unitOfWork = em.getUnitOfWork(false);
+  for (const entity of unitOfWork.getIdentityMap()) {
+    const original: unknown = unitOfWork.getOriginalEntityData?.(entity);
+    if (!original) continue;
+    const helper = entity.__helper;
+    return (
+      helper?.__originalEntityData === original &&
+      helper.__initialized === helper.isInitialized() &&
+      Boolean(helper.__managed) === helper.isManaged() &&
+      helper.__schema === helper.getSchema() &&
+      ['__em', '__meta', '__data', '__loadedProperties'].every((name) => name in helper) &&
+      hasMethods(em, 'lockAndPopulate') &&
+      hasMethods(em.entityLoader ?? em.getEntityLoader?.(), 'populate', 'filterCollections', 'populateField')
+    );
+  }
+  return true;
 }

@@ -2,12 +2,20 @@
 import { createRequire } from 'node:module';
 import { setTimeout } from 'node:timers/promises';
 import { fencedTransaction } from '../../../../lib/fencing/index.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { DATABASES, type Database } from './databases.js';
 import { checksOf } from './guard-checks.js';
 import type { Client, Context, Program, Server } from './subject.js';
 import { programsOf, SUBJECTS } from './subjects.js';
 
 let current: { library: string; server: Server; client: Client; database: Database };
+
+const warnings: string[] = [];
+process.on('warning', ({ message }) => warnings.push(message));
+
+export function takeVersionWarnings(): string[] {
+  return warnings.splice(0).filter((message) => message.includes(PHRASES.unsupportedVersion));
+}
 
 /** @param manifest the path of the `package.json` of the installed libraries */
 export async function open(manifest: string, library: string, server: Server, url: string): Promise<void> {
