@@ -44,6 +44,7 @@ export class LockHooksModule {
     @Inject(LeaderElections) elections: LeaderElections,
     @Inject(StartupWarnings) warnings: StartupWarnings,
   ) {
+    let begun: Promise<void> | undefined;
     this.phases = new HookPhases(modules, {
       onModuleInit: {
         before: () => {
@@ -66,12 +67,12 @@ export class LockHooksModule {
           return elections.start();
         },
       },
-      // The shutdown begins before its first hook, whichever that is.
-      onModuleDestroy: { before: () => logFailure(shutdown.begin()) },
-      beforeApplicationShutdown: { before: () => logFailure(shutdown.begin()) },
+      // The shutdown begins before its first hook, whichever that is, and a later hook can't overtake that step.
+      onModuleDestroy: { before: () => (begun = logFailure(shutdown.begin())) },
+      beforeApplicationShutdown: { before: () => (begun ??= logFailure(shutdown.begin())) },
       onApplicationShutdown: {
         before: async (signal) => {
-          await logFailure(shutdown.begin());
+          await (begun ??= logFailure(shutdown.begin()));
           // If a hook has failed in an earlier `close()`, it would keep the lock store open again.
           await logFailure(shutdown.hasDrained ? shutdown.close(signal) : shutdown.drain());
         },

@@ -64,6 +64,13 @@ function shutDownWith(...callers: string[]): (app: any) => void {
   };
 }
 
+function overlapHooks(app: any): void {
+  app.runShutdownSequence = async () => {
+    await Promise.all([app.callDestroyHook(), app.callBeforeShutdownHook()]);
+    await app.callShutdownHook();
+  };
+}
+
 describe('The start and the shutdown keep their order if Nest', () => {
   it.each([
     ['sorts the modules as it does today', sortModules((modules) => modules)],
@@ -73,6 +80,7 @@ describe('The start and the shutdown keep their order if Nest', () => {
       'begins its shutdown with another hook',
       shutDownWith('callBeforeShutdownHook', 'callDestroyHook', 'callShutdownHook'),
     ],
+    ['calls two hooks at the same time', overlapHooks],
   ])('%s', async (_, change) => {
     expect(await run(change)).toEqual(['Service.poll']);
     expect([steps, warnings]).toEqual([IN_ORDER, []]);
