@@ -8,6 +8,8 @@ import { oncePerRun } from '../../support/once-per-run.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
 const FLAGS = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps'];
+/** Prisma 8 has other packages and its own tests. */
+const PRISMA_7 = /^(prisma$|@prisma\/(client|adapter-))/;
 const FILES = ['package.json', 'package-lock.json'];
 
 /** By the name of the package. */
@@ -36,7 +38,9 @@ export async function installLibraries(application = 'application'): Promise<Loa
 /** Installs the latest version of each library in `versions/current`, once in each run. */
 export async function installLatestLibraries(): Promise<Load> {
   const folder = await oncePerRun('latest libraries', async (empty) => {
-    const dependencies = Object.fromEntries(Object.keys(CURRENT_VERSIONS).map((name) => [name, 'latest']));
+    const dependencies = Object.fromEntries(
+      Object.keys(CURRENT_VERSIONS).map((name) => [name, PRISMA_7.test(name) ? '7' : 'latest']),
+    );
     await writeFile(join(empty, 'package.json'), JSON.stringify({ type: 'module', dependencies }));
     await runCommand('npm', ['install', '--prefix', empty, ...FLAGS, '--prefer-online'], empty);
   });

@@ -4,6 +4,7 @@ import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { freePort } from '../../support/free-port.js';
 import { ManagedProcess, removeFolder } from '../../support/managed-process.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';
 import { buildPrograms, OTHER_VERSIONS, type Programs } from './life-cycle/programs.js';
@@ -36,7 +37,7 @@ const SCENARIOS: readonly ScenarioName[] = [
 
 /** Returns each line that the program has noted, and how it has ended. */
 async function record(program: string, scenario: ScenarioName): Promise<string[]> {
-  const { child } = await ManagedProcess.start(process.execPath, [program, scenario], {
+  const { child } = await ManagedProcess.start(process.execPath, [program, scenario, String(await freePort())], {
     timeout: 60_000,
     killSignal: 'SIGKILL',
   });

@@ -28,7 +28,8 @@ export function noteOutcome(name: string, promise: Promise<unknown>): Promise<vo
 
 export const logger: LoggerService = {
   log: () => undefined,
-  warn: (message) => note(`warning: ${String(message)}`),
+  // Nest 10 logs that warning if the machine is busy.
+  warn: (message) => /ms to serialize/.test(message) || note(`warning: ${String(message)}`),
   error: (message) => note(`error: ${String(message)}`),
 };
 
@@ -57,7 +58,8 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
 
   class Store extends locks.MemoryStore {
     async close(): Promise<void> {
-      note(`${name} store closed`);
+      // Two copies of the package in one application close their stores in no fixed order, so the line has no name.
+      note('store closed');
     }
   }
 

@@ -11,12 +11,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { defineApplication, logger, note, noteOutcome } from './application.js';
 import type { Application, Hook, Options } from './application.js';
 
-// Runs the scenario that its argument names.
+// Arguments: the name of a scenario, and a free port.
 
 type Scenario = () => Promise<unknown>;
 
 const NEST_OPTIONS = { logger, abortOnError: false };
-const TCP = { transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } } as const;
+// Nest 10 takes the port 0 for its default.
+const TCP = { transport: Transport.TCP, options: { host: '127.0.0.1', port: Number(process.argv[3]) } } as const;
 
 const define = (options?: Options): Application => defineApplication(locks, options);
 const createHttp = ({ module }: Application) => NestFactory.create(module, new ExpressAdapter(), NEST_OPTIONS);
@@ -146,7 +147,7 @@ const SCENARIOS = {
     const application = define();
     const app = await createContext(application);
     await application.startWork();
-    await Promise.all([noteOutcome('close', app.close()), sleep(100).then(() => noteOutcome('second', app.close()))]);
+    await noteOutcome('both calls', Promise.all([app.close(), sleep(100).then(() => app.close())]));
   },
   async 'close() before init()'() {
     const application = define();
