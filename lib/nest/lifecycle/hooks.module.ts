@@ -73,7 +73,7 @@ export class LockHooksModule {
       onApplicationShutdown: {
         before: async (signal) => {
           await (begun ??= logFailure(shutdown.begin()));
-          // If a hook has failed in an earlier `close()`, it would keep the lock store open again.
+          // A second `close()` closes the lock store first, because a hook may have failed, and may fail again.
           await logFailure(shutdown.hasDrained ? shutdown.close(signal) : shutdown.drain());
         },
         after: (signal) => logFailure(shutdown.close(signal)),

@@ -7,9 +7,12 @@ import type { ModulesContainer } from '@nestjs/core';
 export function oncePerApplication<T, A extends unknown[]>(
   create: (modules: ModulesContainer, ...dependencies: A) => T | Promise<T>,
 ): (modules: ModulesContainer, ...dependencies: A) => Promise<T> {
-  const results = new WeakMap<ModulesContainer, T>();
-  return async (modules, ...dependencies) => {
-    if (!results.has(modules)) results.set(modules, await create(modules, ...dependencies));
-    return results.get(modules)!;
+  const results = new WeakMap<ModulesContainer, Promise<T>>();
+  return (modules, ...dependencies) => {
+    const result = results.get(modules) ?? Promise.resolve(create(modules, ...dependencies));
+    results.set(modules, result);
+    // A lazy load that has failed can be repeated.
+    result.catch(() => results.delete(modules));
+    return result;
   };
 }
