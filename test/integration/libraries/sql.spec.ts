@@ -32,7 +32,7 @@ beforeAll(async () => {
 
 const emitWarning = jest.spyOn(process, 'emitWarning');
 afterEach(() => {
-  expect(emitWarning.mock.calls.splice(0).join()).not.toContain(PHRASES.unsupportedVersion);
+  expect(JSON.stringify(emitWarning.mock.calls.splice(0))).not.toContain(PHRASES.unsupportedVersion);
 });
 
 async function read(library: Library, tx: unknown): Promise<number> {

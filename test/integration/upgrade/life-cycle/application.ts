@@ -53,7 +53,7 @@ export interface Application {
 export function defineApplication(locks: typeof Locks, options: Options = {}): Application {
   const { name = 'main', inHook, hasScheduler = true } = options;
   const manager = { manager: name };
-  let work: Work;
+  const instances: Work[] = [];
   let onJob: () => void;
 
   class Store extends locks.MemoryStore {
@@ -65,7 +65,7 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
 
   class Work {
     constructor() {
-      work = this;
+      instances.push(this);
     }
 
     @locks.WithLock('work', manager)
@@ -141,7 +141,7 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
 
   return {
     module: Root,
-    startWork: () => new Promise((resolve) => void noteOutcome(`${name} work`, work.run(resolve))),
+    startWork: () => new Promise((resolve) => void noteOutcome(`${name} work`, instances[0]!.run(resolve))),
     jobHasRun: new Promise((resolve) => (onJob = resolve)),
   };
 }
