@@ -14,6 +14,7 @@ import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js'
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
+import { findCurrentSchedule } from '../jobs/record/job-record.js';
 
 type ReportedJob = JobStatus & Partial<Attention>;
 
@@ -23,7 +24,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, notDone, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   const summary = summarizeProblem(job);
-  const zone = job.record?.schedules[0]?.zone;
+  const zone = job.record && findCurrentSchedule(job.record)?.zone;
   return {
     name,
     schedule,

@@ -7,11 +7,11 @@ import type { JobOverview, ListedJob } from './job-overview.js';
 import { JobStarter } from './job-starter.js';
 import type { JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
-import { CHECK_ROUND_MS, IDLE_CHECK_MS, URGENT_CHECK_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, IDLE_CHECK_MS, URGENT_CHECK_MS } from '../schedule/job-periods.js';
 import { planJob, WATCH_MS, type Holding, type Plan } from '../planning/job-planner.js';
 import { findSeriesEnd } from '../planning/series-progress.js';
 import { withAbandonedRun } from '../record/abandoned-run.js';
-import { recordIdOf, type JobRecord } from '../record/job-record.js';
+import { findCurrentSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
 import { withNamedTimes, withTidyOutcomes } from '../record/outcome-transitions.js';
 import { findOpenSeries, findSeriesUnderWay, withSeries } from '../record/retry-series.js';
@@ -109,7 +109,8 @@ export class JobMonitor implements RunObserver {
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
     if (plan.start || this.#canEndSeries(job)) this.check(label, RELEASE_MS);
     // A tick has noticed the end of a pause. Write that to the history before a new pause replaces it in the record.
-    if (job.record.pause && job.record.schedules[0]?.since !== this.#agendaOf(job.id).registeredAt) this.check(label);
+    if (job.record.pause && findCurrentSchedule(job.record)?.since !== this.#agendaOf(job.id).registeredAt)
+      this.check(label);
     this.#follow(job, plan);
   }
 
@@ -228,7 +229,7 @@ export class JobMonitor implements RunObserver {
       view.times.length !== job.record.times.length ||
       view.times.some(isLost) ||
       (view.requests ?? []).some(({ token }) => goneTokens.includes(token)) ||
-      view.schedules[0]?.seenAt !== job.record.schedules[0]?.seenAt
+      findCurrentSchedule(view)?.seenAt !== findCurrentSchedule(job.record)?.seenAt
     );
   }
 
@@ -262,7 +263,7 @@ export class JobMonitor implements RunObserver {
       const own = ownJobs.find(id);
       this.#agendaOf(id).incomplete = plan.incomplete;
       this.#agendaOf(id).ledger = job.record.ledger;
-      this.#agendaOf(id).registeredAt = job.record.schedules[0]?.since;
+      this.#agendaOf(id).registeredAt = findCurrentSchedule(job.record)?.since;
       await Promise.all([own && this.#store(own, job, listedJob, plan), this.#act(job, plan)]);
     };
     await inSlices(planned, (slice) => Promise.all(slice.map(act)));

@@ -16,10 +16,17 @@ import {
   type IncompleteRun,
 } from '../planning/incomplete-run.js';
 import { findWaitingSpans } from '../planning/waiting-runs.js';
-import { findTime, recordIdOf, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
+import {
+  currentScheduleOf,
+  findTime,
+  recordIdOf,
+  START_GRACE_MS,
+  type Decision,
+  type JobRecord,
+} from '../record/job-record.js';
 import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
 import { spanResolved } from '../record/ledger-transitions.js';
-import { contains, spanAt, subtract, within, type Span } from '../record/ledger.js';
+import { contains, spanAt, subtract, within, type Span } from '../record/span.js';
 import { findNotDoneSpans, liesBetweenRuns, outcomeOf } from '../record/outcome-facts.js';
 import { withOutcomes } from '../record/outcome-transitions.js';
 import { isSuperseded } from '../record/renamed-loops.js';
@@ -200,7 +207,7 @@ export class JobOverview {
     if (running && running.catchUpUntil === undefined) series = { ...series, last: running.time - 1 };
     if (series.first > series.last) return undefined;
     // The times of a downtime are recorded only after its end.
-    const hasUnrecordedTimes = (record.schedules[0]!.nextAt ?? Infinity) <= series.last;
+    const hasUnrecordedTimes = (currentScheduleOf(record).nextAt ?? Infinity) <= series.last;
     if (!hasUnrecordedTimes && findRemainingSpans(record, series).length === 0) return undefined;
     const isRepeated = findSeriesUnderWay(record).some(
       ({ first, last, schedule }) => first === series.first && last === series.last && schedule === series.schedule,
@@ -386,7 +393,7 @@ function findTimeToResolve(record: JobRecord, span: Span, now: number): number |
   const latest = latestEntry(withoutDecisions(record), now);
   if (latest && contains(span, spanAt(latest.time))) return latest.time;
   // The ledger takes the times of a longer span. A single entry gets a decision, which earlier releases follow too.
-  if (!record.schedules[0]!.catchesUpAll || span.first < span.last) return undefined;
+  if (!currentScheduleOf(record).catchesUpAll || span.first < span.last) return undefined;
   return owedEntries(record, now).find(
     (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',
   )?.time;

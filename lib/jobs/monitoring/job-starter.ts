@@ -2,7 +2,7 @@ import { JOB_KINDS } from '../job-kind.js';
 import type { JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { findObstacle } from '../planning/incomplete-run.js';
-import { IDLE_CHECK_MS } from '../job-periods.js';
+import { IDLE_CHECK_MS } from '../schedule/job-periods.js';
 import { type Plan } from '../planning/job-planner.js';
 import { recordIdOf, type Obstacle } from '../record/job-record.js';
 import { blocked } from '../record/job-transitions.js';

@@ -1,8 +1,16 @@
 import type { JobSchedule } from '../job.js';
-import { hasCommonTimes, isPaused, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import {
+  currentScheduleOf,
+  findCurrentSchedule,
+  hasCommonTimes,
+  isPaused,
+  scheduleIdOf,
+  type JobRecord,
+} from '../record/job-record.js';
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
-import { contains, spanAt, type OpenSpan } from '../record/ledger.js';
+import type { OpenSpan } from '../record/ledger.js';
+import { contains, spanAt } from '../record/span.js';
 import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
 import { findRequest } from '../record/requested-runs.js';
 import { isWaiting } from '../record/time-entry.js';
@@ -24,7 +32,7 @@ import {
  */
 export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined, now: number): JobRecord {
   // A job that is off has no `catchUp`, so nothing starts the backlog that it has left.
-  const { catchesUpAll, isOff } = record.schedules[0] ?? {};
+  const { catchesUpAll, isOff } = findCurrentSchedule(record) ?? {};
   const spans = catchesUpAll || isOff ? findSpansOfEntries(record, own, now) : [];
   const next = opened(record, spans, own, now);
   const complete = opened(next, findAbandonedSpan(next), own, now);
@@ -38,7 +46,7 @@ export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[]
   return record.ledger.open.flatMap((span) => {
     if (span.first < span.last) return toRun(record, span);
     // In a pause, and while the job is off, a retry still waits for a person.
-    const canStart = !isPaused(record) && !record.schedules[0]?.isOff;
+    const canStart = !isPaused(record) && !findCurrentSchedule(record)?.isOff;
     const request = findRequest(record, span.first)?.state;
     if (canStart && (request === 'waiting' || request === 'running' || isUnderWay(record, span.first, now))) return [];
     return span.first === Number(latest?.scheduledAt) ? latest! : toRun(record, span);
@@ -58,7 +66,7 @@ function isUnderWay(record: JobRecord, time: number, now: number): boolean {
 }
 
 function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now: number): OpenSpan[] {
-  const current = record.schedules[0]!;
+  const current = currentScheduleOf(record);
   // Until a schedule is in charge, its times without a run can be those of a removed canary.
   const owesEachTime = hasCommonTimes(record, current) && !findOtherInCharge(record, now);
   const owed = owedEntries(record, now).filter(({ executions }) => executions > 0 || owesEachTime);
@@ -79,7 +87,9 @@ function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now
 }
 
 /** A release without a ledger keeps only the last run that it has given up. */
-function findAbandonedSpan({ abandoned, ledger, schedules: [current] }: JobRecord): OpenSpan[] {
+function findAbandonedSpan(record: JobRecord): OpenSpan[] {
+  const { abandoned, ledger } = record;
+  const current = findCurrentSchedule(record);
   if (!abandoned || abandoned.isResolved || !current) return [];
   const { time, state, executions } = abandoned;
   if (ledger?.open.some((span) => contains(span, spanAt(time)))) return [];

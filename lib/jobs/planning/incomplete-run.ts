@@ -2,10 +2,12 @@ import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { DATE_SCHEDULE } from '../job.js';
 import {
+  currentScheduleOf,
+  findCurrentSchedule,
   findTime,
   hasCommonTimes,
-  isInPause,
   isDoneOrResolved,
+  isInPause,
   runOf,
   scheduleIdOf,
   START_GRACE_MS,
@@ -13,7 +15,7 @@ import {
   type Obstacle,
   type ScheduleName,
 } from '../record/job-record.js';
-import type { Span } from '../record/ledger.js';
+import type { Span } from '../record/span.js';
 import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
 import { findObstacleOfSeries, isMissedDuringSeries } from '../record/retry-series.js';
@@ -95,7 +97,7 @@ export function spanOf({ scheduledAt, range }: IncompleteRun): Span {
  * and only when no run can start for it any more. A time in a pause does not count.
  */
 export function owedEntries(record: JobRecord, now: number, graceMs = START_GRACE_MS): TimeEntry[] {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   const schedule = current && scheduleIdOf(current);
   const requestedTime = record.decision?.kind === 'retry' ? record.decision.time : undefined;
   const isOwed = (entry: TimeEntry): boolean =>
@@ -147,8 +149,8 @@ export function findIncompleteRun(record: JobRecord, now: number): IncompleteRun
 }
 
 /** Whether the owner of the job wants each run completed. */
-export function hasCatchUp({ schedules: [current] }: JobRecord): boolean {
-  return current?.catchUpMs !== undefined;
+export function hasCatchUp(record: JobRecord): boolean {
+  return findCurrentSchedule(record)?.catchUpMs !== undefined;
 }
 
 /** Returns undefined if the time is completed, resolved, or still running. */
@@ -181,13 +183,13 @@ export function findRetry(record: JobRecord, entry: TimeEntry, now: number): Inc
 }
 
 /** Whether an operator can ask for a run of this job for any time. */
-export function canRetry({ label, schedules }: JobRecord): boolean {
-  return JOB_KINDS[label.kind].hasOneRun && schedules[0]?.text !== DATE_SCHEDULE;
+export function canRetry(record: JobRecord): boolean {
+  return JOB_KINDS[record.label.kind].hasOneRun && findCurrentSchedule(record)?.text !== DATE_SCHEDULE;
 }
 
 /** Only marks keep a loop from repeating its completed calls, and they are sure to last only as long as `catchUp`. */
 export function canRetryLoop(record: JobRecord, time: number, now: number): boolean {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (!JOB_KINDS[record.label.kind].isLoop || current?.catchUpMs === undefined) return false;
   if (!hasCommonTimes(record, current) || current.text === DATE_SCHEDULE) return false;
   return record.times
@@ -251,7 +253,7 @@ function toOutlook(
 }
 
 function describeOtherSchedule(record: JobRecord, { state, schedule }: TimeEntry, now: number): string | undefined {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   const hasNoRun = state === 'missed' || state === 'skipped';
   const other = hasNoRun
     ? findOtherInCharge(record, now)
@@ -284,7 +286,7 @@ export function hasUnreachedCalls(record: JobRecord, time: number): boolean {
 
 function isCaughtUp(record: JobRecord, entry: TimeEntry, now: number): boolean {
   const { time, catchUpUntil } = entry;
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (current?.catchUpMs === undefined || catchUpUntil === undefined || entry.schedule !== scheduleIdOf(current))
     return false;
   // No instance can start a cron job with a date again.
@@ -303,7 +305,7 @@ export function isOutOfAttempts(record: JobRecord, entry: TimeEntry, now: number
 
 function hasAttemptsLeft(record: JobRecord, entry: TimeEntry): boolean {
   const run = runOf(record, entry);
-  return run.executions - handoversOf(run) < (record.schedules[0]!.catchUpAttempts ?? DEFAULT_ATTEMPTS);
+  return run.executions - handoversOf(run) < (currentScheduleOf(record).catchUpAttempts ?? DEFAULT_ATTEMPTS);
 }
 
 /** An operator's retry overrides the errors before it, until an execution has come to its end. */

@@ -1,13 +1,15 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { IDLE_CHECK_MS, isFrequent, URGENT_CHECK_MS } from '../job-periods.js';
+import { IDLE_CHECK_MS, isFrequent, URGENT_CHECK_MS } from '../schedule/job-periods.js';
 import type { JobSchedule, TimedTick } from '../job.js';
 import { asRepeatSeesIt } from '../record/changing-keys.js';
 import {
+  currentScheduleOf,
+  findCurrentSchedule,
   findTime,
   hasCommonTimes,
+  isDoneOrResolved,
   isInPause,
   isPaused,
-  isDoneOrResolved,
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
@@ -149,8 +151,8 @@ export function mayStart(record: JobRecord, tick: TimedTick, mayRerun: boolean, 
   return (mayRerun || hasNotStarted) && entry.state === 'lost' && entry.catchUpUntil === undefined;
 }
 
-function isInBacklog({ schedules: [current] }: JobRecord, { backlog }: TimeEntry): boolean {
-  return backlog !== undefined && current?.catchesUpAll === true;
+function isInBacklog(record: JobRecord, { backlog }: TimeEntry): boolean {
+  return backlog !== undefined && findCurrentSchedule(record)?.catchesUpAll === true;
 }
 
 /** Returns the oldest entry that `catchUp` repeats. Without a backlog, it repeats only the latest time. */
@@ -158,7 +160,7 @@ export function findNextCatchUp(record: JobRecord, now: number): TimeEntry | und
   const latestTime = latestEntry(record, now)?.time;
   // The grace period leaves a due time to the scheduler. But the scheduler has already fired for a time in a backlog,
   // so waiting would only let a later time start first.
-  const graceMs = record.schedules[0]?.catchesUpAll ? 0 : START_GRACE_MS;
+  const graceMs = findCurrentSchedule(record)?.catchesUpAll ? 0 : START_GRACE_MS;
   return owedEntries(record, now, graceMs).find(
     (entry) => (entry.time === latestTime || isInBacklog(record, entry)) && findRetry(record, entry, now) === 'catchUp',
   );
@@ -233,7 +235,7 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
 
 /** Returns the oldest entry of a backlog that can still start if the job is turned on again. */
 function findBacklogWhileOff(record: JobRecord, entries: readonly TimeEntry[], now: number): TimeEntry | undefined {
-  if (!record.schedules[0]?.isOff) return undefined;
+  if (!findCurrentSchedule(record)?.isOff) return undefined;
   // A waiting entry also stands for the times after it, whose windows end later.
   const canStart = (entry: TimeEntry): boolean => isWaiting(entry) || now < (entry.catchUpUntil ?? 0);
   return entries.find((entry) => entry.backlog !== undefined && !isDoneOrResolved(record, entry) && canStart(entry));
@@ -250,7 +252,7 @@ function findSettledTime(record: JobRecord, entries: readonly TimeEntry[], now: 
 
 /** Returns when the next scheduled time is missed if no run has started. */
 function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (current?.nextAt === undefined || !hasCommonTimes(record, current)) return Infinity;
   if (active) return Math.max(current.nextAt, active.doneBefore) + START_GRACE_MS + active.lagMs;
   // Instances without the job don't read the record for each time of a frequent one.
@@ -271,6 +273,6 @@ function awaitsOperator(record: JobRecord, latest: TimeEntry, now: number): bool
   const isRepeatable = JOB_KINDS[record.label.kind].hasOneRun || canRetryLoop(record, latest.time, now);
   if (!isRepeatable || latest.state === 'done' || latest.state === 'running') return false;
   if (!isDoneOrResolved(record, latest)) return true;
-  const { nextAt = Infinity } = record.schedules[0]!;
+  const { nextAt = Infinity } = currentScheduleOf(record);
   return Math.min(now - (record.decision?.at ?? 0), nextAt - now) < RECONSIDER_MS;
 }

@@ -1,5 +1,6 @@
 import type { JobSchedule } from '../job.js';
 import {
+  findCurrentSchedule,
   findTime,
   isPaused,
   scheduleIdOf,
@@ -8,7 +9,7 @@ import {
   type RequestedRun,
   type RetrySeries,
 } from '../record/job-record.js';
-import { contains, spanAt } from '../record/ledger.js';
+import { contains, spanAt } from '../record/span.js';
 import { isNotDone, MOST_OUTCOME_SPANS } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
 import { findFailedRun, findOpenSeries, findRemainingSpans } from '../record/retry-series.js';
@@ -33,7 +34,7 @@ export interface SeriesRun {
 export function findSeriesEnd(record: JobRecord, series: RetrySeries, own: JobSchedule): SeriesEnd | undefined {
   const run = findFailedRun(record, series);
   if (run) return { reason: 'failure', run };
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (!current || isRunning(record)) return undefined;
   if (scheduleIdOf(current) !== series.schedule) return { reason: 'other schedule' };
   if (isAboutToBeDropped(record, series)) return { reason: 'full list' };
@@ -80,9 +81,10 @@ function isRunning(record: JobRecord): boolean {
 }
 
 /** Whether a scheduled time has come, and still has its grace period to start. */
-function isRegularRunDue({ schedules: [current], times }: JobRecord, now: number): boolean {
+function isRegularRunDue(record: JobRecord, now: number): boolean {
   const isDue = (time: number): boolean => time <= now && now < time + START_GRACE_MS;
-  return (current?.nextAt ?? 0) <= now || times.some(({ time, executions }) => executions === 0 && isDue(time));
+  const { nextAt = 0 } = findCurrentSchedule(record) ?? {};
+  return nextAt <= now || record.times.some(({ time, executions }) => executions === 0 && isDue(time));
 }
 
 /** The series waits for a run that `catchUp` or another request starts, so that the oldest run still comes first. */

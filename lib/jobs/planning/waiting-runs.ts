@@ -1,6 +1,6 @@
-import type { JobRecord } from '../record/job-record.js';
+import { currentScheduleOf, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog } from '../record/ledger-facts.js';
-import { spanAt, subtract, within, type Span } from '../record/ledger.js';
+import { spanAt, subtract, within, type Span } from '../record/span.js';
 import { isWaiting } from '../record/time-entry.js';
 import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
 
@@ -9,13 +9,13 @@ import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
  * entries for the inner times of a backlog, so a span between two entries can also be without a scheduled time.
  */
 export function findWaitingSpans(record: JobRecord, now: number): Span[] {
-  if (!record.schedules[0]?.catchesUpAll) return [];
+  if (!findCurrentSchedule(record)?.catchesUpAll) return [];
   const owed = owedEntries(record, now, 0);
   const entries = [...new Set(owed.map(({ time }) => time))].map((time) => decidingEntry(owed, time));
   const spans = entries.flatMap((entry, index) => {
     const previous = entries[index - 1];
     // During a downtime, the entry is that of the first missed time, so none lies before it.
-    const isFirstMiss = entry.time === record.schedules[0]!.nextAt;
+    const isFirstMiss = entry.time === currentScheduleOf(record).nextAt;
     const hasInnerTimes =
       previous !== undefined && !isFirstMiss && enclosesBacklog(record, previous, entry) && isWaiting(entry);
     return [

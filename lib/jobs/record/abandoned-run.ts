@@ -1,6 +1,6 @@
-import { isFrequent } from '../job-periods.js';
+import { isFrequent } from '../schedule/job-periods.js';
 import type { JobSchedule } from '../job.js';
-import type { JobRecord } from './job-record.js';
+import { findCurrentSchedule, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import type { TimeEntry } from './time-entry.js';
 
@@ -16,7 +16,7 @@ export function withAbandonedRun(
   now: number,
 ): JobRecord {
   const run = earlier.findLast(({ executions }) => executions > 0);
-  if (!run || !record.schedules[0]?.catchesUpAll) return record;
+  if (!run || !findCurrentSchedule(record)?.catchesUpAll) return record;
   const { time, executions } = run;
   if (!timeAfter || isFrequent(time, timeAfter(time))) return record;
   const state = run.state === 'failed' ? 'failed' : 'lost';

@@ -1,5 +1,6 @@
 import { pausedSpansOf, scheduleIdOf, type JobRecord, type RecordedSchedule } from './job-record.js';
-import { subtract, type OpenSpan } from './ledger.js';
+import type { OpenSpan } from './ledger.js';
+import { subtract } from './span.js';
 import type { OutcomeSpan } from './outcomes.js';
 import type { TimeEntry } from './time-entry.js';
 

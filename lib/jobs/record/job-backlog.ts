@@ -1,5 +1,5 @@
 import type { JobSchedule } from '../job.js';
-import { latestTime, type TimeAfter } from '../scheduled-times.js';
+import { latestTime, type TimeAfter } from '../schedule/scheduled-times.js';
 import { isClosed, isHandled, isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';

@@ -1,6 +1,7 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { contains, spanAt, type Ledger, type Span } from './ledger.js';
+import type { Ledger } from './ledger.js';
+import { contains, spanAt, type Span } from './span.js';
 import type { Outcomes } from './outcomes.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
@@ -181,6 +182,16 @@ export function emptyRecord({ id, variant, name, kind, key, hasChangingKey, give
   return { label, schedules: [], times: [], settledBefore: 0, forgottenAt: 0 };
 }
 
+/** Returns the schedule that an instance has confirmed last. Undefined if the job is not registered. */
+export function findCurrentSchedule({ schedules }: JobRecord): RecordedSchedule | undefined {
+  return schedules[0];
+}
+
+/** The job must be registered, as each listed one is. */
+export function currentScheduleOf(record: JobRecord): RecordedSchedule {
+  return findCurrentSchedule(record)!;
+}
+
 /** Returns the entry of a scheduled time itself, and not of one of its calls. */
 export function findTime({ times }: JobRecord, time: number): RunEntry | undefined {
   return times.find((entry): entry is RunEntry => entry.time === time && entry.type !== 'call');
@@ -241,8 +252,9 @@ export function pausedSpansOf(record: JobRecord): Span[] {
 
 /** Returns a time that makes a new fact replace those in the record, also if clocks differ a little. */
 export function nextStamp(record: JobRecord, now: number): number {
-  const { label, schedules, success, decision, pause, obstacle, forgottenAt } = record;
-  const stamps = [label.at, schedules[0]?.seenAt, success?.at, decision?.at, pause?.at, obstacle?.at, forgottenAt];
+  const { label, success, decision, pause, obstacle, forgottenAt } = record;
+  const seenAt = findCurrentSchedule(record)?.seenAt;
+  const stamps = [label.at, seenAt, success?.at, decision?.at, pause?.at, obstacle?.at, forgottenAt];
   return Math.max(now, ...stamps.map((stamp = 0) => stamp + 1));
 }
 

@@ -3,6 +3,7 @@ import type { JobSchedule } from '../job.js';
 import { withoutOtherKeys } from './changing-keys.js';
 import {
   CLOCK_TOLERANCE_MS,
+  findCurrentSchedule,
   findSuspensions,
   findTime,
   isPaused,
@@ -13,7 +14,7 @@ import {
   type Obstacle,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
-import { spanAt } from './ledger.js';
+import { spanAt } from './span.js';
 import { toOutcomes } from './outcome-facts.js';
 import { withTidyOutcomes } from './outcome-transitions.js';
 import { merge } from './record-merge.js';
@@ -206,7 +207,7 @@ export function decided(record: JobRecord, decision: Omit<Decision, 'at'>, now: 
 
 export function paused(record: JobRecord, by: string, now: number): JobRecord {
   if (isPaused(record)) return record;
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   const first = (current && findSuspensions(record, current)[0]) ?? record.pause;
   const earlier = { earlierSince: first?.since, earlierUntil: record.pause?.until };
   return merge(record, [{ pause: { at: nextStamp(record, now), by, since: now, ...earlier } }], now);

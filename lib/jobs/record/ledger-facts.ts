@@ -1,5 +1,14 @@
-import { isInPause, isDoneOrResolved, runOf, scheduleIdOf, type JobRecord } from './job-record.js';
-import { mergeLedgers, overlaps, spanAt, type Ledger, type OpenSpan } from './ledger.js';
+import {
+  currentScheduleOf,
+  findCurrentSchedule,
+  isDoneOrResolved,
+  isInPause,
+  runOf,
+  scheduleIdOf,
+  type JobRecord,
+} from './job-record.js';
+import { mergeLedgers, type Ledger, type OpenSpan } from './ledger.js';
+import { overlaps, spanAt } from './span.js';
 import { isOfDowntime, isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
@@ -23,7 +32,7 @@ export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEn
 export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom: number): Ledger | undefined {
   const isKnown = ({ first }: OpenSpan): boolean =>
     copies.some(({ open, closed }) => [...open, ...closed].some((span) => overlaps(span, spanAt(first))));
-  const leaving = record.schedules[0]?.catchesUpAll ? record.times.filter(({ time }) => time < keptFrom) : [];
+  const leaving = findCurrentSchedule(record)?.catchesUpAll ? record.times.filter(({ time }) => time < keptFrom) : [];
   const dropped = leaving.flatMap((entry) => toDroppedSpans(record, entry, keptFrom)).filter((span) => !isKnown(span));
   if (copies.length === 0 && dropped.length === 0) return undefined;
   const open = [...copies.flatMap((copy) => copy.open), ...dropped];
@@ -35,7 +44,7 @@ export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom:
 /** Returns the open times that a dropped entry stands for: its own, and those of its backlog up to the next entry. */
 function toDroppedSpans(record: JobRecord, entry: TimeEntry, keptFrom: number): OpenSpan[] {
   // Another schedule can skip a time because a run of this one has the key, and does the work of that period.
-  const isOfOther = entry.executions === 0 && entry.schedule !== scheduleIdOf(record.schedules[0]!);
+  const isOfOther = entry.executions === 0 && entry.schedule !== scheduleIdOf(currentScheduleOf(record));
   if (entry.backlog === undefined || (isOfOther && !isOfDowntime(entry))) return [];
   const isOpen = !isDoneOrResolved(record, entry) && !isInPause(record, entry.time);
   const own = isOpen ? [toOpenSpan(entry)] : [];

@@ -1,8 +1,9 @@
 import type { JobSchedule } from '../job.js';
-import { countTimes, type TimeAfter } from '../scheduled-times.js';
+import { countTimes, type TimeAfter } from '../schedule/scheduled-times.js';
 import { withResolvedRun } from './abandoned-run.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
-import { contains, spanAt, subtract, within, type Ledger, type OpenSpan, type Span } from './ledger.js';
+import type { Ledger, OpenSpan } from './ledger.js';
+import { contains, spanAt, subtract, within, type Span } from './span.js';
 import { merge } from './record-merge.js';
 import { findTimeAfter } from './schedule-states.js';
 

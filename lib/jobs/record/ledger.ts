@@ -1,3 +1,5 @@
+import { contains, overlaps, subtract, type Span } from './span.js';
+
 /*
  * With `times: 'all'`, no run covers another one. So a scheduled time that `catchUp` gives up enters the ledger of its
  * job, and stays open there until a run completes it or an operator resolves it. A time that an operator resolves while
@@ -6,12 +8,6 @@
  * A time only moves forward: from unknown to open to closed. So copies can be merged in any order, and an old copy neither
  * hides an open time nor opens a closed one again.
  */
-
-/** All moments from `first` to `last`, including both. */
-export interface Span {
-  readonly first: number;
-  readonly last: number;
-}
 
 export const OPEN_RESULTS = ['missed', 'lost', 'failed'] as const;
 
@@ -34,30 +30,6 @@ export interface OpenSpan extends Span {
 export interface Ledger {
   readonly open: readonly OpenSpan[];
   readonly closed: readonly Span[];
-}
-
-export function spanAt(time: number): Span {
-  return { first: time, last: time };
-}
-
-export function contains(outer: Span, inner: Span): boolean {
-  return outer.first <= inner.first && inner.last <= outer.last;
-}
-
-export function overlaps(one: Span, other: Span): boolean {
-  return one.first <= other.last && other.first <= one.last;
-}
-
-/** Returns the parts of a span that lie outside of all others. */
-export function subtract<S extends Span>(span: S, others: readonly Span[]): S[] {
-  const cut = others.find((other) => overlaps(other, span));
-  if (!cut) return [span];
-  const uncounted = { ...span, count: undefined, hasMore: undefined };
-  const parts = [
-    { ...uncounted, last: cut.first - 1 },
-    { ...uncounted, first: cut.last + 1 },
-  ];
-  return parts.filter(({ first, last }) => first <= last).flatMap((part) => subtract(part, others));
 }
 
 /**
@@ -117,11 +89,4 @@ function joinClosed(spans: readonly Span[], open: readonly Span[], settledBefore
     else joined.push({ first, last });
   }
   return joined;
-}
-
-/** Returns the parts of the spans that lie in `limits`. */
-export function within(spans: readonly Span[], limits: Span): Span[] {
-  return spans
-    .filter((span) => overlaps(span, limits))
-    .map((span) => ({ first: Math.max(span.first, limits.first), last: Math.min(span.last, limits.last) }));
 }

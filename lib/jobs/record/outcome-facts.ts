@@ -1,9 +1,10 @@
 import { groupBy } from '../../common/group-by.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { countTimes } from '../scheduled-times.js';
-import { readStoredSchedule } from '../stored-schedule.js';
+import { countTimes } from '../schedule/scheduled-times.js';
+import { readStoredSchedule } from '../schedule/stored-schedule.js';
 import { findTimeWithSeveralKeys } from './changing-keys.js';
 import {
+  findCurrentSchedule,
   hasCommonTimes,
   isInPause,
   MOST_REQUESTS,
@@ -12,7 +13,7 @@ import {
   scheduleIdOf,
   type JobRecord,
 } from './job-record.js';
-import { contains, overlaps, spanAt, type Span } from './ledger.js';
+import { contains, overlaps, spanAt, type Span } from './span.js';
 import { mergeOutcomes, overlay } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import { isNotDone, type NotDoneSpan } from './outcomes.js';
@@ -23,7 +24,7 @@ import { hasFailure, type TimeEntry } from './time-entry.js';
 
 /** Whether the job has scheduled times that all instances share. An interval has none. */
 export function keepsOutcomes(record: JobRecord): boolean {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   return current ? hasCommonTimes(record, current) : JOB_KINDS[record.label.kind].hasCommonTimes;
 }
 
@@ -81,7 +82,7 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
     const mayHaveDroppedSchedule = record.schedules.length >= MOST_SCHEDULES - 1;
     return scopes.isUnscheduled(time) && !mayHaveDroppedSchedule ? 'empty' : 'unknown';
   }
-  const { nextAt = Infinity } = record.schedules[0] ?? {};
+  const { nextAt = Infinity } = findCurrentSchedule(record) ?? {};
   // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
@@ -133,7 +134,9 @@ function resultOf(open: readonly TimeEntry[]): Outcome {
   return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';
 }
 
-function findRequestSpans({ requests = [], schedules: [current], outcomes }: JobRecord): OutcomeSpan[] {
+function findRequestSpans(record: JobRecord): OutcomeSpan[] {
+  const { requests = [], outcomes } = record;
+  const current = findCurrentSchedule(record);
   return requests.flatMap(({ time, state }): OutcomeSpan[] => {
     if (state === 'done' || state === 'resolved') return [{ ...spanAt(time), outcome: state }];
     if (state !== 'failed' && state !== 'lost') return [];

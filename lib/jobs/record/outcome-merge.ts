@@ -1,4 +1,4 @@
-import { subtract } from './ledger.js';
+import { subtract } from './span.js';
 import type { Scopes } from './outcome-scopes.js';
 import { isNotDone, MOST_OUTCOME_SPANS, OUTCOMES, type Outcomes, type OutcomeSpan } from './outcomes.js';
 

@@ -1,7 +1,7 @@
-import type { TimeAfter } from '../scheduled-times.js';
-import { readStoredSchedule } from '../stored-schedule.js';
+import type { TimeAfter } from '../schedule/scheduled-times.js';
+import { readStoredSchedule } from '../schedule/stored-schedule.js';
 import { scheduleIdOf, type ScheduleName } from './job-record.js';
-import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
+import { contains, overlaps, spanAt, subtract, type Span } from './span.js';
 import type { OutcomeSpan } from './outcomes.js';
 
 /*

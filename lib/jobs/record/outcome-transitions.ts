@@ -1,8 +1,8 @@
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobSchedule } from '../job.js';
-import { countTimes, MOST_COUNTED_TIMES } from '../scheduled-times.js';
-import { isSameSchedule, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
-import { contains, overlaps, spanAt, subtract, type Span } from './ledger.js';
+import { countTimes, MOST_COUNTED_TIMES } from '../schedule/scheduled-times.js';
+import { findCurrentSchedule, isSameSchedule, pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
+import { contains, overlaps, spanAt, subtract, type Span } from './span.js';
 import { findOutcomes, keepsOutcomes, mayBeOfOtherKey } from './outcome-facts.js';
 import { Scopes } from './outcome-scopes.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
@@ -52,7 +52,7 @@ export function withTimesBeforeRegistration(
 
 /** The store has lost data, so other instances may have completed the times that have passed since the last read. */
 export function withUnknownTimes(record: JobRecord, now: number): JobRecord {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (current?.nextAt === undefined || current.nextAt > now) return record;
   const span: OutcomeSpan = { first: current.nextAt, last: now, outcome: 'unknown', schedule: scheduleIdOf(current) };
   return withOutcomes(record, subtract(span, pausedSpansOf(record)), now);
@@ -64,7 +64,7 @@ export function withUnknownTimes(record: JobRecord, now: number): JobRecord {
  * @param before the record before it was merged with the stored one
  */
 export function withUnseenRuns(before: JobRecord, record: JobRecord, now: number): JobRecord {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   const oldest = before.times.find((entry) => entry.backlog !== undefined && isWaiting(entry));
   if (!current?.catchesUpAll || !oldest || oldest.time >= record.settledBefore) return record;
   const givenUp = record.ledger?.open ?? [];

@@ -1,4 +1,4 @@
-import type { Span } from './ledger.js';
+import type { Span } from './span.js';
 
 /*
  * The outcomes say what has become of each scheduled time of a job, also after its entry has left the record. Reports and

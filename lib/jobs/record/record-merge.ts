@@ -8,6 +8,7 @@ import {
 } from './earlier-registration.js';
 import {
   CLOCK_TOLERANCE_MS,
+  findCurrentSchedule,
   findTime,
   isDoneOrResolved,
   isHandled,
@@ -22,7 +23,8 @@ import {
   type RetrySeries,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
-import { contains, spanAt, type Ledger } from './ledger.js';
+import type { Ledger } from './ledger.js';
+import { contains, spanAt } from './span.js';
 import { mayBeOfOtherKey, toOutcomes } from './outcome-facts.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
@@ -224,7 +226,7 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], outcomes: readon
   const future = entries.filter(({ time }) => time > now);
   const lastStart = past.findLast(({ executions }) => executions > 0);
   const firstNeeded = lastStart && past.find((entry) => entry === lastStart || !isDoneOrResolved(record, entry));
-  const mostTimes = record.schedules[0]?.catchesUpAll ? MOST_PAST_TIMES_WITH_BACKLOG : MOST_PAST_TIMES;
+  const mostTimes = findCurrentSchedule(record)?.catchesUpAll ? MOST_PAST_TIMES_WITH_BACKLOG : MOST_PAST_TIMES;
   const settledBefore = Math.max(record.settledBefore, firstNeeded?.time ?? 0, nthLastTime(past, mostTimes));
   const firstFuture = nthLastTime(future, MOST_FUTURE_TIMES);
   const times = [

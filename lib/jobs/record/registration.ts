@@ -1,10 +1,12 @@
-import { isFrequent, LONGEST_DEPLOYMENT_MS, OVERDUE_GRACE_MS } from '../job-periods.js';
+import { isFrequent, LONGEST_DEPLOYMENT_MS, OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import type { Job, JobSchedule, Switch } from '../job.js';
-import { latestTime } from '../scheduled-times.js';
+import { latestTime } from '../schedule/scheduled-times.js';
 import { advanceBacklog, findBacklogStart, leftOut, LONGEST_BACKLOG } from './job-backlog.js';
 import {
   CLOCK_TOLERANCE_MS,
+  currentScheduleOf,
   emptyRecord,
+  findCurrentSchedule,
   findSuspensions,
   hasCommonTimes,
   isHandled,
@@ -47,7 +49,7 @@ export interface ScheduledJob {
 export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: Switch, now: number): JobRecord {
   const dueUntil = now - START_GRACE_MS - (own.lagMs ?? 0);
   if (!isOn) {
-    const isNews = record.schedules[0]?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
+    const isNews = findCurrentSchedule(record)?.isOff === undefined && now - since < LONGEST_DEPLOYMENT_MS;
     if (record.schedules.length === 0 || !isNews) return record;
     const before = withPassedTimes(takenOver(record, own, since, now), own.schedule, Math.min(since, dueUntil), now);
     const schedules = [...findOffSchedules(before, own.schedule, now), own.schedule];
@@ -65,7 +67,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
   const causeOf: CauseOf = (time) =>
     time === own.refusal?.time ? own.refusal.cause : time < since ? 'absent' : undefined;
   const next = withPassedTimes(afterDowntime(registered, own, since, now), own.schedule, dueUntil, now, causeOf);
-  const [current] = next.schedules;
+  const current = findCurrentSchedule(next);
   const hasRules = Object.entries(toRules(own)).every(([name, value]) => Reflect.get(current!, name) === value);
   const isCurrent = current === findSchedule(next, own.schedule) && hasRules;
   const hasOutlastedPredecessor = findPredecessor(next) !== undefined && findPredecessor(next, now) === undefined;
@@ -74,7 +76,7 @@ export function observed(record: JobRecord, own: ScheduledJob, { isOn, since }: 
 
 /** No instance is known to have the job, so only its stored next time shows a missed run. */
 export function presumed(record: JobRecord, now: number): JobRecord {
-  const [current] = record.schedules;
+  const current = findCurrentSchedule(record);
   if (current?.nextAt === undefined || isPaused(record) || isInPause(record, current.nextAt)) return record;
   const dueUntil = now - START_GRACE_MS;
   return (findPredecessor(record)?.nextAt ?? 0) > dueUntil ? record : withFirstMiss(record, current, dueUntil, now);
@@ -145,7 +147,7 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
     case 'late rollback': {
       // The schedule owes the same periods itself. But before the first run of the job, they can be those of either one.
       const hasRun = findSchedule(record, schedule)!.lastRun !== undefined;
-      const before = hasRun ? record : withDoubtfulMiss(record, record.schedules[0]!, since, now);
+      const before = hasRun ? record : withDoubtfulMiss(record, currentScheduleOf(record), since, now);
       return confirmed(before, own, now, asContinued(record, schedule, now));
     }
     case 'side by side': {
@@ -164,7 +166,7 @@ export function takenOver(record: JobRecord, own: ScheduledJob, since: number, n
  * they are only reported, because the instance that has had it off can be a deployment or a canary.
  */
 function asContinued(record: JobRecord, own: JobSchedule, now: number): RecordedSchedule {
-  const current = record.schedules[0]!;
+  const current = currentScheduleOf(record);
   const wasOff = current.isOff && own.timeAfter && own.timeAfter(current.since) <= now;
   return wasOff ? asReturned(record, own, now) : findSchedule(record, own)!;
 }
@@ -183,7 +185,7 @@ function asRestarted(record: JobRecord, own: JobSchedule, since: number, now: nu
 
 /** Adds the times that the previous deployment has missed, until this instance started or the job was turned off. */
 function withTimesOfPrevious(record: JobRecord, own: JobSchedule, since: number, now: number): JobRecord {
-  const current = record.schedules[0]!;
+  const current = currentScheduleOf(record);
   const predecessor = findPredecessor(record);
   const previous = predecessor && !isSameSchedule(predecessor, own) ? predecessor : current;
   const replacedAt = current.isOff ? Math.min(current.since, since) : since;

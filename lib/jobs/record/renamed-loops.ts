@@ -1,13 +1,13 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CLOCK_TOLERANCE_MS, isInPause, isDoneOrResolved, type JobRecord } from './job-record.js';
+import { CLOCK_TOLERANCE_MS, currentScheduleOf, isDoneOrResolved, isInPause, type JobRecord } from './job-record.js';
 
 /**
  * Whether this is the former record of a loop whose cron job was renamed, and has nothing left to report. The times after
  * its last run look missed, but its successor has had them.
  */
 export function isSuperseded(record: JobRecord, all: readonly JobRecord[]): boolean {
-  const { label, times, schedules } = record;
-  const { nextAt = Infinity } = schedules[0]!;
+  const { label, times } = record;
+  const { nextAt = Infinity } = currentScheduleOf(record);
   if (!JOB_KINDS[label.kind].isLoop || times.some(({ time, executions }) => executions > 0 && time >= nextAt))
     return false;
   return !hasOpenRunBefore(record, nextAt) && all.some((other) => isSuccessor(other, record));
@@ -17,13 +17,14 @@ export function isSuperseded(record: JobRecord, all: readonly JobRecord[]): bool
 function hasOpenRunBefore(record: JobRecord, nextAt: number): boolean {
   if (record.ledger?.open.some(({ first }) => first < nextAt)) return true;
   const earlier = record.times.filter(({ time }) => time < nextAt && !isInPause(record, time));
-  return record.schedules[0]!.catchesUpAll === true && earlier.some((entry) => !isDoneOrResolved(record, entry));
+  return currentScheduleOf(record).catchesUpAll === true && earlier.some((entry) => !isDoneOrResolved(record, entry));
 }
 
 /** Whether a new cron job with the same schedule has called the same method since the next time of the old one. */
-function isSuccessor({ label, schedules }: JobRecord, old: JobRecord): boolean {
-  const { text, seenAt, nextAt = Infinity, catchesUpAll } = old.schedules[0]!;
-  const schedule = schedules[0]!;
+function isSuccessor(record: JobRecord, old: JobRecord): boolean {
+  const { label } = record;
+  const { text, seenAt, nextAt = Infinity, catchesUpAll } = currentScheduleOf(old);
+  const schedule = currentScheduleOf(record);
   // Earlier releases store no `knownSince`. `since` can't replace it, because a pause moves that on.
   const { since, lastRun = 0, knownSince = 0 } = schedule;
   return (

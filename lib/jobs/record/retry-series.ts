@@ -1,6 +1,7 @@
 import type { JobSchedule } from '../job.js';
-import { latestTime } from '../scheduled-times.js';
+import { latestTime } from '../schedule/scheduled-times.js';
 import {
+  currentScheduleOf,
   MOST_REQUESTS,
   MOST_SERIES,
   nextStamp,
@@ -11,7 +12,7 @@ import {
   type RetrySeries,
 } from './job-record.js';
 import type { Execution } from './job-transitions.js';
-import { contains, spanAt, subtract, within, type Span } from './ledger.js';
+import { contains, spanAt, subtract, within, type Span } from './span.js';
 import { findNotDoneSpans, findOutcomes } from './outcome-facts.js';
 import { isNotDone } from './outcomes.js';
 import { merge } from './record-merge.js';
@@ -28,7 +29,7 @@ export function newSeries(record: JobRecord, { first, last }: Span, now: number)
   // The failures before the request must not end it, also if clocks differ a little.
   const starts = (record.requests ?? []).map(({ at }) => at + 1);
   const requestedAt = Math.max(nextStamp(record, now), (record.series?.at(-1)?.requestedAt ?? 0) + 1, ...starts);
-  return { first, last, schedule: scheduleIdOf(record.schedules[0]!), requestedAt };
+  return { first, last, schedule: scheduleIdOf(currentScheduleOf(record)), requestedAt };
 }
 
 export function withSeries(record: JobRecord, series: RetrySeries, now: number): JobRecord {

@@ -1,7 +1,8 @@
-import { CHECK_ROUND_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS } from '../schedule/job-periods.js';
 import type { JobSchedule, OtherSchedule } from '../job.js';
-import type { TimeAfter } from '../scheduled-times.js';
+import type { TimeAfter } from '../schedule/scheduled-times.js';
 import {
+  findCurrentSchedule,
   isSameSchedule,
   isSuspended,
   scheduleIdOf,
@@ -30,7 +31,7 @@ export function standingOf(
 ): { state: ScheduleState; tookOverAt: number } {
   const tookOverAt = Math.max(schedule.since, schedule.returnedAt ?? 0);
   if (!isOn(schedule)) return { state: isLost(schedule) ? 'lost' : 'off', tookOverAt };
-  const isCurrent = schedule === record.schedules[0];
+  const isCurrent = schedule === findCurrentSchedule(record);
   if (isInCharge(record, schedule, now)) return { state: isCurrent ? 'established' : 'challenged', tookOverAt };
   return { state: isCurrent ? 'new' : 'replaced', tookOverAt };
 }
@@ -48,7 +49,7 @@ export function findOtherInCharge(record: JobRecord, now: number): RecordedSched
  */
 export function findPredecessor(
   record: JobRecord,
-  confirmedAt = record.schedules[0]?.seenAt,
+  confirmedAt = findCurrentSchedule(record)?.seenAt,
 ): RecordedSchedule | undefined {
   const [current, other] = record.schedules;
   if (!current || !other || !isOn(other) || other.seenAt <= (current.lastRun ?? 0)) return undefined;

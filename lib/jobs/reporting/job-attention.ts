@@ -1,8 +1,8 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CHECK_ROUND_MS, isFrequent, OVERDUE_GRACE_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, isFrequent, OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
 import { countSuspiciousInterruptions } from '../planning/restarting-run.js';
-import { isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
+import { currentScheduleOf, isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
@@ -51,10 +51,10 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
   // Each instance that has the job moves its next time on, also while a long run makes it skip that time.
   const isUnchecked = Number(status.nextAt ?? Infinity) + CHECK_ROUND_MS < now;
   // With `times: 'all'`, the next run replaces nothing. It only shows that an instance is there to start the missed ones.
-  const lacksInstance = record.schedules[0]!.catchesUpAll === true && (isUnattended(status) || isUnchecked);
+  const lacksInstance = currentScheduleOf(record).catchesUpAll === true && (isUnattended(status) || isUnchecked);
   const healsItself =
     (isReplaced && !lacksInstance) || isRepeated || incomplete?.retry === 'delayed' || incomplete?.harmless;
-  const isOff = record.schedules[0]!.isOff === true || paused !== undefined;
+  const isOff = currentScheduleOf(record).isOff === true || paused !== undefined;
   const { isLoop } = JOB_KINDS[record.label.kind];
   const openTime = Number(incomplete?.scheduledAt);
   const interruptions = incomplete?.retry === 'catchUp' ? countSuspiciousInterruptions(record, openTime) : undefined;
@@ -83,7 +83,7 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
 
 /** The pause has ended, but no instance has noticed that yet. Only an instance can calculate the next time. */
 export function isResuming({ record, paused, off }: JobStatus & Partial<Attention>): boolean {
-  return record !== undefined && !paused && !off && isSuspended(record, record.schedules[0]!);
+  return record !== undefined && !paused && !off && isSuspended(record, currentScheduleOf(record));
 }
 
 export function hasNextRun(job: JobStatus & Partial<Attention>): boolean {
@@ -92,13 +92,13 @@ export function hasNextRun(job: JobStatus & Partial<Attention>): boolean {
 
 /** The next time of a schedule does not move on during a pause. */
 function findDroppedFrom(record: JobRecord, now: number): Date | undefined {
-  const { nextAt = Infinity } = record.schedules[0]!;
+  const { nextAt = Infinity } = currentScheduleOf(record);
   if (!isPaused(record) || nextAt > now) return undefined;
   return new Date(Math.max(nextAt, record.pause!.since));
 }
 
 function runsAgainSoon(record: JobRecord, time: number): boolean {
-  const { nextAt = Infinity } = record.schedules[0]!;
+  const { nextAt = Infinity } = currentScheduleOf(record);
   // If no instance has recorded the time after the next one, the job is overdue shortly after it.
   const followingTime = nextAt > time ? nextAt : overdueTimeOf(record) - OVERDUE_GRACE_MS;
   return isFrequent(time, followingTime);

@@ -4,10 +4,10 @@ import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
-import { OVERDUE_GRACE_MS } from '../job-periods.js';
+import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { findTime, MOST_REQUESTS } from '../record/job-record.js';
-import { contains, within, type Span } from '../record/ledger.js';
+import { currentScheduleOf, findTime, MOST_REQUESTS } from '../record/job-record.js';
+import { contains, within, type Span } from '../record/span.js';
 import { outcomeOf } from '../record/outcome-facts.js';
 import { findRemainingSpans, findSeriesUnderWay, newSeries } from '../record/retry-series.js';
 import { hasNextRun, type Attention } from './job-attention.js';
@@ -364,7 +364,7 @@ export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, 
   const { scheduledAt, retry, attempts, resolveOnly } = incomplete;
   // A run that has started may have done a part of its work.
   const check = attempts > 0 ? 'Check what was done. ' : '';
-  const needsEachRun = job.record?.schedules[0]?.catchesUpAll === true;
+  const needsEachRun = job.record && currentScheduleOf(job.record).catchesUpAll;
   const condition = needsEachRun ? 'To complete it' : 'If later runs do not cover its work';
   const advice = `${check}${condition}, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
   if (retry === 'requested')
@@ -380,7 +380,8 @@ export function explainEarlierRun(job: ReportedJob, incomplete: IncompleteRun): 
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) got its lock at ${formatTime(run.startedAt)}, and then has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
-  const reason = record?.schedules[0]?.catchesUpAll ? '`catchUp` has given it up' : 'a later scheduled time has come';
+  const reason =
+    record && currentScheduleOf(record).catchesUpAll ? '`catchUp` has given it up' : 'a later scheduled time has come';
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
 }
 

@@ -1,6 +1,6 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { findTime, type JobRecord } from '../record/job-record.js';
-import { contains, type Span } from '../record/ledger.js';
+import { currentScheduleOf, findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
+import { contains, type Span } from '../record/span.js';
 import { outcomeOf } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
@@ -87,7 +87,7 @@ function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
 
 /** The latest time has its own report. */
 function findGivenUpRanges({ job, record, recent }: Finding): GivenUpRange[] {
-  const lastRun = record.schedules[0]!.lastRun ?? 0;
+  const lastRun = currentScheduleOf(record).lastRun ?? 0;
   return (job.givenUp ?? [])
     .filter(isWithoutRun)
     .map(spanOf)
@@ -148,7 +148,7 @@ function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
 /** A time from before the job had `times: 'all'` has no backlog, and does not enter the ledger. */
 function isInGivenUpRange(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
   const hasBacklog = findTime(record, Number(scheduledAt))?.backlog !== undefined;
-  return record.schedules[0]?.catchesUpAll === true && hasBacklog && attempts === 0;
+  return findCurrentSchedule(record)?.catchesUpAll === true && hasBacklog && attempts === 0;
 }
 
 /** The record has room for one decision, so only the outcome may show that an entry is resolved. */

@@ -1,19 +1,21 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CHECK_ROUND_MS, OVERDUE_GRACE_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import { findGivenUpRuns } from '../planning/given-up-runs.js';
 import { findIncompleteRun, findRequestedRun, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findRestartingRun } from '../planning/restarting-run.js';
 import {
+  currentScheduleOf,
+  findCurrentSchedule,
+  isDoneOrResolved,
   isInPause,
   isPaused,
-  isDoneOrResolved,
   isSuspended,
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
   type RecordedSchedule,
 } from '../record/job-record.js';
-import { overlaps, subtract } from '../record/ledger.js';
+import { overlaps, subtract } from '../record/span.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { findRequest } from '../record/requested-runs.js';
 import { findObstacleOfSeries, findSeriesUnderWay } from '../record/retry-series.js';
@@ -135,7 +137,7 @@ export function toUniqueNames(records: readonly JobRecord[]): string[] {
 
 /** The state comes from the record. The history adds the past runs. The job must have a schedule. */
 export function toStatus(name: string, { record, events, now }: JobState): JobStatus {
-  const current = record.schedules[0]!;
+  const current = currentScheduleOf(record);
   const nextAt = isSuspended(record, current) ? undefined : current.nextAt;
   const runs = runsOf(events);
   // Metrics and warnings need this without the history.
@@ -200,10 +202,8 @@ export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
 
 /** The last success decides, or a later change of the schedule. Infinity if the job is off or paused, or has a date. */
 export function overdueTimeOf(record: JobRecord): number {
-  const {
-    schedules: [current],
-    success,
-  } = record;
+  const current = findCurrentSchedule(record);
+  const { success } = record;
   if (current?.overdueAt === undefined || isPaused(record)) return Infinity;
   // During a deployment, an instance with the previous schedule can run the job after the change.
   const afterSuccess = success && success.at >= current.since ? (success.overdueAt ?? Infinity) : 0;

@@ -1,5 +1,5 @@
 import type { JobContext } from '../job.js';
-import type { Span } from '../record/ledger.js';
+import type { Span } from '../record/span.js';
 import { mapInSlices } from '../storage/slices.js';
 import { describeRecovery } from './job-messages.js';
 import { findProblems, type Finding, type Problem } from './job-problems.js';

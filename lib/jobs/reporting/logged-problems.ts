@@ -1,6 +1,7 @@
-import { QUIET_MS } from '../job-periods.js';
+import { QUIET_MS } from '../schedule/job-periods.js';
 import type { IncompleteRun } from '../planning/incomplete-run.js';
-import { spanAt, type Span } from '../record/ledger.js';
+import { findCurrentSchedule } from '../record/job-record.js';
+import { spanAt, type Span } from '../record/span.js';
 import { MOST_OUTCOME_SPANS } from '../record/outcomes.js';
 import type { WatchedJob } from './job-attention.js';
 import { hasOtherReport, isMissed } from './job-problems.js';
@@ -102,7 +103,7 @@ export class LoggedProblems {
     const isAwaited = outlook === 'stays incomplete' || (!job.isFrequent && record.decision?.time === time);
     const wasRetried = isAwaited && run.attempts > attempts;
     // With `times: 'all'`, no later run covers a time, so each one is named, however frequent the job is.
-    const isOwed = record.schedules[0]?.catchesUpAll === true && outlook !== 'stays incomplete';
+    const isOwed = findCurrentSchedule(record)?.catchesUpAll === true && outlook !== 'stays incomplete';
     const mustBeNamed = wasRetried || wasPromised || isOwed;
     if (!isDropped && !mustBeNamed && (outlook !== undefined || hasOtherReport(job, run))) return false;
     const state = isDropped ? 'dropped' : run.result;

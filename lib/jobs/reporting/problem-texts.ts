@@ -1,5 +1,5 @@
 import { isSameSchedule, scheduleIdOf } from '../record/job-record.js';
-import { spanAt } from '../record/ledger.js';
+import { spanAt } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { describeEarlierRun, describeHangingRun, describeProblem } from './job-messages.js';
 import { isMissed, isRunning, needsAdvice, type Finding, type OpenRun, type Problem } from './job-problems.js';

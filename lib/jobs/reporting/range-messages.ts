@@ -1,7 +1,7 @@
 import { formatTime } from '../../common/errors.js';
 import { findWaitingSpans } from '../planning/waiting-runs.js';
-import { isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
-import { contains, spanAt, type Span } from '../record/ledger.js';
+import { currentScheduleOf, isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import { contains, spanAt, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
 import { findSeriesUnderWay } from '../record/retry-series.js';
@@ -67,7 +67,7 @@ function joinMisses(misses: readonly Miss[]): Miss[] {
 /** With `times: 'all'`, the oldest time that still waits has an entry. */
 function withBacklog(miss: Miss): Miss {
   const { record } = miss.job;
-  if (!miss.startsAgain || !record.schedules[0]!.catchesUpAll) return miss;
+  if (!miss.startsAgain || !currentScheduleOf(record).catchesUpAll) return miss;
   const oldest = record.times.find((entry) => isWaiting(entry) && !isDoneOrResolved(record, entry));
   return oldest && oldest.time < miss.first ? { ...miss, first: oldest.time } : miss;
 }
@@ -100,7 +100,9 @@ function withListedEnd(job: WatchedJob, span: Span): Span {
 }
 
 function adviseOnSpan({ name, canRetry, record }: WatchedJob, span: Span, flags: string): string {
-  const condition = record.schedules[0]!.catchesUpAll ? 'To complete them' : 'If later runs do not cover their work';
+  const condition = currentScheduleOf(record).catchesUpAll
+    ? 'To complete them'
+    : 'If later runs do not cover their work';
   return `${condition}, ${adviseOnTimes(name, span, canRetry, flags)}.`;
 }
 

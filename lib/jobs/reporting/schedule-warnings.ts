@@ -1,4 +1,4 @@
-import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../job-periods.js';
+import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../schedule/job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
 import { hasCommonTimes, isPaused, isSameSchedule, type JobRecord, type ScheduleName } from '../record/job-record.js';
 import { describeDifference } from '../record/schedule-states.js';

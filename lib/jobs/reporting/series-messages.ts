@@ -1,7 +1,14 @@
 import { formatTime } from '../../common/errors.js';
 import type { SeriesEnd } from '../planning/series-progress.js';
-import { isPaused, MOST_SERIES, scheduleIdOf, type JobRecord, type RetrySeries } from '../record/job-record.js';
-import { overlaps, spanAt, within, type Span } from '../record/ledger.js';
+import {
+  currentScheduleOf,
+  isPaused,
+  MOST_SERIES,
+  scheduleIdOf,
+  type JobRecord,
+  type RetrySeries,
+} from '../record/job-record.js';
+import { overlaps, spanAt, within, type Span } from '../record/span.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
 import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
@@ -41,7 +48,7 @@ export function describeSeriesEnd(
     );
   }
   if (end.reason === 'other schedule')
-    return `${subject} has stopped, because the job has another schedule now (${record.schedules[0]!.text}). ${list}`;
+    return `${subject} has stopped, because the job has another schedule now (${currentScheduleOf(record).text}). ${list}`;
   return `${subject} has ended without a failure.${describeOpenOmissions(record, series)}`;
 }
 
@@ -60,7 +67,7 @@ export function describeSeriesOf(job: NamedJob, flags: string): string[] {
 
 function describeOutlook(record: JobRecord): string {
   if (isPaused(record)) return 'It continues when you resume the job.';
-  if (record.schedules[0]!.isOff) return 'It continues when the application enables the job again.';
+  if (currentScheduleOf(record).isOff) return 'It continues when the application enables the job again.';
   return `Its runs start one after the other, between the regular runs. That needs ${NEEDS_INSTANCE}, which notices the request within a minute.`;
 }
 
@@ -94,7 +101,7 @@ export function describeOmissions(record: JobRecord, range: Span): string {
 function describeOpenOmissions(record: JobRecord, range: Span): string {
   const outcomes = findOutcomes(record);
   const notDone = findNotDoneSpans(record);
-  const current = scheduleIdOf(record.schedules[0]!);
+  const current = scheduleIdOf(currentScheduleOf(record));
   const knownFrom = outcomes[0]?.first ?? Infinity;
   const omit = (spans: readonly Span[], reason: string): string => {
     const parts = within(spans, range).map(describeSpan);

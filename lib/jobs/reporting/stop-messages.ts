@@ -2,7 +2,7 @@ import { formatTime } from '../../common/errors.js';
 import { findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { findNextCatchUp } from '../planning/job-planner.js';
 import { findResolvedSpans, findWaitingSpans } from '../planning/waiting-runs.js';
-import { findTime, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import { currentScheduleOf, findTime, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
@@ -37,7 +37,7 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
   const subject = `The run for ${formatTime(time)}`;
   if (state === 'running')
     return `${subject} still has its lock. Release its key or restart its process, and try again when \`jobs\` no longer shows it as running.`;
-  const isReplaced = !record.schedules[0]!.catchesUpAll && Number(time) < (latestEntry(record, now)?.time ?? 0);
+  const isReplaced = !currentScheduleOf(record).catchesUpAll && Number(time) < (latestEntry(record, now)?.time ?? 0);
   if (state === undefined || state === 'done' || !isReplaced) return undefined;
   return `${subject} does not start again, because a later scheduled time has come.`;
 }
@@ -48,7 +48,7 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
  * @param last the latest time that the operator wants to resolve
  */
 export function describeUnrecordedTimes(job: WatchedJob, last: Date, now: number, flags: string): string {
-  const { nextAt = Infinity, catchesUpAll } = job.record.schedules[0]!;
+  const { nextAt = Infinity, catchesUpAll } = currentScheduleOf(job.record);
   const dueUntil = Math.min(now - START_GRACE_MS, Number(job.paused?.since ?? Infinity));
   if (!catchesUpAll || nextAt >= Math.min(Number(last), dueUntil)) return '';
   const pause = job.paused ? '' : `run \`${commandFor(job.name, flags)} --pause\`, `;
@@ -91,7 +91,7 @@ export function describeStartAfterPause({ record }: WatchedJob, now: number): st
   const latest = latestEntry(record, now);
   const isLatestRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
   const retries = [...(isLatestRequested ? [latest] : []), ...findRequests(record, 'waiting')];
-  const isReplaceable = Boolean(runs) && !record.schedules[0]!.catchesUpAll;
+  const isReplaceable = Boolean(runs) && !currentScheduleOf(record).catchesUpAll;
   const starts = [
     ...(runs ? [`\`catchUp\` first starts ${runs}.`] : []),
     ...(isReplaceable ? ['If the next scheduled time comes first, only the run for that time starts.'] : []),

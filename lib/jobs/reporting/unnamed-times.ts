@@ -1,8 +1,8 @@
-import { LONGEST_FREQUENT_PERIOD_MS } from '../job-periods.js';
+import { LONGEST_FREQUENT_PERIOD_MS } from '../schedule/job-periods.js';
 import type { JobSchedule } from '../job.js';
 import { findLeftEntries, findRetry, latestEntry } from '../planning/incomplete-run.js';
-import { scheduleIdOf, type JobRecord } from '../record/job-record.js';
-import { spanAt, subtract, type Span } from '../record/ledger.js';
+import { currentScheduleOf, findCurrentSchedule, scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import { spanAt, subtract, type Span } from '../record/span.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
@@ -62,7 +62,7 @@ function isOfFirstDeployment(
   span: NotDoneSpan,
   all: readonly OutcomeSpan[],
 ): boolean {
-  const { knownSince = 0, catchesUpAll } = record.schedules[0]!;
+  const { knownSince = 0, catchesUpAll } = currentScheduleOf(record);
   const isBeforeFirstRun = all.every((other) => other.first >= span.first || other.outcome === 'missed');
   const isShort = Math.max(span.last - knownSince, knownSince - span.first) < LONGEST_FREQUENT_PERIOD_MS;
   return isFrequent && !catchesUpAll && span.outcome === 'missed' && isBeforeFirstRun && isShort;
@@ -70,7 +70,7 @@ function isOfFirstDeployment(
 
 /** Whether a further time has passed, and only its grace period keeps it from joining a range. */
 export function mayGrowAtOnce({ record, now }: CheckedJob): boolean {
-  return (record.schedules[0]?.nextAt ?? Infinity) <= now;
+  return (findCurrentSchedule(record)?.nextAt ?? Infinity) <= now;
 }
 
 /**

@@ -1,5 +1,5 @@
 import type { LockBusyError, LockHolder } from '../../common/errors.js';
-import { isFrequent, QUIET_MS } from '../job-periods.js';
+import { isFrequent, QUIET_MS } from '../schedule/job-periods.js';
 import type { JobContext, Tick } from '../job.js';
 import { describeOverlap } from './run-messages.js';
 import type { RunObserver } from './run-observer.js';

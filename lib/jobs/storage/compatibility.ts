@@ -1,7 +1,7 @@
 import type { LockBusyError } from '../../common/errors.js';
 import { markName, type JobLabel } from '../job-identity.js';
-import { LONGEST_DEPLOYMENT_MS } from '../job-periods.js';
-import type { JobRecord } from '../record/job-record.js';
+import { LONGEST_DEPLOYMENT_MS } from '../schedule/job-periods.js';
+import { currentScheduleOf, type JobRecord } from '../record/job-record.js';
 import type { ScheduledJob } from '../record/registration.js';
 import type { MethodEntry } from '../record/time-entry.js';
 import { keyOf, type JobEvent, type JobEvents, type JobNote } from './job-events.js';
@@ -60,7 +60,7 @@ export function toNoteEvent(last: JobEvents[number], note: JobNote, now: number,
  */
 export function toAnnouncement(
   own: ScheduledJob,
-  { schedules, pause }: JobRecord,
+  record: JobRecord,
   events: JobEvents,
   isFirst: boolean,
   now: number,
@@ -68,11 +68,12 @@ export function toAnnouncement(
   const last = events.findLast(({ type }) => type === 'scheduled') ?? events.findLast(({ note }) => !note);
   const event = toEvent(own, now);
   const isSame = (['id', 'schedule', 'zone', 'catchUpMs'] as const).every((field) => last?.[field] === event[field]);
-  const wasOff = isSame && schedules[0]!.since > last!.at;
+  const wasOff = isSame && currentScheduleOf(record).since > last!.at;
   // Another version may have announced its own schedule since, which counts until its deployment turns out to be undone.
   const mayReplace = !last || isFirst || event.at - last.at > LONGEST_DEPLOYMENT_MS;
   const isRenamed = isFirst && last?.name !== own.job.name;
   if (!wasOff && !isRenamed && (isSame || !mayReplace)) return undefined;
+  const { pause } = record;
   const resumedAt = pause?.until ?? pause?.earlierUntil ?? 0;
   const afterPause = wasOff && resumedAt > last!.at ? own.schedule.timeAfter!(resumedAt) : undefined;
   return { ...event, wasOff: wasOff || undefined, afterPause };

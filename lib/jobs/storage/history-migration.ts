@@ -1,5 +1,5 @@
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
-import { LONGEST_DEPLOYMENT_MS } from '../job-periods.js';
+import { LONGEST_DEPLOYMENT_MS } from '../schedule/job-periods.js';
 import { isCopy, readEvents, type JobEvents } from './job-events.js';
 
 /*

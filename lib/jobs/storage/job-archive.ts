@@ -1,6 +1,6 @@
 import { MAX_LOG_ENTRIES, type ArchiveQuery, type SharedLogs } from '../../stores/support/shared-logs.js';
 import { JOB_KINDS } from '../job-kind.js';
-import { CLOCK_TOLERANCE_MS, type JobRecord } from '../record/job-record.js';
+import { CLOCK_TOLERANCE_MS, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
 import { EVENT_TYPES, parseEvent, type JobEventType, type JobEvents, type StoredEvent } from './job-events.js';
 
 /*
@@ -54,8 +54,8 @@ export function toArchiveEntry({ type: _, ...event }: StoredEvent): string {
 
 /** Returns how much an instance needs of the history of a job for its own reports. Undefined if it needs none. */
 export function findNeededScope(record: JobRecord, isOwn: boolean, now: number): HistoryScope | undefined {
-  const { label, times, requests = [], abandoned, ledger, schedules } = record;
-  const isLate = now > (schedules[0]?.nextAt ?? Infinity);
+  const { label, times, requests = [], abandoned, ledger } = record;
+  const isLate = now > (findCurrentSchedule(record)?.nextAt ?? Infinity);
   const hasOpenRun =
     [...times, ...requests].some(({ state }) => state !== 'done' && state !== 'resolved') ||
     (ledger !== undefined && ledger.open.length > 0) ||
@@ -147,7 +147,8 @@ function describeChanges(record: JobRecord, scope: HistoryScope): { version: str
   const { label, schedules, forgottenAt, times, requests = [], decision } = record;
   const runs = [...times, ...requests];
   const registeredAt = Math.max(forgottenAt, ...schedules.map(({ since }) => since));
-  if (scope === 'schedule') return { version: `${schedules[0]?.text} ${registeredAt}`, changedAt: registeredAt };
+  if (scope === 'schedule')
+    return { version: `${findCurrentSchedule(record)?.text} ${registeredAt}`, changedAt: registeredAt };
   // The calls of a running loop write events, and leave the record as it is.
   const isLooping = JOB_KINDS[label.kind].isLoop && runs.some(({ state }) => state === 'running');
   const changedAt = isLooping ? Infinity : Math.max(registeredAt, decision?.at ?? 0, ...runs.map(({ at }) => at));

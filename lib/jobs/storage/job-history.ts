@@ -1,7 +1,7 @@
 import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
 import { pause, waitAtMost } from '../../common/promises.js';
 import type { LogArchive, SharedLogs } from '../../stores/support/shared-logs.js';
-import { OVERDUE_GRACE_MS } from '../job-periods.js';
+import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import type { JobContext } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import type { ScheduledJob } from '../record/registration.js';

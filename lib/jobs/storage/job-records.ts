@@ -1,7 +1,7 @@
 import { LONGEST_MS } from '../../common/duration.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
-import { emptyRecord, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
+import { emptyRecord, findCurrentSchedule, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
 import { withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
 import { isNotDone } from '../record/outcomes.js';
@@ -312,7 +312,7 @@ export class JobRecords {
     const logs = this.history.withoutCopies(read, false);
     const jobs = await readJobs(
       logs,
-      () => [{ job: cached.record.label, schedule: cached.record.schedules[0] ?? { text: '' } }],
+      () => [{ job: cached.record.label, schedule: findCurrentSchedule(cached.record) ?? { text: '' } }],
       readAt,
     );
     const job = jobs.find(({ record }) => recordIdOf(record.label) === cached.id);
@@ -405,9 +405,9 @@ function hasUnsavedSeries({ record, seriesEntries }: CachedJob): boolean {
 
 /** Leaves out the ledger of a job that is known to have none. */
 function recordLogsOf({ record }: CachedJob, id: string): string[] {
-  const { schedules, ledger } = record;
+  const current = findCurrentSchedule(record);
   const log = recordLogOf(id);
-  const mayHaveLedger = ledger || schedules.length === 0 || schedules[0]!.catchesUpAll;
+  const mayHaveLedger = record.ledger || !current || current.catchesUpAll;
   return [log, ...(mayHaveLedger ? [ledgerLogOf(log)] : []), ...(expectsSeries(record) ? [seriesLogOf(log)] : [])];
 }
 

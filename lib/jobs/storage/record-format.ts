@@ -14,7 +14,8 @@ import {
   type RetrySeries,
   type RunDurations,
 } from '../record/job-record.js';
-import { OPEN_RESULTS, type Ledger, type OpenSpan, type Span } from '../record/ledger.js';
+import { OPEN_RESULTS, type Ledger, type OpenSpan } from '../record/ledger.js';
+import type { Span } from '../record/span.js';
 import { OUTCOMES, type Outcomes, type OutcomeSpan } from '../record/outcomes.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';

@@ -2,7 +2,13 @@ import { groupBy } from '../../common/group-by.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { isJobKind } from '../job-kind.js';
-import { emptyRecord, recordIdOf, type JobRecord, type ScheduleName } from '../record/job-record.js';
+import {
+  emptyRecord,
+  findCurrentSchedule,
+  recordIdOf,
+  type JobRecord,
+  type ScheduleName,
+} from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
@@ -70,7 +76,7 @@ export async function readJobs(
     mode: kind === 'cron' ? undefined : kind,
   });
   const stored = [
-    ...copies.map((copy) => ({ ...traceOf(copy.label, copy.schedules[0]?.text), copy })),
+    ...copies.map((copy) => ({ ...traceOf(copy.label, findCurrentSchedule(copy)?.text), copy })),
     ...events.sort(compareEvents).map((event) => ({ ...event, event })),
   ];
   const expectedJobs = findExpected(stored.flatMap((trace) => traitsOf({ ...trace, key: keyOf(trace) })));

@@ -1,4 +1,4 @@
-import { CRON_UNITS, CronFields, type CronValues } from '../../jobs/cron-fields.js';
+import { CRON_UNITS, CronFields, type CronValues } from '../../jobs/schedule/cron-fields.js';
 
 /*
  * Reads the private fields into which `cron` parses an expression. A `CronTime` does not tell its version. So a version

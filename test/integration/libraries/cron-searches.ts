@@ -1,5 +1,5 @@
 import { createRequire } from 'node:module';
-import { readStoredSchedule } from '../../../lib/jobs/stored-schedule.js';
+import { readStoredSchedule } from '../../../lib/jobs/schedule/stored-schedule.js';
 import { enforceSchedule, type CronTime } from '../../../lib/nest/internals/cron-job.js';
 import { readFields } from '../../../lib/nest/internals/parsed-fields.js';
 import { Prng } from '../../verification/simulation/prng.js';

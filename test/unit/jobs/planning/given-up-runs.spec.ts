@@ -6,7 +6,7 @@ import { scheduleIdOf, type JobRecord, type RequestedRun } from '../../../../lib
 import { decided, nextExecution, settled } from '../../../../lib/jobs/record/job-transitions.js';
 import { observed } from '../../../../lib/jobs/record/registration.js';
 import { spanResolved } from '../../../../lib/jobs/record/ledger-transitions.js';
-import { contains, spanAt, type Span } from '../../../../lib/jobs/record/ledger.js';
+import { contains, spanAt, type Span } from '../../../../lib/jobs/record/span.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';

@@ -6,7 +6,8 @@ import {
   spanResolved,
   withTidyLedger,
 } from '../../../../lib/jobs/record/ledger-transitions.js';
-import { contains, spanAt, type OpenSpan } from '../../../../lib/jobs/record/ledger.js';
+import type { OpenSpan } from '../../../../lib/jobs/record/ledger.js';
+import { contains, spanAt } from '../../../../lib/jobs/record/span.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { decodeRecord, encodeLedger } from '../../../../lib/jobs/storage/record-format.js';
 import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
-import { contains, spanAt } from '../../../../lib/jobs/record/ledger.js';
+import { contains, spanAt } from '../../../../lib/jobs/record/span.js';
 import { outcomeOf } from '../../../../lib/jobs/record/outcome-facts.js';
 import { mergeOutcomes, overlay } from '../../../../lib/jobs/record/outcome-merge.js';
 import { Scopes } from '../../../../lib/jobs/record/outcome-scopes.js';

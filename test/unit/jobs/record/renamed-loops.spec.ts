@@ -5,7 +5,7 @@ import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import type { Job } from '../../../../lib/jobs/job.js';
 import type { JobRecord, RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
-import { spanAt } from '../../../../lib/jobs/record/ledger.js';
+import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { isSuperseded } from '../../../../lib/jobs/record/renamed-loops.js';
 import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
 import { DAY, entry, HOUR, record, schedule, T } from '../record-fixtures.js';

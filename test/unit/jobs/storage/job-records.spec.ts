@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
-import { spanAt, type Ledger } from '../../../../lib/jobs/record/ledger.js';
+import type { Ledger } from '../../../../lib/jobs/record/ledger.js';
+import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { JobRecords } from '../../../../lib/jobs/storage/job-records.js';
 import { ArchivingStore } from '../../../support/archiving-store.js';
 import { historyOf } from '../../../support/job-history.js';

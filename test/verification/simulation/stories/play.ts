@@ -1,6 +1,6 @@
 import assert from 'node:assert';
 import { CronTime } from 'cron';
-import type { CronFields } from '../../../../lib/jobs/cron-fields.js';
+import type { CronFields } from '../../../../lib/jobs/schedule/cron-fields.js';
 import type { Build } from './build.js';
 import { GlobalClock } from './global-clock.js';
 import type { Observations } from './observations.js';

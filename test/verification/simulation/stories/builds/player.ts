@@ -31,8 +31,8 @@ export class Player {
     const isCommit = revision !== '.';
     const folder = isCommit ? commitFolder(revision) : root;
     this.name = isCommit ? revision : 'the working tree';
-    // Earlier releases lack the last module.
-    this.#modules = ['index', 'common/runtime', 'jobs/cron-fields']
+    // A build has the fields of cron expressions in one of two places, and the earliest releases have none.
+    this.#modules = ['index', 'common/runtime', 'jobs/schedule/cron-fields', 'jobs/cron-fields']
       .map((name) => join(folder, isCommit ? `dist/esm/${name}.js` : `lib/${name}.ts`))
       .filter((file) => existsSync(file))
       .map((file) => pathToFileURL(file).href);

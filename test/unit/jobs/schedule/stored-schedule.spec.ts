@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { CronExpression } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import { readStoredSchedule } from '../../../lib/jobs/stored-schedule.js';
-import { enforceSchedule } from '../../../lib/nest/internals/cron-job.js';
+import { readStoredSchedule } from '../../../../lib/jobs/schedule/stored-schedule.js';
+import { enforceSchedule } from '../../../../lib/nest/internals/cron-job.js';
 
 const ZONE = 'Europe/Berlin';
 
